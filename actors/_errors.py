@@ -427,9 +427,7 @@ class ExtraMissing(ActorError):
     extra: str
 
     def __str__(self) -> str:
-        return (
-            f"{self.what} needs the package {self.package}, which is not installed: pip install 'tenure[{self.extra}]'"
-        )
+        return f"{self.what} needs the package {self.package}, which is not installed: pip install {self.package}"
 
 
 @attrs.define(eq=False)

@@ -401,7 +401,7 @@ class Etcd3PyMissing(StoreError):
     def __str__(self) -> str:
         return (
             "there is no etcd3-py, or another package is in its place (they are all imported as `etcd3`): "
-            "pip install 'tenure[etcd]', or add rpc=gateway to the URL, which needs none"
+            "pip install etcd3-py, or add rpc=gateway to the URL, which needs none"
         )
 
 
@@ -773,4 +773,4 @@ class CoredisMissing(StoreError):
     """The package `coredis` is not installed, by which a Redis is asked."""
 
     def __str__(self) -> str:
-        return "there is no coredis, which a payload store on Redis needs: pip install 'tenure[redis]'"
+        return "there is no coredis, which a payload store on Redis needs: pip install coredis"

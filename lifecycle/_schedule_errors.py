@@ -82,4 +82,4 @@ class CronUnavailable(OperationalError):
     """A `Cron` was made where the package that reads its expressions is not installed."""
 
     def __str__(self) -> str:
-        return "Cron needs the package cronsim, which is not installed: pip install 'tenure[cron]'"
+        return "Cron needs the package cronsim, which is not installed: pip install cronsim tzdata"

@@ -11,7 +11,7 @@ from ._help import fail, misused, page, prose, section, usage
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-NO_EXTRA = "needs the extra `cli`, which is not installed: pip install 'tenure[cli]'"
+NO_EXTRA = "needs the extra `cli`, which is not installed: pip install cyclopts rich"
 
 
 def run(arguments: Sequence[str]) -> int:

@@ -36,7 +36,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             continue
         if not config.pluginmanager.hasplugin("trio"):
             raise pytest.UsageError(
-                f"{item.nodeid}: the fixture actor_system needs pytest-trio: pip install 'tenure[testing]'"
+                f"{item.nodeid}: the fixture actor_system needs pytest-trio: pip install pytest-trio"
             )
         options = _options(item)
         if not options.pop("real_clock", False):

@@ -99,7 +99,10 @@ EXAMPLES: list[tuple[ActorError, list[str]]] = [
     (InvalidRoute("the key is None"), ["the key is None"]),
     (TimerInvalid("a delay is -1"), ["a delay is -1"]),
     (TooManyTimers("/a", 7), ["/a", "7", "cancel()"]),
-    (ExtraMissing("The tracer", "opentelemetry-api", "otel"), ["The tracer", "opentelemetry-api", "tenure[otel]"]),
+    (
+        ExtraMissing("The tracer", "opentelemetry-api", "otel"),
+        ["The tracer", "opentelemetry-api", "pip install opentelemetry-api"],
+    ),
     (NoMembers("workers"), ["workers", "join"]),
 ]
 

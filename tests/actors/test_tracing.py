@@ -301,7 +301,7 @@ except ExtraMissing as error:
 
 def test_without_the_package_the_tracer_says_what_to_install() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, check=True)
-    assert "pip install 'tenure[otel]'" in done.stdout
+    assert "pip install opentelemetry-api" in done.stdout
 
 
 def test_actors_do_not_load_opentelemetry() -> None:

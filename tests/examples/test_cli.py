@@ -109,7 +109,7 @@ def test_a_command_without_its_extra_says_which_one_to_install() -> None:
         status, output, errors = python("-c", program)
         assert (status, output) == (2, "")
         assert errors == f"tenure {arguments[0]}: {NO_EXTRA}\n"
-        assert "pip install 'tenure[cli]'" in errors
+        assert "pip install cyclopts rich" in errors
 
 
 @pytest.mark.parametrize(

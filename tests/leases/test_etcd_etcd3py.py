@@ -478,7 +478,7 @@ async def test_a_missing_library_is_named(monkeypatch: pytest.MonkeyPatch) -> No
                 error = await client.fails()
             assert isinstance(error, NotSent)
             assert isinstance(error.error, Etcd3PyMissing)
-            assert "tenure[etcd]" in str(error.error)
+            assert "pip install etcd3-py" in str(error.error)
         assert await client.call() == b"ok"
 
 

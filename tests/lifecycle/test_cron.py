@@ -91,7 +91,7 @@ def test_a_zone_that_is_not_known_is_refused(zone: Any) -> None:
 
 def test_without_the_package_the_error_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cronsim", None)
-    with pytest.raises(CronUnavailable, match=r"cronsim.*pip install 'tenure\[cron\]'") as raised:
+    with pytest.raises(CronUnavailable, match=r"cronsim.*pip install cronsim tzdata") as raised:
         Cron("* * * * *")
     assert isinstance(raised.value, OperationalError)
     assert FixedRate(1).period == 1  # the other triggers do not need it

@@ -202,6 +202,6 @@ async def test_without_the_package_the_error_says_what_to_install(monkeypatch: p
     async with open_runtime() as context:
         source: Callable[[], DiagnosticsSnapshot] = DiagnosticsSampler(context).sample
         monkeypatch.setitem(sys.modules, "prometheus_client", None)
-        with pytest.raises(MetricsUnavailable, match=r"pip install 'tenure\[metrics\]'") as caught:
+        with pytest.raises(MetricsUnavailable, match=r"pip install prometheus-client") as caught:
             RuntimeMetrics(source)
     assert isinstance(caught.value, OperationalError)

@@ -246,7 +246,7 @@ def test_without_pytest_trio_the_fixture_says_what_it_needs(tmp_path: Path) -> N
     (tmp_path / "test_it.py").write_text("async def test_it(actor_system): pass\n")
     result = run_pytest(tmp_path, "-p", "no:trio", ini="")
     assert result.returncode == pytest.ExitCode.USAGE_ERROR
-    assert "pip install 'tenure[testing]'" in result.stdout + result.stderr
+    assert "pip install pytest-trio" in result.stdout + result.stderr
 
 
 def test_who_does_not_use_it_notices_nothing(tmp_path: Path) -> None:

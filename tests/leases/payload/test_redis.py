@@ -297,7 +297,7 @@ async def test_tls(redis_server: RedisServer) -> None:
 
 async def test_without_coredis(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "coredis", None)
-    with pytest.raises(CoredisMissing, match=r"pip install 'tenure\[redis\]'"):
+    with pytest.raises(CoredisMissing, match=r"pip install coredis"):
         async with RedisPayloads("redis://127.0.0.1:1"):
             pass
 
