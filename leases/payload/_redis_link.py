@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import trio
 from coredis.connection import BaseConnection, TCPLocation
-from coredis.exceptions import BusyLoadingError, RedisError
+from coredis.exceptions import BusyLoadingError, ReadOnlyError, RedisError
 from coredis.exceptions import ConnectionError as ConnectionFailed
 
 from .._errors import CertificateRefused, LoginRefused, StoreClosed
@@ -119,6 +119,10 @@ class Connections:
                 if connection.reusable:
                     try:
                         return await self._ask(connection, commands, place)
+                    except ReadOnlyError:
+                        # The primary was demoted and did nothing. A new connection may reach its successor.
+                        while self._idle:
+                            self._idle.pop().invalidate()
                     except Unanswered:
                         if not again:
                             raise
@@ -130,6 +134,8 @@ class Connections:
             connection.wire.carry(commands, place)
             answer = await connection.create_request(*_ANY, decode=False)
             answered = True
+        except ReadOnlyError:
+            raise  # and close the connection
         except RedisError as error:
             answered = isinstance(error, BusyLoadingError) or not isinstance(error, ConnectionFailed)
             if answered:
