@@ -3,7 +3,8 @@ for it."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, TypeVar
+import sys
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import attrs
 
@@ -31,6 +32,10 @@ class TracedMessage:
     traceparent: str | None = None
     """What goes with it to another process, if the tracer has set it: the span that the message belongs to, as W3C's
     *Trace Context* has it."""
+    tracestate: str | None = None
+    """The W3C `tracestate` header that is sent to other processes, if the tracer sets it."""
+    baggage: str | None = None
+    """The W3C `baggage` header that is sent to other processes, if the tracer sets it."""
 
 
 class Tracer(Protocol):
@@ -49,3 +54,14 @@ class Tracer(Protocol):
         """Entered before the handler of the message and left after it, by its exception if it raises. In the actor's
         task; context variables that it sets are seen by the handler, and so by what this asks and tells."""
         ...
+
+
+def clear_trace_context() -> None:
+    """Drop the OpenTelemetry span and baggage that the current task inherited. Never imports OpenTelemetry.
+
+    An actor outlives the request that spawned it, so it must not attribute later work to that request. This also
+    applies without a tracer, because log records and instrumented libraries read the same context.
+    """
+    context: Any = sys.modules.get("opentelemetry.context")
+    if context is not None and context.get_current():
+        context.attach(context.Context())  # Never detached: the context ends with the task.

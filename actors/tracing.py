@@ -25,7 +25,8 @@ class OpenTelemetryTracer:
 
     A message that is told belongs to the trace of its sender, if that is in one: it has a short span where it is sent,
     and below that one for its handler. Where the handler is in another process that has a tracer too, the trace goes on
-    there.
+    there. A handler sees the baggage of its message's sender, with or without a span, and never the baggage or span
+    of the code that spawned the actor.
 
     All have the attributes `tenure.target` (a path), `tenure.message` (the class) and, where an actor sends,
     `tenure.asker` (a path). A span that ends by an exception has the status *error*, with the class of the exception as
@@ -38,18 +39,21 @@ class OpenTelemetryTracer:
 
     def __init__(self, provider: TracerProvider | None = None) -> None:
         try:
-            from opentelemetry import trace
-            from opentelemetry.context import Context
+            from opentelemetry import baggage, context, trace
+            from opentelemetry.baggage.propagation import W3CBaggagePropagator
         except ImportError:
             raise ExtraMissing("OpenTelemetryTracer", "opentelemetry-api", "otel") from None
         self._trace = trace
         self._tracer = trace.get_tracer("tenure.actors", tracer_provider=provider)
-        self._nothing = Context()
+        self._baggage = baggage
+        self._context = context
+        self._propagator = W3CBaggagePropagator()
+        self._nothing = context.Context()
 
     async def traced(self, ask: TracedMessage, answer: Awaitable[R], /) -> R:
         """See `Tracer.traced`."""
         with self._span("ask", ask, self._trace.SpanKind.CLIENT) as span:
-            self._give(ask, span)
+            self._inject(ask, span)
             return await answer
 
     def telling(self, told: TracedMessage, /) -> bool:
@@ -57,46 +61,67 @@ class OpenTelemetryTracer:
         here = self._trace.get_current_span()
         context = here.get_span_context()
         if not context.is_valid or (context.trace_flags.sampled and not here.is_recording()):
-            return False  # in no trace, or in one that had ended when the sender was started in it
+            # The sender is in no trace, or its span has ended. Baggage is propagated without a span.
+            if not self._baggage.get_all():
+                return False
+            self._inject(told, self._trace.INVALID_SPAN)
+            return True
         with self._span("tell", told, self._trace.SpanKind.PRODUCER) as span:
-            self._give(told, span)
+            self._inject(told, span)
         return True
 
     @contextmanager
     def handling(self, traced: TracedMessage, /) -> Generator[object]:
         """See `Tracer.handling`."""
         kind = self._trace.SpanKind.CONSUMER if traced.is_told else self._trace.SpanKind.SERVER
-        with self._span("handle", traced, kind, self._above(traced)) as span:
-            yield span
+        token = self._context.attach(self._extract(traced))
+        try:
+            if traced.is_told and traced.traceparent is None:
+                yield None  # Only baggage was sent; a tell never starts a trace.
+            else:
+                with self._span("handle", traced, kind) as span:
+                    yield span
+        finally:
+            self._context.detach(token)
 
-    def _give(self, traced: TracedMessage, span: Span) -> None:
-        """Let the message know its span."""
+    def _inject(self, traced: TracedMessage, span: Span) -> None:
+        """Attach `span` and the current baggage to the message."""
         traced.note = self._trace.set_span_in_context(span)
         context = span.get_span_context()
         if context.is_valid:
             traced.traceparent = f"00-{context.trace_id:032x}-{context.span_id:016x}-{context.trace_flags:02x}"
+            traced.tracestate = context.trace_state.to_header() or None
+        headers: dict[str, str] = {}
+        self._propagator.inject(headers)
+        traced.baggage = headers.get("baggage")
 
-    def _above(self, traced: TracedMessage) -> Context:
-        """What the span of the handler is below: the span of its message, here or in another process."""
+    def _extract(self, traced: TracedMessage) -> Context:
+        """Return the sender's context, rebuilt from the W3C headers if the sender is in another process."""
         if traced.note is not None:
             return cast("Context", traced.note)
+        context = self._nothing
+        if traced.baggage:
+            context = self._propagator.extract({"baggage": traced.baggage}, context)
         if traced.traceparent is None:
-            return self._nothing
+            return context
         _, trace_id, span_id, flags = traced.traceparent.split("-")
-        context = self._trace.SpanContext(
-            int(trace_id, 16), int(span_id, 16), is_remote=True, trace_flags=self._trace.TraceFlags(int(flags, 16))
+        parent = self._trace.SpanContext(
+            int(trace_id, 16),
+            int(span_id, 16),
+            is_remote=True,
+            trace_flags=self._trace.TraceFlags(int(flags, 16)),
+            trace_state=self._trace.TraceState.from_header([traced.tracestate or ""]),
         )
-        return self._trace.set_span_in_context(self._trace.NonRecordingSpan(context), self._nothing)
+        return self._trace.set_span_in_context(self._trace.NonRecordingSpan(parent), context)
 
     @contextmanager
-    def _span(self, verb: str, ask: TracedMessage, kind: SpanKind, above: Context | None = None) -> Generator[Span]:
+    def _span(self, verb: str, ask: TracedMessage, kind: SpanKind) -> Generator[Span]:
         message = type(ask.message).__qualname__
         attributes = {"tenure.target": ask.target, "tenure.message": message}
         if ask.asker is not None:
             attributes["tenure.asker"] = ask.asker
         with self._tracer.start_as_current_span(
             f"{verb} {message}",
-            context=above,
             kind=kind,
             attributes=attributes,
             record_exception=False,
