@@ -17,10 +17,11 @@ if TYPE_CHECKING:
 class ChildProcess:
     """One process, and those that it starts itself in its session."""
 
-    __slots__ = ("_process",)
+    __slots__ = ("_group_killed", "_process")
 
     def __init__(self, process: trio.Process) -> None:
         self._process = process
+        self._group_killed = False
 
     def __repr__(self) -> str:
         return f"<ChildProcess {self.pid}, {'running' if self.alive else self.status}>"
@@ -50,24 +51,31 @@ class ChildProcess:
     @property
     def alive(self) -> bool:
         """Whether the process runs, as far as is known."""
-        return self._process.poll() is None
+        return self.status is None
 
     @property
     def status(self) -> int | None:
         """What it has ended with: its exit status, or the number of a signal below 0. None while it runs."""
-        return self._process.returncode
+        status = self._process.poll()
+        if status is not None:
+            # Kill leftovers as soon as the process is reaped: later its ID could belong to an unrelated group.
+            self.kill()
+        return status
 
     async def wait(self) -> None:
-        """Wait until it has ended. A checkpoint; cancelling ends only the wait."""
+        """Wait for the process to exit, then kill the programs it left running. A checkpoint;
+        cancelling ends only the wait."""
         await self._process.wait()
+        self.kill()
 
     def kill(self) -> None:
         """End the process and those that it has started, now. Sync; may be called again."""
-        if self.alive:
+        if not self._group_killed:
+            self._group_killed = True
             try:
                 os.killpg(self.pid, signal.SIGKILL)
-            except ProcessLookupError:
-                self._process.kill()  # it has not yet got to the session of its own
+            except (ProcessLookupError, PermissionError):  # macOS reports a group of zombies as EPERM
+                self._process.kill()
 
     async def bury(self) -> int | None:
         """Kill the process, wait until it has ended, and return its status. Not ended by cancellation."""

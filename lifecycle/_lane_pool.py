@@ -69,6 +69,7 @@ class LanePool:
         "owner",
         "registry",
         "stopped",
+        "unsubscribe",
     )
 
     def __init__(self, name: str, capacity: int, lanes: Sequence[tuple[str, LanePolicy]]) -> None:
@@ -85,6 +86,8 @@ class LanePool:
         self.owner: trio.lowlevel.TrioToken | None = None
         self.registry: dict[LanePool, None] | None = None
         """Where a runtime looks for what runs. A stopped pool is dropped there; a lease's call puts it back."""
+        self.unsubscribe: Callable[[], None] | None = None
+        """Removes the stop callback from the owning scope, which would otherwise retain a stopped pool."""
         self._changed: trio.Event | None = None
         self._last_id = 0
 
@@ -257,6 +260,8 @@ class LanePool:
         """Take no more calls, and end the waits of those that have no slot. Closures that run go on. Sync."""
         self.stopped = True
         self.open_to_leases = False
+        if self.unsubscribe is not None:
+            self.unsubscribe()
         for call in tuple(self.calls):
             self.refuse(call)
 

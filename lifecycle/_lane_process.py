@@ -38,7 +38,7 @@ class ProcessLane:
     `LaneSet.processes`.
     """
 
-    __slots__ = ("_board", "_busy", "_idle", "_max_bytes", "_nursery", "_over", "_pool", "_scope")
+    __slots__ = ("_board", "_busy", "_idle", "_max_bytes", "_nursery", "_over", "_pool", "_scope", "_stopped")
 
     def __init__(self, policy: LanePolicy, scope: TaskGroup, name: str, max_bytes: int) -> None:
         refuse(policy.mistakes(name))
@@ -54,8 +54,9 @@ class ProcessLane:
         self._busy: dict[Worker, Call[object]] = {}
         self._nursery: trio.Nursery | None = None
         self._over: bool = False
+        self._stopped = trio.Event()
         scope.spawn(self._keep, name=f"{name}-keeper", kind="blocking")
-        scope.at_stop(self._pool.stop)
+        self._pool.unsubscribe = scope.at_stop(self.stop_admission)
 
     def __repr__(self) -> str:
         return f"<ProcessLane {self.name} of {self._scope.path}, {len(self._busy)} busy, {len(self._idle)} idle>"
@@ -129,6 +130,7 @@ class ProcessLane:
     def stop_admission(self) -> None:
         """Take no more calls, and end the waits of those without a slot. Sync; may be called again."""
         self._pool.stop()
+        self._stopped.set()
 
     async def shutdown(self, until: float) -> LaneShutdown:
         """`stop_admission`, then wait for the calls in hand, at most until a time on Trio's clock; then kill what is
@@ -190,6 +192,8 @@ class ProcessLane:
         if self._over:
             await worker.bury()
             raise LaneClosed(self.name, call.name, self._scope.path)
+        if self._nursery is not None:
+            self._nursery.start_soon(worker.process.wait)  # kills what the worker leaves behind if it dies
         return worker
 
     def _unpack(self, call: Call[T], reply: bytes) -> object:
@@ -215,12 +219,14 @@ class ProcessLane:
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
+                for worker in (*self._busy, *self._idle):
+                    nursery.start_soon(worker.process.wait)
                 for worker, call in self._busy.items():
                     if call.state == "timed_out_still_running":
                         nursery.start_soon(self._bury, worker)
-                await self._scope.stopping.wait()
-                self._pool.stop()
+                await self._stopped.wait()
                 await self._pool.wait_idle()
+                nursery.cancel_scope.cancel()
         finally:
             self._over = True
             self._nursery = None

@@ -38,11 +38,11 @@ class RemoteTraceback(Exception):
 
 @final
 class Worker:
-    """One process and the two pipes to it."""
+    """A worker process and its pipes: requests, replies, and a lifeline whose closing kills the worker."""
 
-    __slots__ = ("_replies", "_requests", "began", "greeted", "process")
+    __slots__ = ("_lifeline", "_replies", "_requests", "began", "greeted", "process")
 
-    def __init__(self, process: ChildProcess, requests_fd: int, replies_fd: int) -> None:
+    def __init__(self, process: ChildProcess, requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
         self.process = process
         self.greeted = False
         """Whether it has been told where to find modules."""
@@ -50,21 +50,25 @@ class Worker:
         """Whether the work of the last call has begun, as far as is known; it has not if the process ended before."""
         self._requests = trio.lowlevel.FdStream(requests_fd)
         self._replies = trio.lowlevel.FdStream(replies_fd)
+        self._lifeline = trio.lowlevel.FdStream(lifeline_fd)
 
     @staticmethod
     async def start() -> Worker:
         """Start a process. Raises `OSError`. Cancelling leaves none behind."""
-        theirs_in, ours_out = os.pipe()
-        ours_in, theirs_out = os.pipe()
-        # -P: the folder of the program is no place to import from.
-        command = [sys.executable, "-P", str(_PROGRAM), str(theirs_in), str(theirs_out)]
+        owned: list[int] = []
         try:
-            process = await ChildProcess.start(command, (theirs_in, theirs_out))
+            for _ in range(3):
+                owned += os.pipe()
+            their_requests, requests, replies, their_replies, their_lifeline, lifeline = owned
+            theirs = (their_requests, their_replies, their_lifeline)
+            owned = [requests, replies, lifeline]  # ChildProcess.start closes the others
+            # -P keeps the script's directory out of sys.path.
+            process = await ChildProcess.start([sys.executable, "-P", str(_PROGRAM), *map(str, theirs)], theirs)
         except BaseException:
-            os.close(ours_in)
-            os.close(ours_out)
+            for fd in owned:
+                os.close(fd)
             raise
-        return Worker(process, ours_out, ours_in)
+        return Worker(process, requests, replies, lifeline)
 
     @property
     def alive(self) -> bool:
@@ -108,6 +112,7 @@ class Worker:
         with trio.CancelScope(shield=True):
             await self._requests.aclose()
             await self._replies.aclose()
+            await self._lifeline.aclose()
         return status
 
 

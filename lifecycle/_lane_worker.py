@@ -7,15 +7,15 @@ answered by `BEGUN`, and by one message when it is done.
 
 from __future__ import annotations
 
+import fcntl
 import os
 import pickle
+import select
 import signal
 import struct
 import sys
-import threading
 import traceback
 from importlib import import_module
-from queue import SimpleQueue
 from typing import TYPE_CHECKING, cast
 
 if TYPE_CHECKING:
@@ -26,24 +26,45 @@ BEGUN = b"B"
 """Written before the work of a call begins: a process that ends without it has not run any of it."""
 
 
-def main(requests_fd: int, replies_fd: int) -> None:
-    """Work until the program that started this process closes the pipe of requests, or has ended."""
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, signal.SIG_IGN)  # a terminal sends them to everybody; the program decides who ends
-    requests: SimpleQueue[bytes] = SimpleQueue()
-    threading.Thread(target=_feed, args=(requests_fd, requests), daemon=True).start()
-    sys.path[:] = pickle.loads(requests.get())
+def main(requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
+    """Serve calls until the parent closes the request pipe or exits."""
+    # Ignored and blocked signals survive exec, so they would be passed on to every program that a call starts.
+    stop_signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+    for number in stop_signals:
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, stop_signals)
+    for fd in (requests_fd, replies_fd, lifeline_fd):
+        os.set_inheritable(fd, False)
+    _exit_with_parent(lifeline_fd)
+    sys.path[:] = pickle.loads(_receive_message(requests_fd))
     while True:
-        request = requests.get()
+        request = _receive_message(requests_fd)
         os.write(replies_fd, BEGUN)
         answer = _answer(request)
         _send(replies_fd, HEADER.pack(len(answer)) + answer)
 
 
-def _feed(fd: int, requests: SimpleQueue[bytes]) -> None:
-    """In a thread of its own, so that the end of the program ends a process that is busy."""
-    while True:
-        requests.put(_receive(fd, HEADER.unpack(_receive(fd, HEADER.size))[0]))
+def _exit_with_parent(lifeline_fd: int) -> None:
+    """Have this process group killed when the parent's end of the pipe closes.
+
+    A thread could not do this while a call holds the GIL. Linux sends the signal itself; elsewhere a shell waits.
+    """
+    set_signal: int | None = getattr(fcntl, "F_SETSIG", None)
+    if set_signal is None:
+        stdin = [(os.POSIX_SPAWN_DUP2, lifeline_fd, 0)]
+        os.posix_spawn("/bin/sh", ["sh", "-c", "read line; kill -s KILL 0"], {}, file_actions=stdin)
+        return
+    fcntl.fcntl(lifeline_fd, fcntl.F_SETOWN, -os.getpgrp())
+    fcntl.fcntl(lifeline_fd, set_signal, signal.SIGKILL)
+    fcntl.fcntl(lifeline_fd, fcntl.F_SETFL, fcntl.fcntl(lifeline_fd, fcntl.F_GETFL) | os.O_ASYNC)
+    closed = select.poll()  # select() rejects descriptors above 1023
+    closed.register(lifeline_fd, select.POLLIN)
+    if closed.poll(0):
+        os.killpg(0, signal.SIGKILL)
+
+
+def _receive_message(fd: int) -> bytes:
+    return _receive(fd, HEADER.unpack(_receive(fd, HEADER.size))[0])
 
 
 def _receive(fd: int, size: int) -> bytes:
@@ -51,7 +72,7 @@ def _receive(fd: int, size: int) -> bytes:
     while len(found) < size:
         part = os.read(fd, min(size - len(found), 1 << 20))
         if not part:
-            os._exit(0)
+            os.killpg(0, signal.SIGKILL)  # the parent is gone
         found += part
     return bytes(found)
 
@@ -85,4 +106,4 @@ def _answer(request: bytes) -> bytes:
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), int(sys.argv[2]))
+    main(int(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))
