@@ -16,23 +16,25 @@ import attrs
 import trio
 
 from ._context import ServiceContext
+from ._deadline import reserve
 from ._exceptions import leaves, split_cancelled
 from ._group import TaskGroup, last_turns
 from ._logs import place
 from ._outcomes import Outcomes
 from ._publish import end_process, publish, say_still_running
-from ._report import RemainingTask
+from ._report import RemainingTask, ShutdownReport
 from ._signals import watch_signals
 from ._stack import task_stack
 from ._tree import Tree
 from ._until import scope_until
+from ._watchdog import DeadlineWatchdog
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
     from ._config import OnOverrun, RuntimeConfig
     from ._deadline import ShutdownDeadline
-    from ._report import BlockingTask, ShutdownReport
+    from ._report import BlockingTask
     from ._resources import RuntimeResources
     from ._task import TaskRecord
 
@@ -41,6 +43,9 @@ MAX_FAILURES = 64
 
 SAY_AGAIN_EVERY = 5.0
 """Seconds between two reminders that a runtime which should have ended still waits."""
+
+REPORT_TIMEOUT = 5.0
+"""Seconds that the watchdog allows for building and publishing the shutdown report, even past the deadline."""
 
 _log = logging.getLogger("tenure.lifecycle")
 
@@ -80,7 +85,7 @@ class RuntimeHandle:
     @property
     def ready(self) -> bool:
         """Whether no shutdown was requested and no task has failed."""
-        return not self._conductor.degraded and not self.deadline.frozen
+        return not self._conductor.degraded and not self.deadline.frozen and self._conductor.delayed is None
 
     @property
     def report(self) -> ShutdownReport | None:
@@ -93,6 +98,19 @@ class RuntimeHandle:
         Sync; True if this was the first request. A later one keeps the reason and may only shorten the time.
         """
         return self._conductor.request_shutdown(reason, within)
+
+    def shutdown_after_delay_(self, reason: str, within: float | None = None) -> None:
+        """Turn readiness off now, and request the shutdown after `RuntimeConfig.drain_delay`."""
+        self._conductor.shutdown_after_delay(reason, within)
+
+
+@attrs.frozen
+class _DelayedShutdown:
+    """A shutdown request that is waiting for the drain delay to pass."""
+
+    reason: str
+    end: float
+    """The shutdown deadline, on Trio's clock."""
 
 
 class _Body:
@@ -139,6 +157,13 @@ class Conductor:
         self._failures: list[Exception] = []
         self._failed_paths: list[str] = []
         self._failed = 0
+        self.delayed: _DelayedShutdown | None = None
+        self._drain_timer = trio.CancelScope()
+        self._watchdog: DeadlineWatchdog | None = None
+        if config.signals and config.on_overrun != "wait":
+            self._watchdog = DeadlineWatchdog(
+                f"Runtime {config.name!r}", config.shutdown_within, config.overrun_status, self._report_blocked_loop
+            )
         self.tree.deadline.subscribe(self._deadline_moved)
 
     # -- requests
@@ -146,6 +171,8 @@ class Conductor:
     def request_shutdown(self, reason: str, within: float | None = None) -> bool:
         """See `RuntimeHandle.request_shutdown`."""
         given = self.config.shutdown_within if within is None else within
+        if self.delayed is not None and not self.tree.deadline.frozen:
+            reason, given = self.delayed.reason, min(given, self.delayed.end - trio.current_time())
         first = self.tree.deadline.freeze(trio.current_time(), given, reason)
         if first:
             _log.info(
@@ -157,15 +184,42 @@ class Conductor:
             )
         self._requested.set()
         self.root.close("drain")
-        return first
+        return first and self.delayed is None
+
+    def shutdown_after_delay(self, reason: str, within: float | None = None, elapsed: float = 0.0) -> None:
+        """Request the shutdown after the drain delay. The request was made `elapsed` seconds ago."""
+        given = self.config.shutdown_within if within is None else within
+        delay = self.config.drain_delay
+        if delay >= given - reserve(given):
+            delay = given / 2  # a service's own, shorter timeout must leave time to drain
+        if delay <= elapsed or self.tree.deadline.frozen:
+            self.request_shutdown(reason, max(0.0, given - elapsed))
+        elif self.delayed is None:
+            start = trio.current_time() - elapsed
+            self.delayed = _DelayedShutdown(reason, start + given)
+            self._drain_timer.deadline = start + delay
+            self._enforce(self.delayed.end)
+            text = "runtime %s: no longer ready (%s), draining starts in %.3g s"
+            _log.info(text, self.config.name, reason, delay - elapsed, extra=place("/"))
 
     def _deadline_moved(self) -> None:
         # A bound that was set before anybody has asked for the end is no request.
         if self.tree.deadline.frozen:
             self._requested.set()
+            self._enforce(self.tree.deadline.end)
+
+    def _enforce(self, end: float) -> None:
+        if self._watchdog is not None and self._on_overrun == "exit":
+            # The clock converts to real seconds, so a virtual deadline does not kill a slow test.
+            self._watchdog.expire_in(max(0.0, trio.lowlevel.current_clock().deadline_to_sleep_time(end)))
+
+    def _postpone_watchdog(self, seconds: float) -> None:
+        if self._watchdog is not None:
+            self._watchdog.postpone(seconds)
 
     def _drain_by_signal(self) -> None:
-        self.request_shutdown("signal")
+        # The deadline counts from the signal's arrival, even if the event loop was blocked at the time.
+        self.shutdown_after_delay("signal", elapsed=0.0 if self._watchdog is None else self._watchdog.since_signal())
 
     def _end_by_signal(self) -> None:
         _log.warning("runtime %s: a further signal, everything ends now", self.config.name, extra=place("/"))
@@ -195,7 +249,9 @@ class Conductor:
         try:
             async with trio.open_nursery() as outer:
                 if self.config.signals:
-                    await outer.start(watch_signals, self.config.name, self._drain_by_signal, self._end_by_signal)
+                    await outer.start(
+                        watch_signals, self.config.name, self._drain_by_signal, self._end_by_signal, self._watchdog
+                    )
                 outer.start_soon(self._conduct)
                 async with trio.open_nursery() as nursery:
                     self.root.open_with(nursery)
@@ -263,7 +319,10 @@ class Conductor:
     async def _to_the_end(self) -> None:
         deadline = self.tree.deadline
         with trio.CancelScope(shield=True):
-            await self._requested.wait()
+            with self._drain_timer:
+                await self._requested.wait()
+            if self.delayed is not None and not deadline.frozen:
+                self.request_shutdown(self.delayed.reason, self.delayed.end - trio.current_time())
             self.root.close("drain")
             await self._wait_until(lambda: deadline.work, self.root.wait_over)
             if not self.root.over:
@@ -273,6 +332,7 @@ class Conductor:
             self._body.scope.cancel()
             await self._wait_until(lambda: deadline.end, self._all_over)
             await last_turns(lambda: not self._running())
+            self._postpone_watchdog(REPORT_TIMEOUT)
             self.report = self._make_report()
             try:
                 publish(self.report, self.config.report_sink)
@@ -307,6 +367,7 @@ class Conductor:
             end_process(self.config.overrun_status)
         end = self.tree.deadline.end
         while self._running():
+            self._postpone_watchdog(SAY_AGAIN_EVERY + REPORT_TIMEOUT)  # the event loop is responsive
             with trio.move_on_after(SAY_AGAIN_EVERY):
                 await self._all_over()
             if self._running():
@@ -319,6 +380,19 @@ class Conductor:
         self.report = attrs.evolve(report, annotations=(*report.annotations, late))
 
     # -- the report
+
+    def _report_blocked_loop(self, stack: tuple[str, ...]) -> None:
+        """Publish a minimal report. Runs in a watchdog thread, which cannot safely walk the task tree."""
+        if self.report is None:
+            self.report = ShutdownReport(
+                self.config.name,
+                reason=self.tree.deadline.reason or "signal",
+                outcome="overrun",
+                outcomes=Outcomes(leaked=1, timed_out=1),
+                remaining=(RemainingTask("/", "the event loop is blocked", stack),),
+                annotations=("written by the shutdown watchdog; task counts are unavailable",),
+            )
+            publish(self.report, self.config.report_sink)
 
     def _make_report(self) -> ShutdownReport:
         report = self.root.report(self.tree.deadline.reason)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Literal
 
 import attrs
 
+from ._deadline import reserve
 from ._errors import ConfigInvalid
 from ._lane_policy import LaneSettings
 from ._memory import MemoryLimit, MemoryPolicy
@@ -44,13 +45,17 @@ class RuntimeConfig:
 
     on_overrun: OnOverrun | None = None
     """What happens at the end when tasks still run, after the report was published: `exit` ends the process,
-    `wait` waits on and says so again. None means `exit` for `Runtime.run` and `wait` for `open_runtime`."""
+    `wait` waits on and says so again. None means `exit` for `Runtime.run` and `wait` for `open_runtime`.
+
+    With `signals`, a watchdog thread exits the process if the event loop is blocked past the deadline. An explicit
+    `wait` disables the watchdog."""
 
     overrun_status: int = 70
     """Exit status of a process ended by `on_overrun="exit"`; 1 to 255."""
 
     report_sink: Callable[[ShutdownReport], None] | None = None
-    """Called once with the report, before the process may be ended. An exception in it is logged, no more."""
+    """Called once with the report, before the process may be ended. Exceptions from it are logged. If the event
+    loop is blocked past the deadline, it is called from another thread and has one second to return."""
 
     parallelism: int | None = None
     """How many threads the machine runs at once, from which the limits of the lanes follow. None: `build` finds out,
@@ -74,6 +79,11 @@ class RuntimeConfig:
 
     metadata_targets: int = 4096
     """How many resources the registry of metadata targets knows at a time."""
+
+    drain_delay: float = 0.0
+    """Seconds between the first signal (or `POST /drainz`) and the start of the drain. Readiness is false during the
+    delay, but everything keeps running, so that load balancers can deregister the process before its listeners close.
+    The delay counts toward `shutdown_within`."""
 
     @staticmethod
     def for_parallelism(name: str, parallelism: int) -> RuntimeConfig:
@@ -113,7 +123,12 @@ def _mistakes(config: RuntimeConfig) -> Iterator[str]:
     name, sink = values["name"], values["report_sink"]
     if not isinstance(name, str) or not name.strip():
         yield "name must be a string that is not blank"
-    yield from _shutdown_within_mistakes(values["shutdown_within"])
+    invalid = [text for field in ("shutdown_within", "drain_delay") for text in _seconds_mistakes(field, values[field])]
+    yield from invalid
+    if not invalid and config.drain_delay:
+        limit = config.shutdown_within - reserve(config.shutdown_within)
+        if config.drain_delay >= limit:
+            yield f"drain_delay counts toward shutdown_within and must be below {limit:g} (got {config.drain_delay:g})"
     if not isinstance(values["signals"], bool):
         yield f"signals must be True or False, not {_kind(values['signals'])}"
     if values["on_poison"] not in ("shutdown", "degrade"):
@@ -156,11 +171,11 @@ def _count_mistakes(field: str, count: object, least: int) -> Iterator[str]:
         yield f"{field} must be at least {least}, not {count}"
 
 
-def _shutdown_within_mistakes(within: object) -> Iterator[str]:
-    if isinstance(within, bool) or not isinstance(within, (int, float)):
-        yield f"shutdown_within must be a number of seconds, not {_kind(within)}"
-    elif not isfinite(within) or within < 0:
-        yield f"shutdown_within must be a finite number of seconds, at least 0, not {within}"
+def _seconds_mistakes(field: str, seconds: object) -> Iterator[str]:
+    if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
+        yield f"{field} must be a number of seconds, not {_kind(seconds)}"
+    elif not isfinite(seconds) or seconds < 0:
+        yield f"{field} must be a finite number of seconds, at least 0, not {seconds}"
 
 
 def _overrun_status_mistakes(status: object) -> Iterator[str]:

@@ -12,11 +12,13 @@ from typing import TYPE_CHECKING, Literal, final
 import attrs
 import trio
 
+from ._config import RuntimeConfig
 from ._service_errors import ServiceObserverRefused, ServiceStarted
 from ._service_settings import ServiceSettings
 from ._service_state import ServiceStates
 from ._service_tasks import ServiceTasks
 from ._signals import take_signals
+from ._watchdog import DeadlineWatchdog
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Mapping
@@ -242,6 +244,13 @@ class ServiceLifecycle:
         assert self._request is not None, "the runtime's deadline tells of it"
         return self._request
 
+    def shutdown_after_delay_(self, reason: str) -> None:
+        """Like `request_shutdown`, but apply the runtime's drain delay first."""
+        if self._request is None and self._runtime is not None and self._runtime.config.drain_delay:
+            self._runtime.shutdown_after_delay_(reason, self._settings.shutdown_within)
+        else:
+            self.request_shutdown(reason)
+
     def _request_of(self, runtime: RuntimeHandle, reason: str, within: float | None) -> None:
         held, self._held = self._held, True
         try:
@@ -272,9 +281,11 @@ class ServiceLifecycle:
         taken = self._runtime is not None and self._runtime.config.signals
         if taken or self._request is not None:
             return await self.wait_for_shutdown()
-        name = self._runtime.name if self._runtime is not None else "none"
+        config = RuntimeConfig("service") if self._runtime is None else self._runtime.config
+        within = self._settings.shutdown_within or config.shutdown_within
+        watchdog = DeadlineWatchdog(f"Runtime {config.name!r}", within, config.overrun_status)
         with ExitStack() as stack:
-            signals = take_signals(stack, name)
+            signals = take_signals(stack, config.name, None if config.on_overrun == "wait" else watchdog)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._drain_by, signals)
                 request = await self.wait_for_shutdown()
@@ -282,6 +293,8 @@ class ServiceLifecycle:
         return request
 
     async def _drain_by(self, signals: AsyncIterator[int]) -> None:
+        await anext(signals)
+        self.shutdown_after_delay_("signal")
         async for _ in signals:
             self.request_shutdown("signal")
 

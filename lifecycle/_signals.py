@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import signal
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Literal
 
 import trio
 
 from ._errors import SignalsUnavailable
+from ._watchdog import STOP_SIGNALS, DeadlineWatchdog
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
-
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
 class SignalPolicy:
@@ -30,18 +28,25 @@ class SignalPolicy:
         return "drain" if self._received == 1 else "now"
 
 
-def take_signals(stack: ExitStack, runtime: str) -> AsyncIterator[int]:
-    """Take SIGINT and SIGTERM over for the life of `stack`. Raises `SignalsUnavailable` outside the main thread."""
+def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | None) -> AsyncIterator[int]:
+    """Handle SIGINT and SIGTERM and run `watchdog` until `stack` closes.
+
+    Raises `SignalsUnavailable` outside the main thread.
+    """
     try:
-        return stack.enter_context(trio.open_signal_receiver(*STOP_SIGNALS))
+        signals = stack.enter_context(trio.open_signal_receiver(*STOP_SIGNALS))
     except RuntimeError as exc:
         raise SignalsUnavailable(runtime) from exc
+    if watchdog is not None:
+        stack.enter_context(watchdog)
+    return signals
 
 
 async def watch_signals(
     runtime: str,
     drain: Callable[[], object],
     now: Callable[[], object],
+    watchdog: DeadlineWatchdog | None,
     *,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -51,7 +56,7 @@ async def watch_signals(
     """
     policy = SignalPolicy()
     with ExitStack() as stack:
-        signals = take_signals(stack, runtime)
+        signals = take_signals(stack, runtime, watchdog)
         task_status.started()
         async for _ in signals:
             if policy.receive() == "drain":

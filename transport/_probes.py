@@ -40,7 +40,7 @@ class Probes:
         return self._say(200, "ready") if self._lifecycle.is_ready else self._say(503, "not ready")
 
     def _drainz(self) -> tuple[int, str, bytes]:
-        self._lifecycle.request_shutdown("pre_stop")
+        self._lifecycle.shutdown_after_delay_("pre_stop")
         return self._say(200, "shutdown requested")
 
     def _say(self, status: int, what: str) -> tuple[int, str, bytes]:

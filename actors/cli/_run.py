@@ -15,7 +15,7 @@ from ._help import Refused, fail
 
 if TYPE_CHECKING:
     from actors.page import PageSettings
-    from lifecycle import ServiceContext, ShutdownReport
+    from lifecycle import RuntimeConfig, ServiceContext, ShutdownReport
 
     from ._topology import Topology
 
@@ -30,6 +30,9 @@ def run(
         float,
         Parameter(metavar="SECONDS", env_var="TENURE_SHUTDOWN_TIMEOUT_SECONDS", validator=Number(gte=0, lte=86400)),
     ] = 30.0,
+    drain_delay: Annotated[
+        float, Parameter(metavar="SECONDS", env_var="TENURE_DRAIN_DELAY_SECONDS", validator=Number(gte=0, lte=86400))
+    ] = 0.0,
     report: Annotated[Path | None, Parameter(metavar="FILE")] = None,
     log_level: Annotated[
         Literal["debug", "info", "warning", "error"] | None,
@@ -55,7 +58,8 @@ def run(
     Args:
         topology: An async function that takes a `System` or a `ServiceContext`, from the current directory or what is
             installed.
-        within: From the first request to stop to the end of everything.
+        within: Graceful shutdown timeout.
+        drain_delay: After a signal, fail /readyz but keep serving for this long. Counts toward --within.
         report: Write the shutdown report there, as JSON, instead of printing it.
         log_level: What is logged to the standard error; info, unless the module has set up its log itself.
         log_level_file: Take the level from this file instead; SIGHUP has it read again.
@@ -68,8 +72,14 @@ def run(
     try:
         found = find_topology(topology)
         # Only now: this loads Trio.
+        from lifecycle import RuntimeConfig
+
         from ._log_level import read_level, start_log
 
+        sink = _Reporter(report, as_json).take
+        config = RuntimeConfig(name=found.name, shutdown_within=within, drain_delay=drain_delay, report_sink=sink)
+        if config.mistakes():
+            raise Refused(f"Invalid --within or --drain-delay: {'; '.join(config.mistakes())}")
         start_log(log_level if log_level_file is None else read_level(log_level_file))
         if report is not None:
             report.open("a").close()
@@ -83,12 +93,12 @@ def run(
         return fail("run", str(error), 2)
     except OSError as error:
         return fail("run", f"{report} cannot be written: {error.strerror or error}", 2)
-    return _run(found, within, _Reporter(report, as_json), log_level_file, shown)
+    return _run(found, config, log_level_file, shown)
 
 
-def _run(topology: Topology, within: float, reporter: _Reporter, level: Path | None, page: PageSettings | None) -> int:
+def _run(topology: Topology, config: RuntimeConfig, level: Path | None, page: PageSettings | None) -> int:
     from actors import open_system
-    from lifecycle import Runtime, RuntimeConfig
+    from lifecycle import Runtime
 
     from ._log_level import follow_level
 
@@ -98,14 +108,15 @@ def _run(topology: Topology, within: float, reporter: _Reporter, level: Path | N
         if topology.takes_context:
             await topology.function(context)
             return
-        async with open_system(context, name=topology.name, shutdown_within=within) as system:
-            if page is not None:
+        async with open_system(context, name=topology.name, shutdown_within=config.shutdown_within) as system:
+            if page is None:
+                await topology.function(system)
+            else:
                 from ._run_page import open_page
+                from ._run_readiness import run_topology
 
-                await open_page(system, page)
-            await topology.function(system)
+                await run_topology(topology.function, system, await open_page(system, page))
 
-    config = RuntimeConfig(name=topology.name, shutdown_within=within, report_sink=reporter.take)
     try:
         report = Runtime.plan(config).build().run(main)
     except Refused as error:

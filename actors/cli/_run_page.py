@@ -37,8 +37,11 @@ def page_settings(place: str, admin_token_file: Path | None) -> PageSettings:
     return PageSettings(host=found.host, port=found.port, admin_token_file=admin_token_file)
 
 
-async def open_page(system: System, settings: PageSettings) -> None:
-    """Serve the page from now until the system ends, and say where it is. Raises `PageRefused`."""
+async def open_page(system: System, settings: PageSettings) -> ServiceLifecycle:
+    """Serve the dashboard until the system stops, and print its URL. Raises `PageRefused`.
+
+    Returns the service behind the probes, which is not ready yet.
+    """
     service = ServiceLifecycle()
     await service.start(system.service)
     page = Child(LivePage, settings, PageSources(service=service), _metrics(system), name=NAME)
@@ -46,9 +49,9 @@ async def open_page(system: System, settings: PageSettings) -> None:
         await system.supervise(one_for_one(), page)
     except StartFailed as error:
         raise PageRefused(str(error.cause)) from error
-    service.mark_ready()
     host, port = await system.find(f"/{NAME}", LivePage).ask(GetAddress())
     print(f"tenure run: the live page is at http://{TcpAddress(host, port)}", file=sys.stderr, flush=True)
+    return service
 
 
 def _metrics(system: System) -> dict[str, HttpPage]:

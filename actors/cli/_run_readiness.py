@@ -1,0 +1,79 @@
+"""Decide when the topology of `tenure run` has finished starting, for `/readyz`.
+
+A topology function does not return while it serves, so its return cannot mark the end of startup. It either reports
+that through Trio's `task_status` protocol, or it is observed waiting for shutdown.
+"""
+
+from __future__ import annotations
+
+import inspect
+import logging
+from typing import TYPE_CHECKING
+
+import trio
+
+from actors import System
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from lifecycle import ServiceLifecycle
+
+POLL_INTERVAL = 0.02
+"""Seconds between checks during startup."""
+
+ASSUME_STARTED_AFTER = 10.0
+"""Seconds after which a topology that has no way to report the end of its startup counts as started."""
+
+_log = logging.getLogger("tenure.cli")
+
+
+class _Readiness:
+    """The `task_status` argument of a topology."""
+
+    def __init__(self, service: ServiceLifecycle) -> None:
+        self._service = service
+
+    def started(self, value: object = None) -> None:
+        """Mark the service ready, unless it is already shutting down."""
+        if self._service.state == "starting":
+            self._service.mark_ready()
+
+
+async def run_topology(function: Callable[..., Awaitable[object]], system: System, service: ServiceLifecycle) -> None:
+    """Run `function(system)` and mark `service` ready when it has finished starting."""
+    readiness = _Readiness(service)
+    if "task_status" in inspect.signature(function).parameters:
+        await function(system, task_status=readiness)
+        return
+    task = trio.lowlevel.current_task()
+    # A function that serves from its own loop never waits for shutdown, and must not stay unready forever.
+    code = getattr(inspect.unwrap(function), "__code__", None)
+    will_wait = code is not None and not {"wait_stopped", "sleep_forever"}.isdisjoint(code.co_names)
+
+    async def poll() -> None:
+        give_up = trio.current_time() + ASSUME_STARTED_AFTER
+        while not _waits_for_shutdown(task, system):
+            if not will_wait and trio.current_time() >= give_up:
+                _log.warning(
+                    "Assuming that the topology is ready after %g s. To report readiness exactly, end it with "
+                    "`await system.wait_stopped()` or call `task_status.started()`.",
+                    ASSUME_STARTED_AFTER,
+                )
+                break
+            await trio.sleep(POLL_INTERVAL)
+        readiness.started()
+
+    if not system.stopping.is_set():
+        system.service.group.spawn_cancellable(poll, name="readiness")
+    await function(system)
+
+
+def _waits_for_shutdown(task: trio.lowlevel.Task, system: System) -> bool:
+    for frame, _ in task.iter_await_frames():
+        if frame.f_code in (System.wait_stopped.__code__, trio.sleep_forever.__code__):
+            return True
+        if frame.f_globals.get("__name__", "").startswith("trio."):
+            # Stop at the first Trio frame: trio.sleep() is itself built on sleep_forever().
+            return frame.f_locals.get("self") is system.stopping
+    return False
