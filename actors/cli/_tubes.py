@@ -8,6 +8,7 @@ start does not listen.
 from __future__ import annotations
 
 import os
+import signal
 import sys
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -39,6 +40,8 @@ OFFLINE = {
 }
 """What needs no running server."""
 
+MIN_FILE_SIZE, MAX_FILE_SIZE, LARGEST_JOB = 2**16, 2**31, 2**30
+
 CANNOT_LISTEN = 111
 """What beanstalkd exits with."""
 
@@ -53,21 +56,38 @@ def run(arguments: list[str]) -> int:
     options = made.parse_args(arguments)
     if options.claim_in is not None and options.directory is None:
         made.error("--claim-in is for a directory: say which by -b DIR")
+    _adjust(options)
     if options.directory is not None:
         status = _check_directory(options)
         if status:
             return status
-    from actors.tubes._listen import BACKLOG, Arrivals, inherited, listen
+    from actors.tubes._listen import BACKLOG, Arrivals, close, inherited, listen
 
     try:
         backlog = BACKLOG if options.claim_in is None else None  # clients are for the server that has the jobs
         listeners = inherited() or [listen(options.host, options.port, backlog=backlog)]
-        if options.user is not None:
-            _become(options.user)
-    except (OSError, KeyError) as error:
-        problem = f"there is no user {options.user!r}" if isinstance(error, KeyError) else error.strerror or error
+    except OSError as error:
+        problem = error.strerror or error
         return fail("tubes", f"cannot listen on {options.host} port {options.port}: {problem}", CANNOT_LISTEN)
+    if options.user is not None and (refusal := _become(options.user)):
+        for listener in listeners:
+            close(listener)
+        return fail("tubes", f"cannot run as user {options.user!r}: {refusal}", 2)
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1})  # until it is handled; by default it would kill us
     return _serve(options, listeners, Arrivals(listeners))
+
+
+def _adjust(options: argparse.Namespace) -> None:
+    """Accept, with a warning, the values that beanstalkd accepts and this server cannot use."""
+    warnings = ["-c and -n are ignored: the log is always compacted"] if options.obsolete else []
+    if options.max_job_size > LARGEST_JOB:
+        options.max_job_size = LARGEST_JOB
+        warnings.append(f"maximum job size (-z) lowered to {LARGEST_JOB} bytes")
+    if not MIN_FILE_SIZE <= options.file_size <= MAX_FILE_SIZE:
+        options.file_size = min(max(options.file_size, MIN_FILE_SIZE), MAX_FILE_SIZE)
+        warnings.append(f"log file size (-s) set to {options.file_size} bytes")
+    for warning in warnings:
+        sys.stderr.write(f"tenure tubes: {warning}\n")
 
 
 def _serve(options: argparse.Namespace, listeners: list[socket.socket], arrivals: Arrivals) -> NoReturn:
@@ -95,8 +115,8 @@ def _check_directory(options: argparse.Namespace) -> int:
     from actors.tubes._directory import look, try_directory
     from lifecycle import LocalFiles
 
-    try:  # whoever claims it waits for others
-        check = try_directory if options.claim_in is None else look
+    try:  # no trial lock for a standby, which waits, or before -u, where root would own the lock file
+        check = try_directory if options.claim_in is None and options.user is None else look
         check(LocalFiles(), Path(options.directory), options.slots)
     except TubesError as error:
         return fail("tubes", str(error), 2)
@@ -112,22 +132,38 @@ def _settings(options: argparse.Namespace) -> TubeSettings:
     return TubeSettings(
         slots=options.slots,
         directory=None if options.directory is None else Path(options.directory),
-        sync="never" if options.never_sync else sync,
+        sync="never" if options.sync is None else sync,
         file_size=options.file_size,
         max_job_size=options.max_job_size,
         max_connections=options.connections,
         stall_timeout=options.stall,
+        max_memory=options.max_memory,
+        max_reserves=options.max_reserves,
+        verbosity=min(options.verbose, 2),
     )
 
 
-def _become(user: str) -> None:
-    """Give up the rights of the one who has started the server."""
+def _become(user: str) -> str | None:
+    """Drop privileges to a user and its primary group. Returns the reason if the server cannot run as that user."""
     import pwd
+    from importlib.util import find_spec
 
-    entry = pwd.getpwnam(user)
-    os.setgroups([])
-    os.setgid(entry.pw_gid)
-    os.setuid(entry.pw_uid)
+    # Python imports modules on demand, so an unreadable installation would fail at an arbitrary later moment.
+    specs = [find_spec(name) for name in ("actors", "leases", "lifecycle", "transport", "trio", "json")]
+    try:
+        entry = pwd.getpwnam(user)
+        if os.geteuid() == 0:
+            os.setgroups([])
+        os.setgid(entry.pw_gid)
+        os.setuid(entry.pw_uid)
+    except KeyError:
+        return "no such user"
+    except OSError as error:
+        return f"{error.strerror}; -u requires root"
+    for spec in specs:
+        if spec is not None and spec.origin is not None and not os.access(spec.origin, os.R_OK):
+            return f"it cannot read {spec.origin}; install Python and Tenure where that user can read them"
+    return None
 
 
 def parser() -> Parser:
@@ -156,13 +192,19 @@ def parser() -> Parser:
         type=whole(0, 2**31),
         default=50,
         metavar="MS",
-        help="Make them durable at most so many milliseconds later; 0: before every answer (default: %(default)s).",
+        help="Fsync within this many milliseconds of a write; 0: before every reply (default: %(default)s).",
     )
-    add("-F", dest="never_sync", action="store_true", help="Leave it to the system when they are durable.")
+    add(
+        "-F",
+        dest="sync",
+        action="store_const",
+        const=None,
+        help="Never fsync. A power loss can lose recent jobs. The last of -f and -F wins.",
+    )
     add(
         "-s",
         dest="file_size",
-        type=whole(65536, 2**40),
+        type=whole(0, 2**63),
         default=10 * 2**20,
         metavar="BYTES",
         help="The size of one log file (default: %(default)s).",
@@ -170,13 +212,14 @@ def parser() -> Parser:
     add(
         "-z",
         dest="max_job_size",
-        type=whole(0, 2**30),
+        type=whole(0, 2**63),
         default=65535,
         metavar="BYTES",
         help="The largest job (default: %(default)s).",
     )
     add("-u", dest="user", metavar="USER", help="Become this user once it listens.")
-    add("-V", dest="verbose", action="count", default=0, help="Say more; twice: still more.")
+    add("-V", dest="verbose", action="count", default=0, help="Log connections; twice: also commands.")
+    add("-c", "-n", dest="obsolete", action="store_true", help="Ignored, as in beanstalkd.")
     add("-v", action="version", version="tenure tubes, as beanstalkd 1.13", help="Show the version and exit.")
     add(
         "--slots",
@@ -198,7 +241,19 @@ def parser() -> Parser:
         type=whole(1, 2**31),
         default=10_000,
         metavar="N",
-        help="Connections at one time; others wait (default: %(default)s).",
+        help="Maximum open connections, lowered to fit ulimit -n; further clients wait (default: %(default)s).",
+    )
+    add(
+        "--max-memory",
+        type=whole(1, 2**62),
+        metavar="BYTES",
+        help="Answer put with OUT_OF_MEMORY when jobs use this much memory (default: no limit).",
+    )
+    add(
+        "--max-reserves",
+        type=whole(1, 2**31),
+        metavar="N",
+        help="Bury a job that comes back after N reserves (default: no limit).",
     )
     add(
         "--stall",

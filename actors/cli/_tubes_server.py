@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import signal
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
@@ -11,7 +12,7 @@ import trio
 
 from actors import StartFailed, open_system
 from actors.tubes import Drain, TubesError, TubeServer
-from actors.tubes._listen import BACKLOG, close
+from actors.tubes._listen import BACKLOG, close, name_of
 from lifecycle import leaves
 
 from ._help import fail
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
     Make: TypeAlias = Callable[[TubeSettings], TubeServer | TubeProcesses]
     Signals: TypeAlias = AsyncIterator[int]
+
+_log = logging.getLogger("tenure.tubes")
 
 SHUTDOWN_WITHIN = 10.0
 """Seconds for what is still to be made durable at the end."""
@@ -52,7 +55,9 @@ def serve(
     try:
         status = trio.run(_main, settings, make, listeners, claim)
     except BaseExceptionGroup as group:
-        status = _fail(leaves(group)[0], 1)
+        status = 1
+        for leaf in leaves(group):
+            _fail(leaf, status)
     except Exception as error:
         status = _fail(error, 1)
     for listener in listeners:
@@ -70,6 +75,7 @@ async def _main(
     settings: TubeSettings, make: Make, listeners: Sequence[socket.socket], claim: tuple[str, int] | None
 ) -> int:
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGUSR1) as signals:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
         if claim is None:
             return await _run(partial(make, settings), listeners, signals)
         from actors.tubes import claim_slots
@@ -106,10 +112,12 @@ async def _run(
             logging.getLogger("tenure").setLevel(logging.CRITICAL)  # what went wrong is said once
             system.stop()
             return _fail(error.cause, 2)
+        _log.info("Listening on %s (pid %d).", ", ".join(map(name_of, listeners)), os.getpid())
         async for number in signals:
             if number != signal.SIGUSR1:
                 break
             await server.ask(Drain())
+            _log.info("Drain mode: new jobs are refused.")
         # The next server may be started at once, on the same address.
         for listener in listeners:
             close(listener)

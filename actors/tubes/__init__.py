@@ -10,8 +10,22 @@ from typing import TYPE_CHECKING
 
 __all__ = [
     "Connect",
+    "DirectoryDamaged",
+    "DirectoryFailed",
+    "DirectoryOfBeanstalkd",
+    "DirectoryRefused",
+    "DirectoryTaken",
     "Drain",
     "GetAddresses",
+    "LogDamaged",
+    "LogFailed",
+    "LogFileMissing",
+    "LogForeign",
+    "LogTooNew",
+    "TopologyDamaged",
+    "TopologyDiffers",
+    "TopologyMissing",
+    "TopologyTooNew",
     "TubeClient",
     "TubeDeadlineSoon",
     "TubeDisconnected",
@@ -44,7 +58,24 @@ if TYPE_CHECKING:
         TubeRefused,
         TubeTimedOut,
     )
-    from ._errors import TubesError, TubeSettingsInvalid
+    from ._errors import (
+        DirectoryDamaged,
+        DirectoryFailed,
+        DirectoryOfBeanstalkd,
+        DirectoryRefused,
+        DirectoryTaken,
+        LogDamaged,
+        LogFailed,
+        LogFileMissing,
+        LogForeign,
+        LogTooNew,
+        TopologyDamaged,
+        TopologyDiffers,
+        TopologyMissing,
+        TopologyTooNew,
+        TubesError,
+        TubeSettingsInvalid,
+    )
     from ._frontend import Connect
     from ._metrics import TubeMetrics
     from ._server import Drain, GetAddresses, TubeServer
@@ -59,7 +90,11 @@ else:
             "TubeClient TubeDeadlineSoon TubeDisconnected TubeDraining TubeJob TubeJobTooBig TubeNotFound "
             "TubeNotIgnored TubeRefused TubeTimedOut"
         ),
-        "_errors": "TubeSettingsInvalid TubesError",
+        "_errors": (
+            "DirectoryDamaged DirectoryFailed DirectoryOfBeanstalkd DirectoryRefused DirectoryTaken LogDamaged "
+            "LogFailed LogFileMissing LogForeign LogTooNew TopologyDamaged TopologyDiffers TopologyMissing "
+            "TopologyTooNew TubeSettingsInvalid TubesError"
+        ),
         "_frontend": "Connect",
         "_metrics": "TubeMetrics",
         "_server": "Drain GetAddresses TubeServer",

@@ -34,6 +34,8 @@ CONNECTIONS, PRODUCERS, WORKERS, WAITING, TOTAL = range(len(KINDS), len(KINDS) +
 WIDTH: Final = TOTAL + 1
 """Numbers of one frontend."""
 
+MAX_SLOTS: Final = 4096
+
 LOOK_EVERY: Final = 0.001
 """Seconds between two looks whether there are ids again."""
 
@@ -43,7 +45,7 @@ class Board:
     """The numbers, as one process sees them. `wake` tells the main process that ids run out."""
 
     def __init__(self, folder: Path, frontends: int, *, create: bool = False) -> None:
-        size = 8 * (HEAD + frontends * WIDTH)
+        size = 8 * (HEAD + frontends * WIDTH + MAX_SLOTS)
         path, bell = folder / "board", folder / "bell"
         if create:
             path.write_bytes(bytes(size))
@@ -103,6 +105,10 @@ class Board:
         """The numbers of one frontend."""
         start = HEAD + number * WIDTH
         return self.numbers[start : start + WIDTH]
+
+    def memory_usage(self, slots: int) -> memoryview[int]:
+        """Bytes used by the jobs of each slot; see `JobMemory`."""
+        return self.numbers[-MAX_SLOTS:][:slots]
 
     def all_traffic(self) -> SharedTraffic:
         """The sum over all frontends, at this moment."""

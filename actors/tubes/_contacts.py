@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Concatenate, ParamSpec, final
 
-from transport.beanstalk import Use, Watch
-
 from ._messages import Work
 
 if TYPE_CHECKING:
@@ -74,16 +72,8 @@ class Contacts:
     async def _introduce(self, slot: int) -> int:
         if self._is_spread and slot in self._route.holding:
             raise ConnectionEnds
-        answer = await self._owners[slot].ask(Work(self._session, 0, self._references(slot)))
+        answer = await self._owners[slot].ask(Work(self._session, 0, self._route.references(slot)))
         if answer.kind != "done":
             raise ConnectionEnds
         self._known[slot] = answer.generation
         return answer.generation
-
-    def _references(self, slot: int) -> list[Command]:
-        """The references that the session has there."""
-        route = self._route
-        commands: list[Command] = [Watch(name) for name, place in route.watched.items() if place == slot]
-        if route.used[1] == slot:
-            commands.append(Use(route.used[0]))
-        return commands

@@ -3,6 +3,7 @@ root."""
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING
 
 import attrs
@@ -36,21 +37,6 @@ class AnswerLost(TubesError):
 
     def __str__(self) -> str:
         return f"the process of owner {self.slot} has ended before it answered"
-
-
-@attrs.define(eq=False)
-class ListenerLost(TubesError):
-    """No connection can be accepted at an address any more; the cause is the last error."""
-
-    address: str
-    failures: int
-    """How many came in a row."""
-
-    def __str__(self) -> str:
-        return (
-            f"no connection could be accepted at {self.address} {self.failures} time(s) in a row: see the cause, and "
-            "the limit on open files"
-        )
 
 
 # ---------------------------------------------------------------- the topology
@@ -118,6 +104,13 @@ class TopologyDiffers(TubesError):
     wanted: object
 
     def __str__(self) -> str:
+        if self.what == "slots":
+            directory = shlex.quote(str(self.file.parent))
+            return (
+                f"{str(self.file)!r} has slots {self.found}, but slots {self.wanted} was requested; nothing was "
+                f"changed. Start with --slots {self.found}, or change the count with `tenure tubes export {directory} "
+                f"jobs.jsonl`, then `tenure tubes import jobs.jsonl -b NEW --slots {self.wanted}`"
+            )
         return (
             f"{str(self.file)!r} has {self.what} {self.found}, and {self.what} {self.wanted} is wanted: the jobs that "
             "are stored can only be served as they were placed; nothing was changed"

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
     from lifecycle import FileData, FileLayer, FileStatus, OpenFile
 
+# On macOS, which has no CLOCK_BOOTTIME, CLOCK_MONOTONIC keeps running during sleep.
+_CLOCK: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 _SECOND: Final = 1_000_000_000
 
 
@@ -39,11 +41,11 @@ class Fence:
 
     def is_open(self) -> bool:
         """Whether the directory is this server's now."""
-        return time.clock_gettime_ns(time.CLOCK_BOOTTIME) < self._until[0]
+        return time.clock_gettime_ns(_CLOCK) < self._until[0]
 
     def open_for(self, seconds: float) -> None:
         """From now on it is, for so long; 0 for no more."""
-        self._until[0] = time.clock_gettime_ns(time.CLOCK_BOOTTIME) + int(seconds * _SECOND) if seconds else 0
+        self._until[0] = time.clock_gettime_ns(_CLOCK) + int(seconds * _SECOND) if seconds else 0
 
     def share(self, until: memoryview[int]) -> None:
         """Keep it there from now on."""

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, ClassVar
+import select
+from contextlib import ExitStack
+from math import inf
+from typing import TYPE_CHECKING, ClassVar, Final
 
 import attrs
 import trio
@@ -15,10 +18,9 @@ from .._actor import Actor
 from .._errors import StartFailed
 from .._handlers import handles
 from .._message import Request
-from ._errors import ListenerLost
 from ._listen import name_of
 from ._session import Session
-from ._wire import FencedWire, Hangups, SocketWire, StreamWire
+from ._wire import FencedWire, Hangups, StreamWire, wrap_socket
 
 if TYPE_CHECKING:
     import socket
@@ -26,6 +28,12 @@ if TYPE_CHECKING:
 
     from ._lobby import Lobby
     from ._wire import Wire
+
+RETRY_INTERVAL: Final = 1.0
+"""Seconds between attempts on a listener that keeps failing."""
+
+WARNING_INTERVAL: Final = 60.0
+"""Minimum seconds between two warnings of the same kind."""
 
 _log = logging.getLogger("tenure.tubes")
 
@@ -53,10 +61,11 @@ class Frontend(Actor[Connect]):
         self._lobby = lobby
         self._listeners = listeners
         self._session = session
-        self._hangups = Hangups()
+        self._hangups = Hangups() if listeners and hasattr(select, "epoll") else None
+        self._warned_at: dict[str, float] = {}
 
     async def started(self) -> None:
-        if self._listeners:
+        if self._hangups is not None:
             self.context.start_soon(self._hangups.run)
         for listener in self._listeners:
             listener.setblocking(False)
@@ -69,35 +78,45 @@ class Frontend(Actor[Connect]):
         await self._welcome(StreamWire(msg.stream))
 
     async def _accept(self, listener: socket.socket) -> None:
-        policy, arrivals = AcceptPolicy(), self._lobby.arrivals
-        while True:
-            await self._lobby.room.acquire()
-            connection = None
+        """Accept clients until the listener is closed. Never gives up: a crash would disconnect every client."""
+        policy, room, address = AcceptPolicy(), self._lobby.room, name_of(listener)
+        while listener.fileno() >= 0:
+            if not room.value:
+                self._warn(
+                    "Connection limit of %d reached; new clients wait. "
+                    "Check --connections (max_connections) and the file descriptor limit (ulimit -n).",
+                    self._lobby.settings.max_connections,
+                )
             try:
-                connection = await self._next_connection(listener, policy)
-            finally:
-                if connection is None:
-                    self._lobby.room.release()
-            if connection is not None:
-                await self._welcome(SocketWire(connection, self._hangups, arrivals.popleft() if arrivals else None))
+                await self._welcome(await self._next_connection(listener))
+            except BlockingIOError:
+                pass  # another frontend process took the client, or the listener was closed
+            except (OSError, StartFailed) as error:
+                self._warn("Cannot accept a connection on %s: %s. Retrying.", address, error)
+                delay = policy.failed(error.errno if isinstance(error, OSError) else None)
+                await trio.sleep(RETRY_INTERVAL if delay is None else delay)
+            else:
+                policy.accepted()
 
-    async def _next_connection(self, listener: socket.socket, policy: AcceptPolicy) -> socket.socket | None:
-        """Accept one; None if that failed and is to be tried again."""
-        await wait_readable(listener)
-        try:
-            connection, _ = listener.accept()
-        except BlockingIOError:
-            return None
-        except OSError as error:
-            pause = policy.failed(error.errno)
-            if pause is None:
-                raise ListenerLost(name_of(listener), policy.failures) from error
-            if policy.failures == 1:
-                _log.warning("a connection cannot be accepted, which is tried again: %r", error)
-            await trio.sleep(pause)
-            return None
-        policy.accepted()
-        return connection
+    async def _next_connection(self, listener: socket.socket) -> Wire:
+        """Take a connection permit and accept a client. Returns the permit on failure."""
+        room, arrivals = self._lobby.room, self._lobby.arrivals
+        await room.acquire()
+        with ExitStack() as undo:
+            undo.callback(room.release)
+            if listener.fileno() < 0:  # closed during the wait for a permit
+                raise BlockingIOError
+            await wait_readable(listener)
+            connection = undo.enter_context(listener.accept()[0])
+            wire = wrap_socket(connection, self._hangups, arrivals.popleft() if arrivals else None)
+            undo.pop_all()
+        return wire
+
+    def _warn(self, message: str, *arguments: object) -> None:
+        now = trio.current_time()
+        if now - self._warned_at.get(message, -inf) >= WARNING_INTERVAL:
+            self._warned_at[message] = now
+            _log.warning(message, *arguments)
 
     async def _welcome(self, wire: Wire) -> None:
         """Start a session, which gives its place back at its end."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import socket
 import time
 from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
@@ -25,6 +26,7 @@ from ._port import Port
 if TYPE_CHECKING:
     from .._ref import Ref
     from ._messages import SessionEvent
+    from ._route import Route
     from ._traffic import Traffic
 
 LISTENERS: Final = "listeners"
@@ -48,11 +50,19 @@ class SpreadLobby(Lobby):
         self.traffic = cast("Traffic", traffic)
         self.opened_at -= time.monotonic() - plan.begun
         self.id = plan.id
+        self.pid = plan.pid
+        self._routes: dict[Ref[SessionEvent], Route] = {}
+        for port in ports:
+            port.routes = self._routes
 
     def all_traffic(self) -> Traffic:
         return cast("Traffic", self._board.all_traffic())
 
+    def join(self, session: Ref[SessionEvent], route: Route) -> None:
+        self._routes[session] = route
+
     def leave(self, session: Ref[SessionEvent]) -> None:
+        self._routes.pop(session, None)
         for port in self._ports:
             port.leave(session)
 
@@ -90,6 +100,7 @@ class FrontendProcess(Actor[Settle]):
         self._number = number
 
     async def started(self) -> None:
+        signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # a service manager may send the drain signal to every process
         plan, context = self._plan, self.context
         ports = tuple(Port(plan, slot) for slot in range(plan.read_topology().slots))
         for port in ports:

@@ -63,7 +63,7 @@ async def server_figures(lobby: Lobby) -> bytes:
             ("current-workers", traffic.workers),
             ("current-waiting", traffic.waiting),
             ("total-connections", traffic.total_connections),
-            ("pid", os.getpid()),
+            ("pid", lobby.pid),
             ("version", VERSION),
             ("rusage-utime", f"{usage.ru_utime:.6f}"),
             ("rusage-stime", f"{usage.ru_stime:.6f}"),

@@ -52,13 +52,19 @@ def _listen_on_file(path: str, backlog: int | None) -> socket.socket:
     return listener
 
 
+class InheritedSocket(socket.socket):
+    """A listener that belongs to the service manager, as does its socket file."""
+
+
 def inherited() -> list[socket.socket]:
     """The sockets that a service manager has opened for this process (`LISTEN_FDS` and `LISTEN_PID` of systemd)."""
     pid = os.environ.pop("LISTEN_PID", None)
     count = os.environ.pop("LISTEN_FDS", "0")
     if not count.isdigit() or (pid is not None and pid != str(os.getpid())):
         return []
-    sockets = [socket.socket(fileno=number) for number in range(FIRST_INHERITED, FIRST_INHERITED + int(count))]
+    sockets: list[socket.socket] = [
+        InheritedSocket(fileno=number) for number in range(FIRST_INHERITED, FIRST_INHERITED + int(count))
+    ]
     for found in sockets:
         os.set_inheritable(found.fileno(), False)
     return sockets
@@ -93,10 +99,10 @@ class Arrivals:
 
 
 def close(listener: socket.socket) -> None:
-    """Stop listening, and remove the socket file, if it is one."""
+    """Stop listening, and remove the socket file unless it is inherited."""
     path = listener.getsockname() if listener.family == socket.AF_UNIX and listener.fileno() >= 0 else None
     listener.close()
-    if path:
+    if path and not isinstance(listener, InheritedSocket):
         try:
             os.unlink(path)
         except OSError:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 from collections import deque
 from typing import TYPE_CHECKING, ClassVar
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 
     from .._ref import Ref
     from ._messages import OwnerMessage, SessionEvent
+    from ._route import Route
     from ._settings import TubeSettings
 
 
@@ -46,10 +48,15 @@ class Lobby:
         """A place for each connection that may be open."""
         self.opened_at: float = trio.current_time()
         self.id: str = secrets.token_hex(8)
+        self.pid: int = os.getpid()
+        """The process that handles the server's signals."""
 
     def all_traffic(self) -> Traffic:
         """What happens on all connections of the server."""
         return self.traffic
+
+    def join(self, session: Ref[SessionEvent], route: Route) -> None:
+        """A session has started."""
 
     def leave(self, session: Ref[SessionEvent]) -> None:
         """A session has ended. Owners of this process see it themselves."""

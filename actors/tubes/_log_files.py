@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import errno
+import logging
 import re
 import secrets
 from array import array
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
@@ -20,6 +22,9 @@ if TYPE_CHECKING:
 
     from ._log_settings import LogLabel
 
+_log = logging.getLogger("tenure.tubes")
+
+_NO_DESCRIPTORS: Final = (errno.EMFILE, errno.ENFILE)
 _ZEROS: Final = bytes(1 << 18)
 _NAME: Final = re.compile(r"log\.([1-9][0-9]{0,18})")
 
@@ -106,8 +111,11 @@ class LogDirectory:
         found = (_NAME.fullmatch(name) for name in self.files.names(self.path))
         return sorted(int(match[1]) for match in found if match)
 
-    def make(self, number: int, size: int) -> LogFile | None:
-        """A new file whose room is taken: what is written there later cannot meet a full disk. None if it is full."""
+    def make(self, number: int, size: int, is_retry: bool = False) -> LogFile | None:
+        """Create a preallocated file, so that later writes cannot hit a full disk.
+
+        Returns None when out of disk space or file descriptors, and logs the cause unless this is a retry.
+        """
         path = self.file_path(number)
         seed = secrets.randbits(64)
         try:
@@ -128,7 +136,9 @@ class LogDirectory:
                 self.files.remove(path)
                 raise
         except OSError as error:
-            if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            if error.errno in (errno.ENOSPC, errno.EDQUOT, *_NO_DESCRIPTORS):
+                if not is_retry:
+                    _log.warning("Cannot create %s: %s. Retrying; new jobs may get OUT_OF_MEMORY.", path, error)
                 return None
             raise
         return LogFile(file, number, seed, size)
@@ -137,3 +147,15 @@ class LogDirectory:
         """Remove a file that nobody needs. One after the other: a power cut leaves no gap between two others."""
         self.files.remove(self.file_path(number))
         self.files.sync_directory(self.path)
+
+    def try_remove(self, number: int) -> bool:
+        """Like `remove`, but return False if no descriptor is free for the directory fsync. Safe to repeat."""
+        try:
+            with suppress(FileNotFoundError):
+                self.files.remove(self.file_path(number))
+            self.files.sync_directory(self.path)
+        except OSError as error:
+            if error.errno not in _NO_DESCRIPTORS:
+                raise
+            return False
+        return True

@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
+MANY_FILES: Final = 8
+"""The number of preallocated files from which new ones are made larger than `file_size`."""
+
 RETRY: Final = 1.0
 """Seconds until a full disk is asked for room again."""
 
@@ -88,7 +91,7 @@ class Upkeep:
             if self.is_full and trio.current_time() >= self._retry:
                 self.is_full = False
             if self.doomed and await make_durable(self.doomed[0][0]):
-                await call(self._place.remove, self.doomed[0][1].number)
+                await self._remove(call, self.doomed[0][1].number)
                 self.doomed.popleft()
                 self.is_full = False
                 self._changed.unpark_all()
@@ -111,15 +114,19 @@ class Upkeep:
 
     async def _add(self, call: Caller) -> None:
         size = max(self._file_size, self._needed + JOB_SIZE + LEAST_USED)
-        file = await call(self._place.make, self._last_number + 1, size)
+        ahead, is_retry = self._notes.ahead, self._retry > -inf
+        if len(ahead) >= MANY_FILES and not is_retry:
+            # The space reserved for deletions grows with the backlog, and each preallocated file holds a descriptor.
+            size = max(size, min(sum(file.size for file in ahead) // 4, 2**31))
+        file = await call(self._place.make, self._last_number + 1, size, is_retry)
         if file is None:
             self.is_full = True
             self._retry = trio.current_time() + RETRY
             self._needed = 0
         else:
             self._last_number = file.number
-            self._notes.ahead.append(file)
-            self._notes.recount()
+            self._retry = -inf
+            self._notes.add(file)
         self._changed.unpark_all()
         self._notes.wake()  # there may be room to move jobs, or a reason
 
@@ -127,5 +134,9 @@ class Upkeep:
         file = self._notes.ahead.pop()
         self._notes.recount()
         file.file.close()
-        await call(self._place.remove, file.number)
+        await self._remove(call, file.number)
         self._last_number -= 1
+
+    async def _remove(self, call: Caller, number: int) -> None:
+        while not await call(self._place.try_remove, number):  # noqa: ASYNC110 (no event signals a free descriptor)
+            await trio.sleep(RETRY)

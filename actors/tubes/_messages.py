@@ -58,7 +58,7 @@ class Work(FromSession):
 
     commands: Sequence[Command]
     late: float = 0.0
-    """Seconds since they came, if the server was still starting then: their times run from there."""
+    """Seconds since they came, if the server was still starting then: the delay of a put runs from there."""
 
 
 @attrs.frozen(eq=False)

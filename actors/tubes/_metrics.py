@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from lifecycle._metrics_collector import Sample
 
 Figures: TypeAlias = "dict[str, int | str]"
+
+_log = logging.getLogger("tenure.tubes")
 
 LARGEST: Final = 1 << 24
 """Bytes of one reply: the names of 80,000 tubes, each as long as it can be."""
@@ -85,6 +88,7 @@ class TubeMetrics(Collector):
         Raises `TubeSettingsInvalid` for what is no such number."""
         if not 0 < every < inf:
             raise TubeSettingsInvalid((f"every is a number of seconds above 0, not {every!r}",))
+        is_first = True
         while True:
             try:
                 with trio.fail_after(PATIENCE):
@@ -96,8 +100,10 @@ class TubeMetrics(Collector):
                             self._tubes = await client.stats_tubes(names)
                             self._figures = await client.stats()
                         await trio.sleep(every)
-            except (OSError, trio.BrokenResourceError, trio.TooSlowError, TubesError, ValueError):
-                self._figures = None  # it is away, or speaks something else
+            except (OSError, trio.BrokenResourceError, trio.TooSlowError, TubesError, ValueError) as error:
+                if is_first or self._figures is not None:  # once per outage
+                    _log.warning("Cannot read metrics from the tube server at %s: %r. Retrying.", self._server, error)
+                is_first, self._figures = False, None
             await trio.sleep(every)
 
     def samples_(self) -> Iterator[Sample]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, ClassVar, Final, TypeVar
@@ -50,6 +51,8 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
+_log = logging.getLogger("tenure.tubes")
+
 LAST_CALLS: Final = 1024
 """Blocking calls that the log may need after the owner was told to end."""
 
@@ -73,8 +76,8 @@ class Owner(Actor[OwnerMessage | Terminated]):
         self._guests: dict[AnyRef, Guest] = {}
         self._generation = 0
         self._alarm = trio.CancelScope()
-        self._held: deque[tuple[int, Callable[[], object]]] = deque()
-        """What is to be told when the log is durable up to there."""
+        self._held: deque[tuple[int, Callable[[], object], Guest | None, float]] = deque()
+        """Replies that wait for the log: its position, the send function, the job holder, and since when."""
 
     @property
     def tubes(self) -> Iterable[Tube]:
@@ -84,8 +87,9 @@ class Owner(Actor[OwnerMessage | Terminated]):
     async def started(self) -> None:
         slot, context = self._slot, self.context
         self._generation = context.ref.generation
+        new_store = partial(TubeStore, memory=slot.memory, max_reserves=slot.max_reserves, pauses=slot.pauses)
         if slot.log is None:
-            store = TubeStore(slot.numbers, now=trio.current_time())
+            store = new_store(slot.numbers, now=trio.current_time())
             saved = slot.take_kept()
         else:
             service = context.service
@@ -93,20 +97,33 @@ class Owner(Actor[OwnerMessage | Terminated]):
             self._log, saved = await slot.log.open(run_blocking)
             self._log.tell = self._tell_held
             self._room = Room(self._log, slot.numbers)
-            store = TubeStore(slot.numbers, self._log, now=trio.current_time())
+            store = new_store(slot.numbers, self._log, now=trio.current_time())
             context.start_soon(self._log.run, run_blocking, store.jobs)
         self._store, self._desk = store, Desk(store)
         for name in slot.permanent:
             store.make(name).is_permanent = True
         store.restore(saved)
+        self._restore_clients()
         context.start_soon(self._keep_time)
+
+    def _restore_clients(self) -> None:
+        """Restore what connected clients use and watch. An idle session would not do so until its next command."""
+        clients, self._slot.clients = self._slot.clients, []
+        for session, used, watched in clients:
+            if session.alive:
+                self.context.watch(session)
+                guest = self._guests[session] = Guest(session)
+                self._store.use(guest, used)
+                for name in watched:
+                    self._store.watch(guest, name)
+        self._store.drop_unused_pauses()
 
     async def stopping(self, reason: Exit) -> None:
         if self._log is not None:
             await (self._log.give_up() if self._slot.is_lost else self._log.close())
 
     async def restarting(self, cause: BaseException) -> None:
-        self._slot.keep(self._store, [session for session, guest in self._guests.items() if guest.reserved])
+        self._slot.keep(self._store, self._guests)
         lost = OwnerLost(self._slot.number, self._generation)
         for session in self._guests:
             session.tell_quietly_(lost)  # type: ignore[arg-type]
@@ -130,16 +147,17 @@ class Owner(Actor[OwnerMessage | Terminated]):
             return self._refusal(msg)
         room, commands = self._room, msg.commands
         if room is None or room.is_ample(commands):
-            return self._finish(msg, self._carry_out(guest, commands, msg.late))
+            return self._finish(msg, self._carry_out(guest, commands, msg.late), guest)
         if not commands or room.is_there(guest, commands[0]):
-            return self._finish(msg, self._carry_out(guest, room.while_there(guest, commands), msg.late))
+            return self._finish(msg, self._carry_out(guest, room.while_there(guest, commands), msg.late), guest)
         later = self.defer(msg)
         self.context.start_soon(self._work_later, room, guest, msg, later)
         return later
 
     def _carry_out(self, guest: Guest, commands: Iterable[Command], late: float) -> Answer:
         store = self._store
-        now = trio.current_time() - late
+        store.late = late
+        now = trio.current_time()
         if now < store.agenda.next:
             store.now = now
         else:
@@ -174,7 +192,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
             return self._refusal(msg)
         job = self._store.claim(guest, msg.place)
         replies = [] if job is None else [reserved(job)]
-        return self._finish(msg, Answer(self._generation, replies))
+        return self._finish(msg, Answer(self._generation, replies), guest)
 
     @handles(Stand)
     def stand(self, msg: Stand) -> Answer | Later[Answer]:
@@ -225,6 +243,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
             self._store.advance(trio.current_time())
             self._store.leave(guest)
             self._settle()
+            guest.key = None  # a stale timer entry may still refer to the guest, and must not retain the session
 
     # ---------------------------------------------------------------- sessions
 
@@ -259,14 +278,14 @@ class Owner(Actor[OwnerMessage | Terminated]):
         """Answer the message in hand later."""
         return self.context.later(msg)
 
-    def _finish(self, msg: Request[R], answer: R) -> R | Later[R]:
+    def _finish(self, msg: Request[R], answer: R, guest: Guest | None = None) -> R | Later[R]:
         """Answer, now or when the log is durable."""
         self._settle()
         log = self._log
         if log is None or log.durable >= log.position:
             return answer
         later = self.defer(msg)
-        self._held.append((log.position, partial(later.set, answer)))
+        self._when_durable(partial(later.set, answer), guest)
         return later
 
     def _settle(self) -> None:
@@ -285,26 +304,43 @@ class Owner(Actor[OwnerMessage | Terminated]):
                 if guest.offer is not None:
                     self._tell(guest, Offered(self._slot.number, guest.number, guest.offer.priority, guest.offer.id))
             store.offered.clear()
+        if store.poisoned:
+            for job in store.poisoned:
+                _log.warning(
+                    "Buried job %d in tube %r after %d reserves (max_reserves).",
+                    job.id,
+                    job.tube.name.decode(),
+                    job.reserves,
+                )
+            store.poisoned.clear()
         if store.agenda.next < self._alarm.deadline:
             self._alarm.deadline = store.agenda.next
 
     def _tell(self, guest: Guest, event: SessionEvent) -> None:
-        self._when_durable(partial(guest.key.tell_quietly_, event))
+        self._when_durable(partial(guest.key.tell_quietly_, event), guest)
 
-    def _when_durable(self, tell: Callable[[], object]) -> None:
+    def _when_durable(self, tell: Callable[[], object], guest: Guest | None) -> None:
         """Tell something when all that was noted by now is durable."""
         log = self._log
         if log is None or log.durable >= log.position:
             tell()
+        elif guest is not None and guest.reserved:
+            guest.unsent += 1  # a slow disk must not use up the time to run of a job that is not delivered yet
+            self._held.append((log.position, tell, guest, self._store.now))
         else:
-            self._held.append((log.position, tell))
+            self._held.append((log.position, tell, None, 0.0))
 
     def _tell_held(self) -> None:
         """The log has become durable further on."""
         log, held = self._log, self._held
         assert log is not None
+        self._store.now = trio.current_time()
         while held and held[0][0] <= log.durable:
-            held.popleft()[1]()
+            _, tell, guest, prepared_at = held.popleft()
+            if guest is not None:
+                self._store.reply_sent(guest, prepared_at)
+            tell()
+        self._settle()
 
     async def _work_later(self, room: Room, guest: Guest, msg: Work, later: Later[Answer]) -> None:
         """Make room for the first command. What the disk has no room for is refused."""
@@ -315,4 +351,4 @@ class Owner(Actor[OwnerMessage | Terminated]):
         else:
             answer = self._carry_out(known, room.while_there(known, msg.commands), msg.late)
         self._settle()
-        self._when_durable(partial(later.set, answer))
+        self._when_durable(partial(later.set, answer), known)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import signal
 import socket
 from collections.abc import Callable
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any, cast, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 import attrs
 import trio
@@ -22,10 +23,12 @@ from ._board import LIFE, Board, SharedNumbers
 from ._directory import claim_slot, slot_path
 from ._fence import files_within
 from ._letters import HEAD, pack_answer, pack_event, unpack_message
+from ._limits import JobMemory
 from ._line import Line
 from ._log_settings import LogSettings
 from ._messages import Answer, OwnerLost, TubeFigures
 from ._owner import Owner
+from ._pauses import PauseFiles
 from ._plan import Plan, owner_name
 from ._route import DEFAULT
 from ._slot import LogPlace, Slot
@@ -43,6 +46,9 @@ if TYPE_CHECKING:
     from ._numbers import Numbers
     from ._topology import Topology
     from ._tube import Guest
+
+RECONNECT_GRACE: Final = 10.0
+"""Seconds that a restarted owner keeps the pause of an empty tube for frontends that have not reconnected yet."""
 
 
 @final
@@ -99,6 +105,15 @@ class FarOwner(Owner):
         await super().started()
         self._generation = self._board.take(LIFE) + 1  # greater than that of every life before, in whatever process
         self.context.start_soon(self._welcome)
+
+    def _restore_clients(self) -> None:
+        """The frontends restore their clients when they reconnect; see `Port`."""
+        self._slot.clients.clear()
+        self.context.start_soon(self._drop_unused_pauses)
+
+    async def _drop_unused_pauses(self) -> None:
+        await trio.sleep(RECONNECT_GRACE)
+        self._store.drop_unused_pauses()
 
     async def _welcome(self) -> None:
         while True:
@@ -191,6 +206,7 @@ class OwnerProcess(Actor[GetSlot]):
         self._log: LogPlace | None = None
 
     async def started(self) -> None:
+        signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # a service manager may send the drain signal to every process
         plan, number = self._plan, self._number
         board = Board(plan.place, plan.frontends)
         topology = plan.read_topology()
@@ -200,7 +216,10 @@ class OwnerProcess(Actor[GetSlot]):
             self._log = LogPlace(place, number, LogSettings(plan.policy(), plan.file_size))
         permanent = (DEFAULT,) if number == topology.slot_of(DEFAULT) else ()
         numbers = SharedNumbers(board)
-        slot = Slot(number, cast("Numbers", numbers), permanent, self._log)
+        limit = plan.max_memory
+        memory = None if limit is None else JobMemory(limit, board.memory_usage(topology.slots), number)
+        pauses = PauseFiles(plan.place / f"pauses-{number}", trio.current_time())
+        slot = Slot(number, cast("Numbers", numbers), permanent, self._log, memory, plan.max_reserves, pauses)
         address = plan.place / owner_name(number)
         address.unlink(missing_ok=True)  # of a process that has died
         door = trio.socket.socket(trio.socket.AF_UNIX)

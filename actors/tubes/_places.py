@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from heapq import heapify, heappop, heappush
+from itertools import takewhile
 from math import inf
 from typing import TYPE_CHECKING, Final
 
@@ -18,6 +19,9 @@ if TYPE_CHECKING:
 
 SAFETY_MARGIN: Final = 1.0
 """A guest who waits is told so many seconds before a job of its own is taken back."""
+
+NEGLIGIBLE_DELAY: Final = 0.05
+"""Seconds that a reply may wait for the log without restarting the time to run."""
 
 SLACK: Final = 64
 """Entries out of date that a heap may have before it is made anew."""
@@ -173,6 +177,7 @@ class Places:
         deadlines = guest.deadlines
         heappush(deadlines, (due, job.id))
         if len(deadlines) > 2 * len(guest.reserved) + SLACK:
+            guest.reserved = dict(guest.reserved)  # compact it: iteration also visits deleted entries
             guest.deadlines = [(held.due, held.id) for held in guest.reserved.values()]
             heapify(guest.deadlines)
         if due < guest.armed:
@@ -247,11 +252,26 @@ class Places:
 
     # ---------------------------------------------------------------- time
 
+    def _resume(self, tube: Tube) -> None:
+        tube.is_paused = False
+        tube.pause = 0
+        self._serve_waiting(tube)
+
+    def _requeue(self, job: Job) -> None:
+        """Take back a job whose worker timed out or disconnected."""
+        self._make_ready(job)
+
+    def reply_sent(self, guest: Guest, prepared_at: float) -> None:
+        """A reply counted in `guest.unsent` is sent now: start the time to run of the jobs that it delivers."""
+        guest.unsent -= 1
+        if self.now - prepared_at > NEGLIGIBLE_DELAY:
+            for job in list(takewhile(lambda job: job.due >= prepared_at + job.ttr, reversed(guest.reserved.values()))):
+                self._set_deadline(job, guest)
+        self.agenda.arm(guest, self._soonest(guest) - (SAFETY_MARGIN if guest.is_waiting else 0.0))
+
     def _look_at_tube(self, tube: Tube) -> None:
         if tube.is_paused and tube.resumes <= self.now:
-            tube.is_paused = False
-            tube.pause = 0
-            self._serve_waiting(tube)
+            self._resume(tube)
         while (job := self.first_delayed(tube)) is not None and job.due <= self.now:
             heappop(tube.delayed)
             tube.delays -= 1
@@ -262,13 +282,15 @@ class Places:
             self.agenda.arm(tube, tube.resumes)
 
     def _look_at_guest(self, guest: Guest) -> None:
+        if guest.unsent:
+            return  # `reply_sent` arms the timer again
         is_soon = self.is_deadline_soon(guest)
         while (due := self._soonest(guest)) <= self.now:
             job = guest.reserved[heappop(guest.deadlines)[1]]
             self._take_from(guest, job)
             job.timeouts += 1
             self.timeouts += 1
-            self._make_ready(job)
+            self._requeue(job)
         if guest.is_waiting:
             if is_soon:
                 self._stop_waiting(guest)

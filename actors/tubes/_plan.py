@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 import attrs
 
+from ._limits import connection_limit
 from ._settings import TubeSettings
 
 if TYPE_CHECKING:
@@ -35,6 +37,11 @@ class Plan:
     """Of the claim on the directory."""
     begun: float = attrs.field(factory=time.monotonic)
     id: str = ""
+    pid: int = attrs.field(factory=os.getpid)
+    """The main process, which handles the server's signals."""
+    max_memory: int | None = None
+    max_reserves: int | None = None
+    verbosity: int = 0
 
     @property
     def place(self) -> Path:
@@ -54,15 +61,17 @@ class Plan:
     def settings(self, fence: Fence | None) -> TubeSettings:
         """Those of one process: connections are shared out."""
         share = -(-self.max_connections // self.frontends)
+        slots = self.read_topology().slots
         return TubeSettings(
-            slots=self.read_topology().slots,
+            slots=slots,
             directory=None if self.directory is None else Path(self.directory),
             sync=self.policy(),
             file_size=self.file_size,
             max_job_size=self.max_job_size,
-            max_connections=share,
+            max_connections=connection_limit(share, slots),  # one socket to each owner
             stall_timeout=self.stall_timeout,
             fence=fence,
+            verbosity=self.verbosity,
         )
 
 

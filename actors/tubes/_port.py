@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from .._ref import Ref
     from ._messages import Answer, OwnerMessage, SessionEvent, TubeFigures
     from ._plan import Plan
+    from ._route import Route
 
 LOOKS: Final = (Peek, PeekReady, PeekDelayed, PeekBuried, StatsJob, StatsTube, Use, Watch, Ignore)
 """Commands that change no job."""
@@ -39,6 +40,8 @@ class Port:
         self._place = str(plan.place / owner_name(slot))
         self._fingerprint = plan.read_topology().fingerprint
         self._slot = slot
+        self.routes: dict[Ref[SessionEvent], Route] = {}
+        """The sessions of this frontend, with the tubes that they use and watch."""
         self._line: Line | None = None
         """There from the moment at which the owner has answered."""
         self._came = trio.Event()
@@ -74,6 +77,7 @@ class Port:
         """What the owner says. Its first letter only says that it is there."""
         if self._line is None:
             self._line = line
+            self._restore_clients(line)
             self._came.set()
             return
         serial, number = HEAD.unpack_from(letter)
@@ -83,6 +87,14 @@ class Port:
                 reschedule(waiting[0], Value(letter))
         elif number in self._sessions:
             self._sessions[number].tell_quietly_(unpack_event(letter[HEAD.size :]))
+
+    def _restore_clients(self, line: Line) -> None:
+        """Tell a restarted owner what connected clients use and watch, ahead of any waiting command."""
+        for session, route in self.routes.items():
+            if commands := route.references(self._slot):
+                number = self._number_of(session)
+                self._serial += 1
+                line.post(HEAD.pack(self._serial, number), pack_message(Work(session, 0, commands)))
 
     def _lose(self, line: Line) -> None:
         self._line, self._came = None, trio.Event()

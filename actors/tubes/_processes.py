@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import secrets
 import shutil
@@ -48,6 +49,8 @@ if TYPE_CHECKING:
 
 LAST_CALLS: Final = 2
 
+_log = logging.getLogger("tenure.tubes")
+
 
 class TubeProcesses(Host[GetAddresses | Drain]):
     """Does what `TubeServer` does, in processes of its own, which it starts again when they die.
@@ -93,6 +96,7 @@ class TubeProcesses(Host[GetAddresses | Drain]):
             None if settings.directory is None else str(settings.directory), settings.sync, settings.file_size,
             settings.max_job_size, settings.max_connections, settings.stall_timeout, id=secrets.token_hex(8),
             token=0 if settings.fence is None else settings.fence.token,
+            max_memory=settings.max_memory, max_reserves=settings.max_reserves, verbosity=settings.verbosity,
         )  # fmt: skip
         async with trio.open_nursery() as nursery:
             for number in range(topology.slots):
@@ -131,7 +135,10 @@ class TubeProcesses(Host[GetAddresses | Drain]):
 
         async def drain() -> None:
             for frontend in self._frontends:
-                await frontend.ask(Settle())  # what was on its way to the owners is done then
+                try:
+                    await frontend.ask(Settle())  # waits for puts that are in flight to the owners
+                except Exception as error:  # its connections died with it; the server must not
+                    _log.warning("A frontend failed while entering drain mode: %s", error)
             numbers[DRAINED] = 1
             later.set(None)
 
@@ -151,7 +158,9 @@ async def _keep_ids(board: Board, ids: IdsFile, run_blocking: RunBlocking) -> No
         numbers[NEEDED] = 0
         try:
             await run_blocking(ids.reserve, end)
-        except (OSError, LifecycleError):
+        except (OSError, LifecycleError) as error:
+            if not numbers[FAILING]:
+                _log.error("Cannot reserve more job ids, so new jobs are refused: %s", error)
             numbers[FAILING] = 1
             await trio.sleep(RETRY)
         else:

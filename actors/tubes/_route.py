@@ -24,6 +24,8 @@ from transport.beanstalk import (
     StatsJob,
     StatsTube,
     Touch,
+    Use,
+    Watch,
 )
 
 if TYPE_CHECKING:
@@ -73,6 +75,13 @@ class Route:
         self.last = slot
         if holds:
             self.holding.add(slot)
+
+    def references(self, slot: int) -> list[Command]:
+        """The commands that tell the owner of a slot which of its tubes the session uses and watches."""
+        commands: list[Command] = [Watch(name) for name, place in self.watched.items() if place == slot]
+        if self.used[1] == slot:
+            commands.append(Use(self.used[0]))
+        return commands
 
     def places(self) -> set[int]:
         """The slots that a wait for a job concerns."""

@@ -14,6 +14,7 @@ from .._supervision import one_for_one
 from ._frontend import Connect, Frontend
 from ._gathering import ask_all
 from ._host import Host
+from ._limits import LOG_DESCRIPTORS, connection_limit
 from ._listen import close, listen, name_of
 from ._lobby import Lobby
 from ._owner import Owner
@@ -85,6 +86,9 @@ class TubeServer(Host[Connect | GetAddresses | Drain]):
         )
         self._families.append(family)
         refs = tuple(family.child(f"owner-{slot.number}", owner) for slot in slots.all)
+        if self._given or self._own:
+            reserved = 0 if settings.directory is None else settings.slots * LOG_DESCRIPTORS
+            settings = attrs.evolve(settings, max_connections=connection_limit(settings.max_connections, reserved))
         self._lobby = Lobby(settings, refs, slots.topology.slot_of, self._arrivals)
         self._frontend: Ref[Connect] = await family.start(
             Child(frontend, self._lobby, [*self._given, *self._own], name="frontend")

@@ -46,6 +46,9 @@ if TYPE_CHECKING:
 MOST_AT_ONCE: Final = 256
 """Commands that one owner is given in one go."""
 
+LARGE_REPLY: Final = 2048
+"""Bytes above which a reply is sent at once, so that pipelined `list-tubes` replies do not pile up in memory."""
+
 TAKING: Final = RESERVING | {ReserveJob}
 
 _ANNOUNCED: Final = Put(0, 0, 0, b"")
@@ -80,6 +83,9 @@ class Session(Actor[SessionEvent]):
         self._waiting = Waiting(inbox, self._contacts, self._route, wire)
         traffic.connections += 1
         traffic.total_connections += 1
+        self._lobby.join(context.ref, self._route)
+        if self._lobby.settings.verbosity:
+            _log.info("Client %s connected.", wire.peer)
         inbox.ready()
         try:
             if wire.pump is not None:
@@ -100,11 +106,14 @@ class Session(Actor[SessionEvent]):
             traffic.workers -= self._is_worker
             self._lobby.room.release()
             self._lobby.leave(context.ref)
+            if self._lobby.settings.verbosity:
+                _log.info("Client %s disconnected.", wire.peer)
             await wire.close()  # noqa: ASYNC102 (it closes also when it is cancelled)
 
     async def _serve(self, slice_: Slice) -> None:
         parser, wire = self._parser, self._wire
         is_first = True
+        logs_commands = self._lobby.settings.verbosity > 1
         while True:
             if parser.missing:
                 data = await self._receive_rest()
@@ -116,6 +125,10 @@ class Session(Actor[SessionEvent]):
             if is_first:
                 self._late = wire.waited()
             commands = parser.receive(data)
+            if logs_commands:
+                for command in commands:
+                    shown = f"Put({len(command.body)} bytes)" if isinstance(command, Put) else command
+                    _log.info("Client %s sent %s.", wire.peer, shown)
             if commands:
                 await self._carry_out(commands)
             is_first, self._late = False, 0.0
@@ -150,6 +163,8 @@ class Session(Actor[SessionEvent]):
             if until == at:
                 await self._carry_out_here(commands[at])
                 at += 1
+                if len(self._out[-1]) > LARGE_REPLY:
+                    await self._flush()
             elif until - at == end <= MOST_AT_ONCE:
                 at = await self._carry_out_there(slot, commands, kinds)
             else:

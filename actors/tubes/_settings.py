@@ -35,11 +35,17 @@ class TubeSettings:
     max_job_size: int = MAX_JOB_SIZE
     """Bytes in a job, 0 to 2**30."""
     max_connections: int = 10_000
-    """Connections that are open at one time. Others wait until they are accepted."""
+    """Maximum open connections, lowered to fit the file descriptor limit. Further clients wait to be accepted."""
     stall_timeout: float = 60.0
     """Seconds without a byte after which a job that is being sent is given up, and its connection."""
     fence: Fence | None = None
     """For a directory that other machines can reach too: given by `claim_slots`."""
+    max_memory: int | None = None
+    """Bytes that all jobs may use, counting 400 per job plus its body. A put beyond it gets `OUT_OF_MEMORY`."""
+    max_reserves: int | None = None
+    """Bury a job that comes back (release, timeout or disconnect) after this many reserves."""
+    verbosity: int = 0
+    """1 logs each connection and 2 also each command, at level INFO. Job bodies are never logged."""
 
     def __attrs_post_init__(self) -> None:
         mistakes = [
@@ -47,8 +53,8 @@ class TubeSettings:
             for is_right, sentence in (
                 (_is_whole(self.slots, 1, 4096), f"slots is a whole number from 1 to 4096, not {self.slots!r}"),
                 (
-                    _is_whole(self.file_size, 64 * 1024, 2**40),
-                    f"file_size is a whole number of bytes from 65536 on, not {self.file_size!r}",
+                    _is_whole(self.file_size, 64 * 1024, 2**31),
+                    f"file_size must be an integer from 65536 to {2**31} bytes (got {self.file_size!r})",
                 ),
                 (
                     _is_whole(self.max_job_size, 0, LARGEST_JOB),
@@ -62,6 +68,11 @@ class TubeSettings:
             )
             if not is_right
         ]
+        for name, limit in (("max_memory", self.max_memory), ("max_reserves", self.max_reserves)):
+            if limit is not None and not _is_whole(limit, 1, 2**62):
+                mistakes.append(f"{name} must be a positive integer or None (got {limit!r})")
+        if not _is_whole(self.verbosity, 0, 2):
+            mistakes.append(f"verbosity must be 0, 1 or 2 (got {self.verbosity!r})")
         try:
             LogSettings(self.sync)
         except TubeSettingsInvalid as error:

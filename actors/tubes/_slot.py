@@ -11,20 +11,23 @@ import trio
 from ._fence import FencedFiles
 from ._log_calls import run_to_its_end
 from ._log_settings import LogLabel
+from ._pauses import Pauses
 from ._saved import in_order, save
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
 
     from lifecycle import DirectoryLock, RunBlocking
 
     from .._ref import AnyRef
     from ._directory import DataDirectory
+    from ._limits import JobMemory
     from ._log import SlotLog
     from ._log_settings import LogSettings
     from ._numbers import Numbers
     from ._saved import SavedJob
     from ._store import TubeStore
+    from ._tube import Guest
 
 
 @final
@@ -76,14 +79,39 @@ def _owns(slot_of: Callable[[bytes], int], number: int, name: bytes) -> bool:
 class Slot:
     """One of the places at which the tubes of a server are. Owners of it come and go, one at a time."""
 
-    __slots__ = ("_dismissed", "_kept", "log", "number", "numbers", "permanent")
+    __slots__ = (
+        "_dismissed",
+        "_kept",
+        "clients",
+        "log",
+        "max_reserves",
+        "memory",
+        "number",
+        "numbers",
+        "pauses",
+        "permanent",
+    )
 
-    def __init__(self, number: int, numbers: Numbers, permanent: Iterable[bytes], log: LogPlace | None) -> None:
+    def __init__(
+        self,
+        number: int,
+        numbers: Numbers,
+        permanent: Iterable[bytes],
+        log: LogPlace | None,
+        memory: JobMemory | None = None,
+        max_reserves: int | None = None,
+        pauses: Pauses | None = None,
+    ) -> None:
         self.number: int = number
         self.numbers: Numbers = numbers
         self.permanent: tuple[bytes, ...] = tuple(permanent)
         """Tubes that are there always."""
         self.log: LogPlace | None = log
+        self.memory: JobMemory | None = memory
+        self.max_reserves: int | None = max_reserves
+        self.pauses: Pauses = Pauses() if pauses is None else pauses
+        self.clients: list[tuple[AnyRef, bytes | None, list[bytes]]] = []
+        """The sessions of a crashed owner, each with its used and watched tubes."""
         self._kept: list[SavedJob] = []
         self._dismissed: set[AnyRef] = set()
 
@@ -95,12 +123,17 @@ class Slot:
         """Whether another server may have the log."""
         return self.log is not None and self.log.is_lost
 
-    def keep(self, store: TubeStore, holders: Iterable[AnyRef]) -> None:
+    def keep(self, store: TubeStore, guests: Mapping[AnyRef, Guest]) -> None:
         """An owner has crashed. Without a log, its jobs are kept here; whoever held any is to be dismissed."""
         if self.log is None:
             self._kept = in_order(save(job) for job in store.jobs.values())
         self._dismissed = {session for session in self._dismissed if session.alive}
-        self._dismissed.update(holders)
+        self._dismissed.update(session for session, guest in guests.items() if guest.reserved)
+        self.clients = [
+            (session, None if guest.used is None else guest.used.name, [tube.name for tube in guest.watched])
+            for session, guest in guests.items()
+            if not guest.reserved
+        ]
 
     def take_kept(self) -> list[SavedJob]:
         """What the owner before has left, in the order for `TubeStore.restore`."""

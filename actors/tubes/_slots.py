@@ -9,6 +9,7 @@ from lifecycle._lane_draining import DrainingLane
 
 from ._directory import open_directory
 from ._fence import files_within
+from ._limits import JobMemory
 from ._log_calls import run_to_its_end
 from ._log_settings import LogSettings
 from ._numbers import Numbers
@@ -31,15 +32,23 @@ class Slots:
     """The slots of a server, from `open_slots` to `close`."""
 
     def __init__(
-        self, topology: Topology, numbers: Numbers, directory: DataDirectory | None, run: DrainingLane, log: LogSettings
+        self,
+        topology: Topology,
+        numbers: Numbers,
+        directory: DataDirectory | None,
+        run: DrainingLane,
+        settings: TubeSettings,
     ) -> None:
         self.topology: Topology = topology
         self.numbers: Numbers = numbers
+        log = LogSettings(settings.sync, settings.file_size)
+        limit, usage = settings.max_memory, [0] * topology.slots
         home = topology.slot_of(DEFAULT)
         self.all: tuple[Slot, ...] = tuple(
             Slot(
                 number, numbers, (DEFAULT,) if number == home else (),
                 None if directory is None else LogPlace(directory, number, log),
+                None if limit is None else JobMemory(limit, usage, number), settings.max_reserves,
             )
             for number in range(topology.slots)
         )  # fmt: skip
@@ -67,9 +76,8 @@ async def open_slots(context: ServiceContext, settings: TubeSettings) -> Slots:
     """Make the slots, over the data directory if there is to be one. Raises `TubesError`, and has changed nothing
     there."""
     run = DrainingLane(context, context.lanes.storage_io, LAST_CALLS)
-    log = LogSettings(settings.sync, settings.file_size)
     if settings.directory is None:
-        return Slots(new_topology(settings.slots), Numbers(), None, run, log)
+        return Slots(new_topology(settings.slots), Numbers(), None, run, settings)
     files = files_within(settings.fence)
     directory = await run_to_its_end(run, partial(open_directory, files, settings.directory, settings.slots))
-    return Slots(directory.topology, Numbers(directory.ids), directory, run, log)
+    return Slots(directory.topology, Numbers(directory.ids), directory, run, settings)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal, final
 
 from ._job import ID_MASK, Job, rank
+from ._pauses import Pauses
 from ._places import Places
 from ._saved import restored
 from ._tube import Tube
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from ._journal import Journal
+    from ._limits import JobMemory
     from ._numbers import Numbers
     from ._saved import SavedJob
     from ._tube import Guest
@@ -31,12 +33,28 @@ class TubeStore(Places):
     a journal, what cannot be written there is not done: such methods return None.
     """
 
-    def __init__(self, numbers: Numbers, journal: Journal | None = None, *, now: float = 0.0) -> None:
+    def __init__(
+        self,
+        numbers: Numbers,
+        journal: Journal | None = None,
+        *,
+        now: float = 0.0,
+        memory: JobMemory | None = None,
+        max_reserves: int | None = None,
+        pauses: Pauses | None = None,
+    ) -> None:
         super().__init__(now)
         self.tubes: dict[bytes, Tube] = {}
         self.total_jobs: int = 0
         self._numbers = numbers
         self._journal = journal
+        self._memory = memory
+        self._max_reserves = max_reserves
+        self._pauses = Pauses() if pauses is None else pauses
+        self.poisoned: list[Job] = []
+        """Jobs buried for reaching `max_reserves`. The caller reports them and clears the list."""
+        self.late: float = 0.0
+        """Seconds that the current commands waited for the server to start. Counts toward the delay of a put."""
 
     def __repr__(self) -> str:
         return f"<TubeStore, {len(self.jobs)} jobs in {len(self.tubes)} tubes>"
@@ -48,6 +66,10 @@ class TubeStore(Places):
         tube = self.tubes.get(name)
         if tube is None:
             tube = self.tubes[name] = Tube(name, self._numbers.tube())
+            if name in self._pauses.active:  # paused under the previous owner
+                tube.pause, tube.resumes = self._pauses.active[name]
+                tube.is_paused = True
+                self.agenda.arm(tube, tube.resumes)
         return tube
 
     def use(self, guest: Guest, name: bytes | None) -> None:
@@ -81,7 +103,7 @@ class TubeStore(Places):
         guest.armed = -1.0  # an entry in the agenda means nothing any more
         for job in jobs:
             job.tube.reserved -= 1
-            self._make_ready(job)
+            self._requeue(job)
         self.use(guest, None)
         for tube in list(guest.watched):
             self.ignore(guest, tube.name)
@@ -94,13 +116,25 @@ class TubeStore(Places):
         tube.resumes = self.now + seconds
         if seconds:
             self.agenda.arm(tube, tube.resumes)
+            self._pauses.add(tube.name, seconds, tube.resumes)
         else:
-            self._serve_waiting(tube)
+            self._resume(tube)
+
+    def drop_unused_pauses(self) -> None:
+        """Forget the previous owner's pauses of tubes that no longer exist."""
+        for name in self._pauses.active.keys() - self.tubes.keys():
+            self._pauses.remove(name)
+
+    def _resume(self, tube: Tube) -> None:
+        self._pauses.remove(tube.name)
+        super()._resume(tube)
 
     def _drop_unwanted(self, tube: Tube) -> None:
         if not tube.is_wanted:
             del self.tubes[tube.name]
             tube.armed = -1.0
+            if tube.is_paused:
+                self._pauses.remove(tube.name)
 
     # ---------------------------------------------------------------- jobs come and go
 
@@ -109,6 +143,10 @@ class TubeStore(Places):
         journal = self._journal
         if journal is not None and not (journal.admits(len(tube.name) + len(body)) and self._numbers.has(1)):
             return None
+        if self._memory is not None:
+            if not self._memory.admits(body):
+                return None
+            self._memory.add(body)
         number = self._numbers.job()
         job = Job(number, tube, priority, delay, ttr or 1, body, self.now)
         self.jobs[number] = job
@@ -117,7 +155,7 @@ class TubeStore(Places):
         tube.jobs += 1
         if delay:
             job.state = "delayed"
-            job.due = self.now + delay
+            job.due = self.now + max(0.0, delay - self.late)
         if journal is not None:
             journal.put(job)
         if delay:
@@ -137,6 +175,8 @@ class TubeStore(Places):
                 return False
             self._take_away(job)
         del self.jobs[number]
+        if self._memory is not None:
+            self._memory.remove(job.body)
         if self._journal is not None:
             self._journal.delete(job)
         tube = job.tube
@@ -159,6 +199,8 @@ class TubeStore(Places):
                 self._put_off(job)
             else:
                 self._make_ready(job)
+        if self._memory is not None:
+            self._memory.reset(len(self.jobs), sum(len(job.body) for job in self.jobs.values()))
 
     # ---------------------------------------------------------------- reserving
 
@@ -245,6 +287,8 @@ class TubeStore(Places):
         job.priority = priority
         job.delay = delay
         job.releases += 1
+        if self._bury_if_poison(job):
+            return True
         job.state = "ready"
         if delay:
             job.state = "delayed"
@@ -270,6 +314,23 @@ class TubeStore(Places):
         self._bury(job)
         if self._journal is not None:
             self._journal.change(job)
+        return True
+
+    def _requeue(self, job: Job) -> None:
+        if not self._bury_if_poison(job):
+            self._make_ready(job)
+
+    def _bury_if_poison(self, job: Job) -> bool:
+        """Bury a returned job that has used up `max_reserves`, unless the log is full."""
+        # The counters never reset, so each burial raises the threshold: a kicked job gets a full set of attempts.
+        limit = self._max_reserves
+        if limit is None or job.reserves < limit * (job.buries + 1) or not self._admits_change():
+            return False
+        job.buries += 1
+        self._bury(job)
+        if self._journal is not None:
+            self._journal.change(job)
+        self.poisoned.append(job)
         return True
 
     def touch(self, guest: Guest, number: int) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from math import inf
 from typing import TYPE_CHECKING, Any, final
 
@@ -31,7 +32,8 @@ class Tube:
         # Who refers to it.
         self.users: set[Guest] = set()
         self.watchers: set[Guest] = set()
-        self.waiting: dict[Guest, None] = {}
+        # Both FIFO queues are OrderedDicts: finding the first key of a plain dict scans all deleted keys before it.
+        self.waiting: OrderedDict[Guest, None] = OrderedDict()
         """Who waits for a job of it, the first one first."""
         # Its jobs.
         self.jobs: int = 0
@@ -44,7 +46,7 @@ class Tube:
         """A heap of times and ids."""
         self.delays: int = 0
         """How many jobs are delayed."""
-        self.buried: dict[int, None] = {}
+        self.buried: OrderedDict[int, None] = OrderedDict()
         self.reserved: int = 0
         self.urgent: int = 0
         # The pause.
@@ -76,7 +78,7 @@ class Tube:
 class Guest:
     """A session, as an owner knows it: what it uses, watches and holds here."""
 
-    __slots__ = ("armed", "deadlines", "is_waiting", "key", "number", "offer", "reserved", "used", "watched")
+    __slots__ = ("armed", "deadlines", "is_waiting", "key", "number", "offer", "reserved", "unsent", "used", "watched")
 
     def __init__(self, key: Any) -> None:
         self.key: Any = key
@@ -86,6 +88,8 @@ class Guest:
         self.reserved: dict[int, Job] = {}
         self.deadlines: list[tuple[float, int]] = []
         """A heap of times and ids: when its jobs are taken back. Some entries may be out of date."""
+        self.unsent: int = 0
+        """Replies to it that wait for the log. Its reservations do not expire meanwhile."""
         self.is_waiting: bool = False
         self.number: int = 0
         """Of its wait, if it waits at other owners too, and so is offered a job instead of being given it."""

@@ -7,6 +7,7 @@ import socket
 import sys
 import time
 from collections import deque
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Protocol, final
 
 import trio
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
 READ_SIZE: Final = 64 * 1024
 LARGEST_READ: Final = 1024 * 1024
 
+MAX_ESTIMATED_WAIT: Final = 1.0
+"""The most seconds credited to a first command whose arrival time is estimated from the connection time."""
+
 LAST_RECEIVED: Final = slice(52, 56)
 """Where the kernel's `struct tcp_info` has the time since data came."""
 
@@ -27,6 +31,11 @@ LAST_RECEIVED: Final = slice(52, 56)
 class Wire(Protocol):
     """Bytes from and to a client. Everything that awaits raises OSError, `trio.BrokenResourceError` or
     `trio.ClosedResourceError` when the connection is broken."""
+
+    @property
+    def peer(self) -> str:
+        """The client's address, for logs."""
+        ...
 
     @property
     def has_hung_up(self) -> bool:
@@ -60,20 +69,43 @@ class Wire(Protocol):
         ...
 
 
+def wrap_socket(connection: socket.socket, hangups: Hangups | None, came_at: float | None) -> Wire:
+    """Configure an accepted socket. Raises OSError if the client has already reset it.
+
+    Without `hangups` (no epoll, as on macOS), disconnects are detected by reading ahead.
+    """
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    peer = f"fd {connection.fileno()}"
+    if connection.family != socket.AF_UNIX:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with suppress(OSError):  # commands that arrived before a reset can still be read
+            peer = "{}:{}".format(*connection.getpeername())
+    if hangups is None:
+        return StreamWire(trio.SocketStream(trio.socket.from_stdlib_socket(connection)), peer)
+    return SocketWire(connection, hangups, came_at, peer)
+
+
+def _has_data(connection: socket.socket) -> bool:
+    try:
+        return bool(connection.recv(1, socket.MSG_PEEK))
+    except BlockingIOError:
+        return False
+
+
 @final
 class SocketWire:
     """A socket. One call into the system for each read and write, and one trip through the scheduler for each read."""
 
-    __slots__ = ("_came_at", "_hangups", "_is_watched", "_socket", "has_hung_up", "pump")
+    __slots__ = ("_came_at", "_hangups", "_is_watched", "_socket", "has_hung_up", "peer", "pump")
 
-    def __init__(self, connection: socket.socket, hangups: Hangups, came_at: float | None = None) -> None:
+    def __init__(
+        self, connection: socket.socket, hangups: Hangups, came_at: float | None = None, peer: str = ""
+    ) -> None:
         connection.setblocking(False)
-        if connection.family != socket.AF_UNIX:
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        self.peer: str = peer
         self._socket = connection
         self._hangups = hangups
-        self._came_at = came_at
+        self._came_at = came_at if came_at is not None and _has_data(connection) else None
         self._is_watched = False
         self.has_hung_up: bool = False
         self.pump: None = None
@@ -94,8 +126,8 @@ class SocketWire:
         """See `Wire.waited`. Linux knows it of TCP: `tcpi_last_data_recv`, in milliseconds."""
         if self._came_at is None:
             return 0.0
-        if self._socket.family == socket.AF_UNIX:
-            return time.monotonic() - self._came_at
+        if self._socket.family == socket.AF_UNIX or not hasattr(socket, "TCP_INFO"):
+            return min(time.monotonic() - self._came_at, MAX_ESTIMATED_WAIT)
         known = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, LAST_RECEIVED.stop)
         return int.from_bytes(known[LAST_RECEIVED], sys.byteorder) / 1000
 
@@ -174,9 +206,10 @@ class Hangups:
 class StreamWire:
     """Any stream of Trio's. It reads ahead, a little, so as to hear when the client ends its side."""
 
-    __slots__ = ("_chunks", "_news", "_room", "_stream", "_tell", "has_hung_up")
+    __slots__ = ("_chunks", "_news", "_room", "_stream", "_tell", "has_hung_up", "peer")
 
-    def __init__(self, stream: trio.abc.Stream) -> None:
+    def __init__(self, stream: trio.abc.Stream, peer: str = "(stream)") -> None:
+        self.peer: str = peer
         self._stream = stream
         self._chunks: deque[bytes] = deque()
         self._news = trio.Event()
@@ -231,9 +264,10 @@ class StreamWire:
 class FencedWire:
     """Another wire, on which nobody is told anything when the fence is closed: another server may have the jobs."""
 
-    __slots__ = ("_fence", "_wire")
+    __slots__ = ("_fence", "_wire", "peer")
 
     def __init__(self, wire: Wire, fence: Fence) -> None:
+        self.peer: str = wire.peer
         self._wire = wire
         self._fence = fence
 

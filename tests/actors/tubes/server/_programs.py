@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import resource
 import signal
 import socket
 import subprocess
@@ -81,7 +82,10 @@ class Program:
 
 @asynccontextmanager
 async def running(
-    *arguments: str | Path | int, address: str | None = None, descriptor: int | None = None
+    *arguments: str | Path | int,
+    address: str | None = None,
+    descriptor: int | None = None,
+    max_files: int | None = None,
 ) -> AsyncIterator[Program]:
     """`tenure tubes`, by default on a free port of this machine. It does not outlive the block."""
     where: list[str] = []
@@ -97,14 +101,16 @@ async def running(
         more["LISTEN_FDS"] = "1"
         where = []
 
-    def give_descriptor() -> None:
+    def prepare() -> None:
+        if max_files is not None:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
         if descriptor is not None:
             os.dup2(descriptor, 3)
 
     command = [sys.executable, "-W", "error", "-m", "actors.cli", "tubes", *where, *map(str, arguments)]
     process = subprocess.Popen(  # noqa: ASYNC220 (it returns at once, and threads can wait for it)
         command, cwd=ROOT, env=more, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-        preexec_fn=give_descriptor, pass_fds=() if descriptor is None else (3,),
+        preexec_fn=prepare, pass_fds=() if descriptor is None else (3,),
     )  # fmt: skip
     try:
         yield Program(process, address)

@@ -460,3 +460,17 @@ async def test_figures_are_whole_while_an_owner_is_away(served: Served) -> None:
     await crash_owner(served, home_of(served, tubes[2]), away=5)
     assert home_of(served, tubes[2]) not in served.owners
     assert (await client.stats())["current-jobs-ready"] == 4
+
+
+async def test_pauses_and_tubes_of_idle_clients_survive_an_owner_restart(served: Served) -> None:
+    idle, other = await served.connect(), await served.connect()
+    await idle.use("empty")
+    await idle.watch("empty")
+    await idle.pause_tube("empty", 100)
+    await trio.sleep(40)
+    await crash_owner(served, home_of(served, "empty"))
+    stats = await other.stats_tube("empty")
+    assert (stats["current-using"], stats["current-watching"], stats["pause"]) == (1, 1, 100)
+    job = await idle.put(b"")
+    assert await outcome(idle.reserve(55)) is TubeTimedOut
+    assert (await idle.reserve(10)).id == job

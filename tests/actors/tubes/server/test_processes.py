@@ -16,7 +16,7 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeNotFound, TubeTimedOut
+from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeNotFound, TubeRefused, TubeTimedOut
 from actors.tubes._directory import claim_slot, look
 from actors.tubes._errors import DirectoryTaken
 from actors.tubes._line import Line
@@ -60,15 +60,17 @@ class Family:
 
     async def connect_to(self, name: str) -> TubeClient:
         """A client of this frontend."""
-        others: list[TubeClient] = []
-        with trio.fail_after(LONGEST):
-            while True:
+        children = children_of(self.program.process.pid)
+        others = [pid for other, pid in children.items() if other.startswith("frontend") and other != name]
+        for pid in others:
+            os.kill(pid, signal.SIGSTOP)
+        try:
+            with trio.fail_after(LONGEST):
                 client = await self.connect()
-                if (await client.stats())["pid"] == self.pid(name):
-                    break
-                others.append(client)  # the other one has much to do, and this one gets the next
-        for other in others:
-            await other.aclose()
+                assert (await client.stats())["pid"] == self.program.process.pid
+        finally:
+            for pid in others:
+                os.kill(pid, signal.SIGCONT)
         return client
 
     def names(self) -> list[str]:
@@ -80,8 +82,8 @@ class Family:
 
 
 @asynccontextmanager
-async def family(directory: Path, frontends: int = 1) -> AsyncIterator[Family]:
-    async with running("--slots", SLOTS, "--processes", frontends, "-b", directory, "-f0") as program:
+async def family(directory: Path, frontends: int = 1, *options: str) -> AsyncIterator[Family]:
+    async with running("--slots", SLOTS, "--processes", frontends, "-b", directory, "-f0", *options) as program:
         async with await program.connect() as client:
             await client.stats()
         server = Family(program, directory)
@@ -293,3 +295,31 @@ def meeting_place(owner: int) -> Path:
     lines = [line.split() for line in Path("/proc/net/unix").read_text().splitlines()]
     (folder,) = {Path(line[7]).parent for line in lines if len(line) > 7 and f"socket:[{line[6]}]" in sockets}
     return folder
+
+
+async def test_client_state_and_limits_survive_a_killed_owner(directory: Path) -> None:
+    async with family(directory, 1, "--max-memory", "2000", "--max-reserves", "1") as server:
+        one, two = server.names()
+        idle, other = await server.connect(), await server.connect()
+        await idle.use(one)
+        await idle.watch(one)
+        await idle.pause_tube(one, 1000)
+        await other.use(two)
+        job = await other.put(bytes(1000))
+        await other.pause_tube(two, 1000)
+        await other.pause_tube(two, 0)
+        for owner in ("owner-0", "owner-1"):
+            await server.kill(owner)
+        os.kill(server.pid("frontend-0"), signal.SIGUSR1)  # only the main process acts on it
+        stats = await other.stats_tube(one)
+        assert (stats["current-using"], stats["current-watching"], stats["pause"]) == (1, 1, 1000)
+        assert 800 < stats["pause-time-left"] < 1000
+        assert (await other.stats_tube(two))["pause"] == 0
+        with pytest.raises(TubeRefused, match="OUT_OF_MEMORY"):
+            await idle.put(bytes(1000))
+        await other.reserve_job(job)
+        await other.release(job)
+        assert (await other.peek_buried()).id == job
+        await other.delete(job)
+        await idle.put(bytes(1000))
+        assert await outcome(idle.reserve(0)) is TubeTimedOut

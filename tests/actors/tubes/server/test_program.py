@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from actors.cli._tubes import _settings, parser
 from actors.testing import eventually
 from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig
 
@@ -123,3 +124,34 @@ async def test_clients_that_vanish_while_they_wait_leave_their_jobs() -> None:
                 assert (await producer.stats_job(job))["reserves"] == 0
                 await producer.delete(job)
         assert await program.end() == (0, "")
+
+
+async def test_an_inherited_socket_file_is_kept(tmp_path: Path) -> None:
+    path = tmp_path / "tubes"
+    with socket.create_server(str(path), family=socket.AF_UNIX) as listener:
+        async with running(descriptor=listener.fileno(), address=f"unix:{path}") as program:
+            async with await program.connect() as client:
+                assert await client.put(b"") == 1
+            assert await program.end() == (0, "")
+    assert path.is_socket()
+
+
+async def test_beanstalkd_flags_are_accepted() -> None:
+    async with running("-VV", "-c", "-n", "-s", 1, "-z", 2**31) as program, await program.connect() as client:
+        await client.put(b"secret")
+        stats = await client.stats()
+        status, log = await program.end()
+    assert (status, stats["max-job-size"], stats["binlog-max-size"]) == (0, 2**30, 65536)
+    for expected in ("-c and -n are ignored", f"Listening on {program.address}", " connected", "Put(6 bytes)"):
+        assert expected in log
+    assert "secret" not in log
+
+
+@pytest.mark.parametrize(("flags", "sync"), [("", 0.05), ("-f0 -F", "never"), ("-F -f0", "always"), ("-F -f 9", 0.009)])
+def test_the_last_fsync_flag_wins(flags: str, sync: object) -> None:
+    assert _settings(parser().parse_args(flags.split())).sync == sync
+
+
+async def test_an_unknown_user_is_refused() -> None:
+    async with running("-u", "no-such-user") as program:
+        assert await program.ended() == (2, "tenure tubes: cannot run as user 'no-such-user': no such user\n")
