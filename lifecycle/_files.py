@@ -27,6 +27,7 @@ FileKind = Literal["file", "directory", "link", "other"]
 
 # macOS: fsync leaves the data in the cache of the drive, this call does not.
 _FULL_SYNC: Final[int | None] = getattr(fcntl, "F_FULLFSYNC", None)
+_ZERO_CHUNK: Final = 1 << 20
 # Without O_NONBLOCK the opening of a pipe would wait for its other end.
 _READ, _WRITE = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK, os.O_RDWR | os.O_CLOEXEC | os.O_NONBLOCK
 
@@ -273,8 +274,18 @@ class _LocalFile:
         os.ftruncate(self._descriptor, size)
 
     def preallocate(self, size: int) -> None:
-        if size > 0:
-            os.posix_fallocate(self._descriptor, 0, size)
+        if size <= 0:
+            return
+        if hasattr(os, "posix_fallocate"):
+            try:
+                os.posix_fallocate(self._descriptor, 0, size)
+                return
+            except OSError as error:
+                if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):  # musl and ZFS report these
+                    raise
+        # Write zeros, because ftruncate would make a sparse file and reserve nothing.
+        for offset in range(os.fstat(self._descriptor).st_size, size, _ZERO_CHUNK):
+            self.write(bytes(min(_ZERO_CHUNK, size - offset)), offset)
 
     def sync(self, *, data_only: bool = False) -> None:
         _sync(self._descriptor, data_only=data_only)
@@ -317,8 +328,14 @@ class _LocalFile:
 
 def _sync(descriptor: int, *, data_only: bool = False) -> None:
     if _FULL_SYNC is not None:
-        fcntl.fcntl(descriptor, _FULL_SYNC)
-    elif data_only:
+        try:
+            fcntl.fcntl(descriptor, _FULL_SYNC)
+        except OSError as error:
+            # Network file systems may lack the call. After a real I/O error, a retry could falsely succeed.
+            if error.errno not in (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL):
+                raise
+            os.fsync(descriptor)
+    elif data_only and hasattr(os, "fdatasync"):
         os.fdatasync(descriptor)
     else:
         os.fsync(descriptor)

@@ -218,3 +218,14 @@ def test_the_modes_of_new_files_are_what_the_umask_leaves(tmp_path: Path) -> Non
     finally:
         os.umask(old)
     assert stat.S_IMODE((tmp_path / "file").stat().st_mode) == 0o640
+
+
+def test_preallocate_and_sync_work_without_linux_calls(tmp_path, monkeypatch):
+    for name in ("posix_fallocate", "fdatasync"):
+        monkeypatch.delattr(os, name, raising=False)
+    with LocalFiles().create(tmp_path / "log", 0o600) as file:
+        file.write(b"kept", 0)
+        file.preallocate(2**20 + 100)
+        file.preallocate(2)
+        file.sync(data_only=True)
+    assert (tmp_path / "log").read_bytes() == b"kept".ljust(2**20 + 100, b"\0")
