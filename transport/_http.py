@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Protocol
 
 import trio
 
+from lifecycle import ContractViolation
+
 from ._admin_token import AdminToken
 from ._errors import AcceptFailed, ListenFailed, NotBound, SocketClosed
 from ._http_accept import AcceptPolicy
@@ -88,7 +90,9 @@ class HttpSurface:
 
     async def bind(self) -> None:
         """Read the token and listen. Raises `AdminTokenRefused` or `ListenFailed`, with nothing left open; may be
-        called again. A checkpoint; cancelling it leaves nothing open."""
+        called again, except while serving (`ContractViolation`). A checkpoint; cancelling it leaves nothing open."""
+        if self._listener is not None and not self._bound:  # serve() has taken the listener
+            raise ContractViolation(f"HTTP server {self._name!r} is already running")
         self.close()
         self._token = None if self._token_file is None else await AdminToken.read(self._token_file)
         host, port = self._settings.host, self._settings.port

@@ -6,7 +6,7 @@ import errno
 from typing import final
 
 MAX_FAILURES = 64
-"""Failures in a row after which a listener is given up."""
+"""Consecutive failures after which an unexpected error is fatal."""
 
 LEAST_PAUSE, MOST_PAUSE = 0.01, 1.0
 """Seconds before the next try; doubled at each failure in a row."""
@@ -20,6 +20,8 @@ _OF_THE_CONNECTION = frozenset(
     )
     if hasattr(errno, name)
 )  # fmt: skip
+# These pass when connections close. Giving up would disconnect the existing clients too.
+_EXHAUSTED = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
 # No later try can succeed.
 _FINAL = frozenset((errno.EBADF, errno.EINVAL, errno.ENOTSOCK, errno.EFAULT))
 
@@ -42,6 +44,6 @@ class AcceptPolicy:
         if error in _OF_THE_CONNECTION:
             return 0.0
         self.failures += 1
-        if error in _FINAL or self.failures >= MAX_FAILURES:
+        if error in _FINAL or (self.failures >= MAX_FAILURES and error not in _EXHAUSTED):
             return None
-        return min(MOST_PAUSE, LEAST_PAUSE * 2.0 ** (self.failures - 1))
+        return min(MOST_PAUSE, LEAST_PAUSE * 2.0 ** min(self.failures - 1, 16))

@@ -16,6 +16,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from actors.testing import eventually
+from lifecycle import ContractViolation
 from tests.transport._client import Reply, ask, connect, read_all, request, talk
 from transport import AcceptFailed, HttpSettings, HttpSettingsInvalid, HttpSurface, NotBound
 from transport._http_accept import AcceptPolicy
@@ -316,7 +317,7 @@ def test_any_bytes_on_a_connection_get_one_answer_and_harm_no_other(raws: list[b
 
 def test_the_pause_doubles_from_10_ms_to_a_second_and_64_failures_in_a_row_are_the_end() -> None:
     policy = AcceptPolicy()
-    pauses = [policy.failed(errno.EMFILE) for _ in range(64)]
+    pauses = [policy.failed(errno.EIO) for _ in range(64)]
     assert pauses[:8] == [0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.0]
     assert pauses[8:63] == [1.0] * 55
     assert pauses[63] is None
@@ -353,7 +354,7 @@ class BadListener:
         return None
 
 
-@pytest.mark.parametrize(("errors", "seconds", "failures"), [([errno.EMFILE] * 64, 57.27, 64), ([errno.EBADF], 0, 1)])
+@pytest.mark.parametrize(("errors", "seconds", "failures"), [([errno.EIO] * 64, 57.27, 64), ([errno.EBADF], 0, 1)])
 async def test_a_listener_beyond_help_fails_the_server(
     autojump_clock: trio.testing.MockClock, errors: list[int], seconds: float, failures: int
 ) -> None:
@@ -421,3 +422,17 @@ def test_an_address_may_be_of_the_sixth_version() -> None:
     found = HttpSettings.at("[::1]:8080")
     assert (found.host, found.port, found.loopback) == ("::1", 8080, True)
     assert not HttpSettings.at("0.0.0.0:1").loopback
+
+
+def test_descriptor_exhaustion_never_ends_a_listener():
+    policy = AcceptPolicy()
+    assert [policy.failed(errno.EMFILE) for _ in range(2000)][7:] == [1.0] * 1993
+
+
+async def test_second_run_is_refused_and_the_first_keeps_serving(nursery):
+    server = HttpSurface(pages=PAGES)
+    nursery.start_soon(server.run)
+    await eventually(lambda: server.address)
+    with pytest.raises(ContractViolation, match="already running"):
+        await server.run()
+    assert (await ask(server, "GET", "/ok")).status == 200
