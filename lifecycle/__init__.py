@@ -142,6 +142,7 @@ __all__ = [
     "MetadataTargets",
     "MetadataTargetsFull",
     "MetadataTargetsStats",
+    "MetadataUnreadable",
     "MetadataWaitersFull",
     "MetadataWrite",
     "MetadataWriteFailed",
@@ -404,6 +405,7 @@ if TYPE_CHECKING:
         MetadataRequestInvalid,
         MetadataTargetsFull,
         MetadataTargetTaken,
+        MetadataUnreadable,
         MetadataWaitersFull,
         MetadataWriteFailed,
     )
@@ -538,7 +540,7 @@ else:
             "FenceReason FenceStands GenerationConflict GenerationsExhausted MetadataAlreadyRunning "
             "MetadataBytesExceeded MetadataClosed MetadataCommitUnknown MetadataDeadlineExceeded "
             "MetadataFenced MetadataQueueFull MetadataRequestInvalid MetadataTargetTaken MetadataTargetsFull "
-            "MetadataWaitersFull MetadataWriteFailed"
+            "MetadataUnreadable MetadataWaitersFull MetadataWriteFailed"
         ),
         "_metadata_receipt": "MetadataReceipt",
         "_metadata_store": "FileStore MetadataStore",

@@ -152,14 +152,14 @@ class MetadataTargetTaken(OperationalError):
 
 
 class MetadataAlreadyRunning(ContractViolation):
-    """`run` was called while another call of it runs. `writer` is its name."""
+    """`start` or `run` was called on a writer that is already running. `writer` is its name."""
 
     def __init__(self, writer: str) -> None:
         super().__init__(writer)
         self.writer = writer
 
     def __str__(self) -> str:
-        return f"metadata writer {self.writer!r} is running already: one run() at a time"
+        return f"metadata writer {self.writer!r} is already running: call start() or run() only once"
 
 
 class MetadataFenced(OperationalError):
@@ -174,6 +174,21 @@ class MetadataFenced(OperationalError):
         return (
             f"{self.resource!r} is fenced: whether generation {self.generation} was committed is unknown; "
             "await clear_fence(), which reads the target again"
+        )
+
+
+class MetadataUnreadable(OperationalError):
+    """A write was refused because `load` could not read the file of `resource`. `problem` names its error."""
+
+    def __init__(self, resource: str, problem: str) -> None:
+        super().__init__(resource, problem)
+        self.resource = resource
+        self.problem = problem
+
+    def __str__(self) -> str:
+        return (
+            f"Refusing to overwrite {self.resource!r}: its file could not be loaded ({self.problem}). "
+            "Repair or move the file and call load() again, or call allow_overwrite() to discard it."
         )
 
 

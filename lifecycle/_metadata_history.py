@@ -31,7 +31,7 @@ class History:
 
     __slots__ = (
         "closed", "digest", "durable", "fence", "highest", "in_flight", "last", "owner", "path", "queued", "reads",
-        "resource", "target",
+        "resource", "target", "unreadable",
     )  # fmt: skip
 
     def __init__(self, resource: str, target: Path, path: Path, owner: Owner) -> None:
@@ -54,6 +54,8 @@ class History:
         """The newest generation that is durable or pending: only a newer one needs a write."""
         self.fence: dict[int, bytes] = {}
         """The generations of which it is unknown whether they were committed, with their digests."""
+        self.unreadable: str | None = None
+        """The name of the error with which the last load failed. Writes are refused while it is set."""
         self.reads: int = 0
         """Reads of the target that are going on."""
 
@@ -70,7 +72,7 @@ class History:
     @property
     def empty(self) -> bool:
         """Whether there is nothing to be remembered: nothing durable, nothing pending, nothing unknown."""
-        return self.durable is None and not self.fence and not self.working
+        return self.durable is None and not self.fence and not self.unreadable and not self.working
 
     def handed_to(self, owner: Owner) -> History:
         """What a successor goes on with. The one before it keeps an object of its own, in which nothing happens."""
@@ -78,6 +80,7 @@ class History:
         history.durable, history.digest, history.last = self.durable, self.digest, self.last
         history.highest = self.highest
         history.fence = self.fence.copy()
+        history.unreadable = self.unreadable
         return history
 
     def confirm(self, generation: int, digest: bytes, slot: Slot) -> None:

@@ -22,6 +22,7 @@ from ._metadata_errors import (
     MetadataFenced,
     MetadataQueueFull,
     MetadataRequestInvalid,
+    MetadataUnreadable,
 )
 from ._metadata_history import digest_of
 from ._metadata_receipt import MetadataReceipt
@@ -95,6 +96,8 @@ class MetadataQueue:
             if isinstance(found, TargetConflict):
                 return found
             history = found
+        if history.unreadable:
+            raise MetadataUnreadable(resource, history.unreadable)
         size = len(data)
         slot = history.queued
         if slot is not None and generation > slot.generation and not history.fence:
@@ -312,7 +315,7 @@ class MetadataQueue:
             return "admission_open"
         if history.working:
             return "work_in_progress"
-        if history.fence:
+        if history.fence or history.unreadable:
             return "reconciliation_required"
         self.targets.forget_(history)
         self.known.pop(resource, None)

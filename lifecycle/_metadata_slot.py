@@ -11,6 +11,7 @@ heir fails too, they are told the first failure, so that a broken disk cannot ke
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, final
 
@@ -19,6 +20,8 @@ from ._metadata_errors import MetadataWaitersFull
 if TYPE_CHECKING:
     from ._metadata_types import MetadataOutcome
     from ._permit import Permit
+
+_log = logging.getLogger("tenure.lifecycle")
 
 Tell = Callable[["MetadataOutcome"], object]
 
@@ -124,4 +127,7 @@ class Slot:
                 outcome = self.outcome(generation)
                 if outcome is not None and watchers.pop(token, None) is not None:
                     self.desk.waiters -= 1
-                    tell(outcome)
+                    try:
+                        tell(outcome)
+                    except Exception:  # the other waiters and the writer must go on
+                        _log.exception("receipt callback for metadata resource %r failed", self.resource)

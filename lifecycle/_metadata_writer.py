@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from functools import partial
 from math import inf
@@ -9,15 +10,22 @@ from typing import TYPE_CHECKING, Protocol, TypeVar, TypeVarTuple, final
 
 import trio
 
-from ._files_errors import EnvelopeCorrupt
+from ._errors import FormatTooNew
+from ._files_errors import EnvelopeCorrupt, EnvelopeUnreadable
 from ._lane_draining import DrainingLane
-from ._metadata_errors import FenceReason, FenceStands, MetadataAlreadyRunning, MetadataDeadlineExceeded
+from ._metadata_errors import (
+    FenceReason,
+    FenceStands,
+    MetadataAlreadyRunning,
+    MetadataDeadlineExceeded,
+    MetadataUnreadable,
+)
 from ._metadata_history import digest_of
 from ._metadata_job import Job
 from ._metadata_queue import NEVER_BEGUN, MetadataQueue
 from ._metadata_reading import begin_clearing, begin_load, clear, end_read, loaded
 from ._metadata_store import FileStore
-from ._metadata_types import FailedBeforeCommit, MetadataSettings, MetadataShutdown
+from ._metadata_types import Durable, FailedBeforeCommit, MetadataSettings, MetadataShutdown
 from ._metadata_view import resources, snapshot
 from ._task import WatchedTask
 
@@ -32,12 +40,21 @@ if TYPE_CHECKING:
     from ._metadata_receipt import MetadataReceipt
     from ._metadata_store import MetadataStore
     from ._metadata_targets import MetadataTargets
-    from ._metadata_types import LoadedMetadata, MetadataSnapshot, MetadataWrite, Retirement, TargetConflict
+    from ._metadata_types import (
+        LoadedMetadata,
+        MetadataOutcome,
+        MetadataSnapshot,
+        MetadataWrite,
+        Retirement,
+        TargetConflict,
+    )
     from ._outcomes import Outcome
     from ._task import TaskHandle
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
+
+_log = logging.getLogger("tenure.lifecycle")
 
 
 class RunBlocking(Protocol):
@@ -143,7 +160,8 @@ class MetadataWriter:
         belongs to another resource or writer. Whatever is raised was not admitted and has changed nothing:
         `MetadataDeadlineExceeded` (`deadline` is a time on Trio's clock), `MetadataClosed`, `MetadataRequestInvalid`,
         `GenerationConflict` (the same generation with another content), `MetadataFenced`, `MetadataQueueFull` (never
-        for a content that replaces a queued one), `MetadataBytesExceeded`, `MetadataTargetsFull`, or `BudgetExhausted`.
+        for a content that replaces a queued one), `MetadataBytesExceeded`, `MetadataTargetsFull`, `BudgetExhausted`,
+        or `MetadataUnreadable` (after a failed `load`).
         """
         if deadline != inf and self._clock() >= deadline:
             raise MetadataDeadlineExceeded(request.resource, "submit")
@@ -175,6 +193,9 @@ class MetadataWriter:
         if self._running:
             raise MetadataAlreadyRunning(self.name)
         self._running = True
+        await self._run_workers()
+
+    async def _run_workers(self) -> None:
         try:
             async with trio.open_nursery() as nursery:
                 for _ in range(self._queue.settings.max_concurrent_writes):
@@ -184,13 +205,18 @@ class MetadataWriter:
 
     def start(self, group: TaskGroup) -> TaskHandle[None]:
         """Run as a service of `group`. Sync. When the group is told to stop, nothing more is admitted and what was
-        accepted is written; what has not begun at its deadline fails. Raises when the group's gate is closed."""
-        handle = group.launch(WatchedTask(self.name, group, "service", self._served), self.run)
+        accepted is written; what has not begun at its deadline fails. Raises when the group's gate is closed,
+        and `MetadataAlreadyRunning` if the writer is running."""
+        if self._running:
+            raise MetadataAlreadyRunning(self.name)
+        handle = group.launch(WatchedTask(self.name, group, "service", self._served), self._run_workers)
+        self._running = True
         self._follows = group.at_stop(self.stop_admission)
         return handle
 
     def _served(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:
         # Also for a task that was cancelled before its first step: nobody else ends what was accepted.
+        self._running = False
         self.give_up()
         self._follows()
         return outcome
@@ -206,6 +232,10 @@ class MetadataWriter:
                 await self._write(work)
 
     async def _write(self, work: Work) -> None:
+        if work.history.unreadable:  # queued before the load failed
+            error = MetadataUnreadable(work.history.resource, work.history.unreadable)
+            self._record(work, FailedBeforeCommit(work.slot.generation, NEVER_BEGUN, error))
+            return
         job = Job(work, self._store)
         refusal: Exception | None = None
         try:
@@ -216,7 +246,7 @@ class MetadataWriter:
             self._leave(job, lambda: self._queue.withdraw(work))
             raise
         outcome = FailedBeforeCommit(work.slot.generation, NEVER_BEGUN, refusal)
-        self._leave(job, lambda: self._queue.settle(work, outcome))
+        self._leave(job, lambda: self._record(work, outcome))
 
     def _leave(self, job: Job, withdrawn: Callable[[], None]) -> None:
         """Nobody waits for the job's thread any more."""
@@ -234,7 +264,13 @@ class MetadataWriter:
             pass  # the program has ended; nobody is left to be told
 
     def _settle(self, job: Job) -> None:
-        self._queue.settle(job.work, job.outcome(), job.digest)
+        self._record(job.work, job.outcome(), job.digest)
+
+    def _record(self, work: Work, outcome: MetadataOutcome, digest: bytes = b"") -> None:
+        if not isinstance(outcome, Durable):  # the submitter may never look at its receipt
+            text = "metadata writer %s: writing %r failed (%s)"
+            _log.warning(text, self.name, work.history.resource, outcome.step, exc_info=outcome.cause)
+        self._queue.settle(work, outcome, digest)
 
     # -- reading
 
@@ -245,17 +281,43 @@ class MetadataWriter:
         not written again. While something is pending for the resource it only reads. Raises `EnvelopeCorrupt`,
         `EnvelopeUnreadable`, `FormatTooNew`, `MetadataTargetTaken`, `MetadataTargetsFull`, `MetadataClosed`.
         A checkpoint; cancelling ends only the wait.
+
+        If the file cannot be read, submissions raise `MetadataUnreadable` until a later `load` succeeds or
+        `allow_overwrite` is called.
         """
         history = begin_load(self._queue, resource, target)
         try:
             found = await self._run_blocking(_read, self._store, history.path)
+            history.unreadable = None
             if found is None:
                 return None
             content, digest = found
             loaded(self._queue, history, content.generation, digest)
             return content
+        except BaseException as exc:
+            # A timeout or a full lane says nothing about the file, so it matters only if the content is unknown.
+            if isinstance(exc, (EnvelopeCorrupt, EnvelopeUnreadable, FormatTooNew)) or not history.highest:
+                history.unreadable = type(exc).__name__
+            raise
         finally:
             end_read(self._queue, history)
+
+    def allow_overwrite(self, resource: str) -> bool:
+        """Let the next submission replace a file that `load` could not read, discarding its content. Sync.
+
+        Returns False if writes to `resource` were not blocked by a failed load.
+        """
+        history = self.targets.get_(resource)
+        if history is None or not history.unreadable:
+            return False
+        history.unreadable = None
+        # What was durable before may be gone, so resubmitting that generation must write it again.
+        self.targets.last_generation = max(self.targets.last_generation, history.highest)
+        history.durable, history.digest, history.last = None, b"", None
+        history.refresh()
+        if history.owner is self._queue:
+            self._queue.tidy(history)
+        return True
 
     async def clear_fence(self, resource: str) -> int | None:
         """Read the target of a fenced resource again, after a successful sync of its directory, and take it from there:

@@ -62,11 +62,13 @@ async def test_a_load_beside_pending_work_only_reads() -> None:
         assert await receipt.durable() == 1
 
 
-async def test_a_load_of_a_damaged_file_says_so_and_leaves_no_trace(tmp_path: Path) -> None:
+async def test_failed_load_is_remembered_until_overwriting_is_allowed(tmp_path: Path) -> None:
     (tmp_path / "state").write_bytes(b"no envelope")
     one = writer(FileStore())
     with pytest.raises(EnvelopeCorrupt):
         await one.load("state", tmp_path / "state")
+        (blocked,) = one.snapshot().resources
+        assert one.allow_overwrite(blocked.resource)
     assert one.targets.stats().retained == 0
     one.stop_admission()
     with pytest.raises(MetadataClosed):
