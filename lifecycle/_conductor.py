@@ -259,7 +259,11 @@ class Conductor:
                     cancelled: BaseException | None = None
                     try:
                         with self._body.scope:
-                            yield self.context
+                            try:
+                                yield self.context
+                            except BaseException as exc:
+                                self.tree.task_cancelled(self.root, exc)
+                                raise
                     except BaseException as exc:  # noqa: ASYNC103 (its parts are raised below, after the shutdown)
                         cancelled = self._body_raised(exc)
                     self._body_left()
@@ -423,6 +427,8 @@ class Conductor:
         notes += [f"task {path} failed: {exc!r}" for path, exc in zip(self._failed_paths, self._failures, strict=True)]
         if self._failed > len(self._failures):
             notes.append(f"{self._failed - len(self._failures)} more tasks failed; they are in the log")
+        if self.tree.interrupted_errors:
+            notes.append(f"tasks cancelled while handling an exception (see the log): {self.tree.interrupted_errors}")
         if self.tree.closed_component_requests:
             notes.append(f"{self.tree.closed_component_requests} components were asked of parents that were closed")
         return notes

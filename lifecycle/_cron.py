@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, tzinfo
+from itertools import islice, pairwise, takewhile
 from typing import ClassVar
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
@@ -50,8 +51,8 @@ class Cron:
     would have to wait for more than three hours (a minute for jobs that follow real time): then the schedule goes on
     from the new time. Steps are noticed within 30 seconds.
 
-    `jitter` lets each run start up to so many seconds after its tick. Raises `InvalidSchedule`, and `CronUnavailable`
-    where the package `cronsim` (extra `cron`) is not installed.
+    `jitter` delays each run by up to that many seconds, and must not exceed the shortest interval between two ticks.
+    Raises `InvalidSchedule`, and `CronUnavailable` if the package `cronsim` (extra `cron`) is not installed.
     """
 
     expression: str
@@ -70,8 +71,13 @@ class Cron:
         object.__setattr__(self, "_tz", _zone(self.zone))
         if next(_matches(self.expression, datetime(2000, 1, 1)), None) is None:
             raise InvalidSchedule("Cron", "the expression matches no time at all")
-        time_of_day = self.expression.split()[:-3]
+        time_of_day = self.expression.split()[-5:-3]  # minute and hour
         object.__setattr__(self, "_fixed", not any(field.startswith("*") for field in time_of_day))
+        if self.jitter > 1 and self.jitter > (interval := _shortest_interval(self.expression)):
+            problem = (
+                f"jitter must not exceed the shortest interval between ticks, {interval:g} s (got {self.jitter:g})"
+            )
+            raise InvalidSchedule("Cron", problem)
 
     def look(self, last: Last, now: Now, name: str, active: int) -> Look:
         """See `Look`."""
@@ -161,6 +167,28 @@ def _matches(expression: object, since: datetime) -> Iterator[datetime]:
     except CronSimError as exc:
         # What is wrong is one of a few fixed texts: the name of a field, or that their number is not 5 or 6.
         raise InvalidSchedule("Cron", f"the expression was not understood: {str(exc).lower()}") from exc
+
+
+def _shortest_interval(expression: str) -> float:
+    """Return the fewest seconds between two consecutive ticks, ignoring daylight saving time.
+
+    Each field is expanded alone, because a day can have 86,400 ticks. Dates are sampled over their first 400 matches.
+    """
+    second, minute, hour, *date = ["0", *expression.split()][-6:]
+    start = datetime(2000, 1, 1)
+    shortest = math.inf
+    span = 0.0  # from the first to the last tick that the smaller fields produce
+    for part, cycle in (
+        (f"{second} * * * * *", 60.0),
+        (f"{minute} * * * *", 3600.0),
+        (f"0 {hour} * * *", 86400.0),
+        (f"0 0 {' '.join(date)}", 28 * 365.25 * 86400),  # the calendar repeats after 28 years
+    ):
+        times = ((match - start).total_seconds() for match in islice(_matches(part, start - SECOND), 400))
+        offsets = list(takewhile(cycle.__gt__, times)) or [0.0]
+        shortest = min([shortest, *(later - earlier - span for earlier, later in pairwise(offsets))])
+        span += offsets[-1] - offsets[0]
+    return shortest
 
 
 # -- local time. Instants are in UTC; local times have no zone.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from math import inf, isnan
 
@@ -12,6 +13,8 @@ RESERVE_MOST = 1.0
 
 RESERVE_SHARE = 0.1
 """Share of the time given that is kept for clean-up, at most."""
+
+_log = logging.getLogger("tenure.lifecycle")
 
 
 def reserve(within: float) -> float:
@@ -110,7 +113,7 @@ class ShutdownDeadline:
     def subscribe(self, callback: Callable[[], object]) -> Callable[[], None]:
         """Call `callback` after each move, with both values in place; returns the function that ends this.
 
-        Callbacks run in the order of subscription inside the call that moved the deadline, and must not raise.
+        Callbacks run in the order of subscription inside the call that moved the deadline. Their exceptions are logged.
         """
         token = self._next
         self._next += 1
@@ -129,7 +132,10 @@ class ShutdownDeadline:
         self._work = work
         self._end = end
         for callback in tuple(self._subscribers.values()):
-            callback()
+            try:
+                callback()
+            except Exception:  # the remaining subscribers enforce the deadline
+                _log.exception("shutdown deadline subscriber %r failed", callback)
         return True
 
     def __repr__(self) -> str:

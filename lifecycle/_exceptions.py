@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE
 from typing import cast
 
 import trio
@@ -27,3 +28,21 @@ def leaves(exc: BaseException) -> list[BaseException]:
         else:
             found.append(item)
     return found
+
+
+def interrupted_error(cancelled: BaseException) -> Exception | None:
+    """Return the exception that was being handled when `cancelled` was raised, if any.
+
+    Cancelling an `await` in a `finally` or `except` block replaces that exception, and Trio then discards both.
+    """
+    for leaf in leaves(cancelled):
+        error = leaf.__context__ if isinstance(leaf, trio.Cancelled) else None
+        while isinstance(error, trio.Cancelled):
+            error = error.__context__
+        if isinstance(error, Exception) and not isinstance(error, trio.WouldBlock) and error.__traceback__:
+            handler = error.__traceback__.tb_frame
+            # Skip Trio's own control flow, and an exception that the caller of trio.run() is handling.
+            in_task = handler.f_code.co_flags & (CO_COROUTINE | CO_ASYNC_GENERATOR)
+            if in_task and not handler.f_globals.get("__name__", "").startswith("trio."):
+                return error
+    return None

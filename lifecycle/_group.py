@@ -20,11 +20,11 @@ import trio
 from ._crew import Crew
 from ._deadline import ShutdownDeadline
 from ._ended import Ended
-from ._errors import GroupClosed, GroupPoisoned
+from ._errors import ContractViolation, GroupClosed, GroupPoisoned
 from ._group_report import build_report
 from ._logs import place
 from ._outcomes import Outcome, Outcomes
-from ._task import CancellableTask, GroupTask, StopMode, TaskHandle, TaskKind, TaskRecord
+from ._task import CancellableTask, GroupTask, StopMode, TaskHandle, TaskKind, TaskRecord, enclosing_tasks
 from ._until import scope_until
 
 if TYPE_CHECKING:
@@ -419,7 +419,8 @@ class TaskGroup:
     def at_stop(self, callback: Callable[[], object]) -> Callable[[], None]:
         """Call `callback` once, in the call that tells this group to stop; at once if it has been told already.
 
-        Returns the function that takes it back. The callback must not raise.
+        Returns the function that takes it back. An exception from a deferred callback fails the group like one from a
+        task, and does not interrupt the shutdown.
         """
         if self.stop_requested:
             callback()
@@ -494,13 +495,34 @@ class TaskGroup:
                 for token in list(callbacks):
                     callback = callbacks.pop(token, None)  # one may have taken back another
                     if callback is not None:
-                        callback()
+                        try:
+                            callback()
+                        except Exception as exc:
+                            self.ended.counts.add("panicked")
+                            self.poison(TaskRecord(f"at_stop:{name_of(callback)}", self), exc)
+
+    def _refuse_wait_from_inside(self, call: str) -> None:
+        """Raise if the group cannot end until the current task does."""
+        tasks = set(enclosing_tasks())
+        if self._nursery is not None and not any(task.parent_nursery is self._nursery for task in tasks):
+            return  # the usual case, decided without visiting the members
+        for group in self.walk():
+            for record in group._members:
+                if record.task in tasks and not record.cancelled_by_stop_:
+                    raise ContractViolation(
+                        f"Deadlock: task {record.path!r} called {call}() on group {self.path!r}, which contains it. "
+                        "Use close() to stop the group without waiting."
+                    )
 
     async def wait_over(self) -> None:
-        """Wait until the group is over. A checkpoint; cancelling it cancels only the wait."""
+        """Wait until the group is over. A checkpoint; cancelling it cancels only the wait.
+
+        Raises `ContractViolation` in a task that the group would wait for.
+        """
         if self._over:
             await trio.lowlevel.checkpoint()
         else:
+            self._refuse_wait_from_inside("wait_over")
             if self._empty is None:
                 self._empty = trio.Event()
             await self._empty.wait()
@@ -510,10 +532,13 @@ class TaskGroup:
 
         Returns the report, with what still runs at the end in it. A second call returns the same report. Cancelling
         the call cancels only the wait: the subtree stays told to stop, and a further call resumes.
+
+        Raises `ContractViolation`, and stops nothing, in a task that the group would wait for. Use `close` there.
         """
         if self._report is not None:
             await trio.lowlevel.checkpoint()
             return self._report
+        self._refuse_wait_from_inside("shutdown")
         deadline = self.freeze(within, reason)
         self.close(mode)
         await self._wait_until(deadline, lambda: deadline.work)

@@ -112,7 +112,8 @@ class Lane:
 
         The call is made in the runtime's program, by a task of this scope. Raises `LanesGone` when that program does
         not run, `LaneCallCancelled` when the scope is cancelled meanwhile, `LaneMisused` inside a Trio program, whose
-        loop it would block, and otherwise what `run` raises.
+        loop it would block, and otherwise what `run` raises. A call from a lane's own closure also raises
+        `LaneMisused` if it could never get a slot.
         """
         if trio.lowlevel.in_trio_run():
             raise LaneMisused(self.name, "call_from_thread() would block the loop of a Trio program: await run() there")

@@ -5,13 +5,14 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from contextvars import copy_context
+from contextvars import ContextVar, copy_context
 from copy import copy
 from math import isnan
 from types import CoroutineType
 from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, cast, final
 
 import trio
+from outcome import Error
 
 from ._lane_admission import LaneTicket
 from ._lane_errors import LaneMisused, LongRunningRefused
@@ -33,11 +34,25 @@ Ts = TypeVarTuple("Ts")
 
 _log = logging.getLogger("tenure.lifecycle")
 
+_current_call: ContextVar[Call[object] | None] = ContextVar("tenure_lane_call", default=None)
+
+
+def _blocked_caller() -> Call[object] | None:
+    """Return the lane call whose closure is waiting for the code that runs now, if any."""
+    call = _current_call.get()
+    if call is None or call.returned:
+        return None
+    if call.thread == threading.get_ident():
+        return call
+    # trio.from_thread.run() uses a system task. Other tasks only inherit the variable and do not block the closure.
+    nursery = trio.lowlevel.current_task().parent_nursery if trio.lowlevel.in_trio_task() else None
+    return call if nursery is not None and nursery.parent_task is trio.lowlevel.current_root_task() else None
+
 
 class CallPlan:
     """How one call is to be made. Constructing one checks the times, which are in seconds."""
 
-    __slots__ = ("deadline", "kind", "name", "queue_timeout", "task_timeout")
+    __slots__ = ("caller", "deadline", "kind", "name", "queue_timeout", "task_timeout")
 
     def __init__(
         self,
@@ -54,6 +69,7 @@ class CallPlan:
         self.queue_timeout: float = policy.queue_timeout if queue_timeout is None else queue_timeout
         self.task_timeout: float = policy.task_timeout if task_timeout is None else task_timeout
         self.deadline: float = deadline
+        self.caller: Call[object] | None = _blocked_caller()
         if not (self.queue_timeout > 0 and self.task_timeout > 0) or isnan(deadline):
             raise LaneMisused(board.name, "a time-out must be above 0 seconds, and a deadline must be a number")
 
@@ -94,8 +110,10 @@ class Call(LaneTicket, Generic[T]):
         "detail",
         "id",
         "kind",
+        "late_failure",
         "leased",
         "name",
+        "nested",
         "over",
         "pool",
         "refused",
@@ -151,6 +169,10 @@ class Call(LaneTicket, Generic[T]):
         self.result: Outcome[T] | None = None
         self.detail: tuple[str, ...] = ()
         """Where the work is, if it is in no thread."""
+        self.nested: Call[object] | None = None
+        """The latest lane call that this closure has made, for deadlock detection."""
+        self.late_failure: bool = False
+        """Whether the closure raised after its caller had stopped waiting."""
         self._context = copy_context()
         self._work: tuple[Callable[..., T], tuple[object, ...]] | None = (fn, args)
 
@@ -162,23 +184,28 @@ class Call(LaneTicket, Generic[T]):
         assert self._work is not None, "a call works once"
         fn, args = self._work
         self._work = None
+        previous = self._context.run(_current_call.set, cast("Call[object]", self))
         try:
             result = self._context.run(fn, *args)
         except BaseException as exc:  # noqa: ASYNC103 (no Cancelled comes up in a thread)
             if self.state != "timed_out_still_running":
                 raise
             # Its frames hold what the closure was given, and nobody is there to take it.
-            _log.warning(
-                "lane %s: %s failed after its caller had stopped waiting", self.board.name, self.name, exc_info=exc
-            )
+            self._log_late_failure(exc)
             return None  # type: ignore[return-value]  # noqa: ASYNC104 (to nobody)
         finally:
             del fn, args
+            self._context.run(_current_call.reset, previous)
             self.returned = True
         if isinstance(result, CoroutineType):
             result.close()
             raise TypeError(f"lane {self.board.name!r} runs blocking functions, and {self.name!r} is an async one")
         return result
+
+    def _log_late_failure(self, error: BaseException) -> None:
+        self.late_failure = True
+        text = "lane %s: %s failed after its caller had stopped waiting"
+        _log.warning(text, self.board.name, self.name, exc_info=error)
 
     def deliver(self, result: Outcome[T]) -> None:
         """The closure has returned: tell the loop, if there is one still."""
@@ -210,6 +237,9 @@ class Call(LaneTicket, Generic[T]):
         task, self.task = self.task, None
         result, self.result = self.result, None
         if task is None:
+            if isinstance(result, Error):  # the caller was cancelled between the failure and its delivery
+                self._log_late_failure(result.error)
+            self.board.failed += self.late_failure
             del result
             self.pool.let_go(self)
         else:
@@ -224,6 +254,7 @@ class Call(LaneTicket, Generic[T]):
     def drop(self) -> None:
         """Forget the closure and what it was given: it will not run."""
         self._work = None
+        self.nested = None
 
     # -- for people
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, TypeVar, final
+from typing import TYPE_CHECKING, TypeVar, cast, final
 
 import trio
 
 from ._lane_admission import LaneAdmission, LaneRule, LaneTicket
 from ._lane_call import Call
-from ._lane_errors import LaneClosed, LaneFull, LaneQueueTimedOut, LaneTaskTimedOut
+from ._lane_errors import LaneClosed, LaneFull, LaneMisused, LaneQueueTimedOut, LaneTaskTimedOut
 from ._schedule_snapshot import Durations
 
 if TYPE_CHECKING:
@@ -144,7 +144,7 @@ class LanePool:
 
     def enter(self, call: Call[T], scope: TaskGroup | None, plan: CallPlan) -> bool:
         """Take in a call: True if it holds a slot at once, False if it has to wait for one. Raises `LaneFull`,
-        `LaneClosed` or `LaneQueueTimedOut`."""
+        `LaneClosed`, `LaneQueueTimedOut`, or `LaneMisused` for a nested call that would deadlock."""
         if self._is_closed_to(scope):
             call.board.rejected += 1
             raise self._closed(call, scope)
@@ -159,6 +159,16 @@ class LanePool:
         self.calls[call] = None  # type: ignore[index]
         if self.registry is not None:
             self.registry[self] = None
+        if plan.caller is not None:
+            plan.caller.nested = cast("Call[object]", call)
+            if _is_deadlocked(plan.caller.nested):
+                self.let_go(call)
+                call.board.rejected += 1
+                raise LaneMisused(
+                    call.board.name,
+                    f"deadlock: {plan.caller.name!r} called {call.name!r} from inside a lane, and every slot it could "
+                    "use is held by a closure that is itself waiting for a slot. Call the function directly.",
+                )
         if place == "holding":
             call.board.unqueued += 1
             return True
@@ -287,3 +297,24 @@ class LanePool:
     def count(self, choose: Callable[[Call[object]], bool]) -> int:
         """How many calls that have not returned are like that."""
         return sum(1 for call in tuple(self.calls) if not call.returned and choose(call))
+
+
+def _is_deadlocked(first: Call[object]) -> bool:
+    """Return whether nothing that `first` waits for, directly or indirectly, can make progress."""
+    seen, todo = {first}, [first]
+    while todo:
+        call = todo.pop()
+        if call.over:
+            return False
+        if call.place == "holding":
+            if call.nested is None or call.nested.state == "timed_out_still_running":
+                return False
+            blockers = {call.nested}
+        else:
+            share = call.pool.admission.shares[call.lane]
+            any_lane = share.running < share.limit  # below its own limit, it lacks only shared capacity
+            holders = (other for other in tuple(call.pool.calls) if other.place == "holding")
+            blockers = {other for other in holders if any_lane or other.lane == call.lane}
+        todo.extend(blockers - seen)
+        seen |= blockers
+    return True

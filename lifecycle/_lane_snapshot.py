@@ -56,7 +56,7 @@ class LaneSnapshot:
     """Calls refused at once: the queue was full, the scope closed, the deadline past, the kind long-running."""
     completed: int
     failed: int
-    """Closures that raised an exception for their caller."""
+    """Closures that raised an exception, including those whose caller had stopped waiting."""
     timed_out_queued: int
     """Calls whose time ended before they could start."""
     timed_out_running: int

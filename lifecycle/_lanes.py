@@ -107,10 +107,12 @@ class Lanes:
         )
 
     def _pools(self) -> tuple[LanePool, ...]:
-        if self._isolated:
-            for pool in [pool for pool in self._isolated if pool.stopped and not pool.calls]:
-                del self._isolated[pool]
+        self._drop_stopped_pools()
         return (self._pool, *self._isolated)
+
+    def _drop_stopped_pools(self) -> None:
+        for pool in [pool for pool in self._isolated if pool.stopped and not pool.calls]:
+            del self._isolated[pool]
 
     # -- for lane sets
 
@@ -121,6 +123,7 @@ class Lanes:
     def isolated(self, scope: TaskGroup, name: str, policy: LanePolicy) -> IsolatedLane:
         """See `LaneSet.isolated`."""
         scope.check_open()
+        self._drop_stopped_pools()
         lane = IsolatedLane(policy, scope, name)
         self._isolated[lane.pool] = None
         lane.pool.registry = self._isolated
@@ -129,6 +132,7 @@ class Lanes:
     def processes(self, scope: TaskGroup, name: str, policy: LanePolicy, max_bytes: int) -> ProcessLane:
         """See `LaneSet.processes`."""
         scope.check_open()
+        self._drop_stopped_pools()
         lane = ProcessLane(policy, scope, name, max_bytes)
         self._isolated[lane.pool] = None
         lane.pool.registry = self._isolated

@@ -15,7 +15,7 @@ import trio
 
 from ._errors import ContractViolation, ObserverRefused, OperationBound, OperationClosed
 from ._logs import place
-from ._task import StopMode, TaskHandle, TaskKind
+from ._task import StopMode, TaskHandle, TaskKind, enclosing_tasks
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -101,6 +101,10 @@ class _OperationHandle(TaskHandle[T]):
         if mode == "kill" or not self._draining:
             self._scope.cancel()
         return None
+
+    @property
+    def cancelled_by_stop_(self) -> bool:
+        return not self._draining
 
     def end_operation(self) -> None:
         """The operation was cancelled."""
@@ -279,6 +283,8 @@ class Operation:
         state = self._state
         if not state.active:
             await trio.lowlevel.checkpoint()
+        elif not state.cancelled and not set(enclosing_tasks()).isdisjoint(each.task for each in state.active):
+            raise ContractViolation(f"Deadlock: a task cannot wait for its own operation ({self.kind})")
         with trio.CancelScope(deadline=deadline):
             while state.active:
                 if state.idle is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from datetime import UTC, datetime
 from math import inf, isfinite
 from typing import TYPE_CHECKING, TypeAlias, final
@@ -15,7 +16,7 @@ from ._schedule_errors import InvalidSchedule, ScheduleInUse, ScheduleNotRunning
 from ._schedule_run import ScheduledRun
 from ._schedule_settings import OnFailure, ScheduleSettings, Trigger
 from ._schedule_snapshot import Accounts, ScheduleSnapshot, ScheduleState
-from ._task import WatchedTask
+from ._task import TaskHandle, WatchedTask, enclosing_tasks
 from ._trigger import Last, Now
 
 if TYPE_CHECKING:
@@ -24,6 +25,11 @@ if TYPE_CHECKING:
     from ._group import TaskGroup
 
     Start: TypeAlias = Callable[[ScheduledRun], object]
+
+CLOCK_JUMP = 2.0
+"""Seconds by which the wall clock must move against Trio's clock to be logged as a jump."""
+
+_log = logging.getLogger("tenure.lifecycle")
 
 
 def utc_now() -> datetime:
@@ -49,11 +55,14 @@ class Schedule:
         "_last",
         "_paused",
         "_poked",
+        "_runs",
         "_settings",
         "_sleep",
         "_stopping",
         "_upcoming",
         "_wall_clock",
+        "_wall_offset",
+        "driver_",
         "name",
     )
 
@@ -86,6 +95,10 @@ class Schedule:
         self._poked = False
         self._sleep: trio.Event | None = None
         self._accounts = Accounts()
+        self._runs: set[ScheduledRun] = set()
+        self._wall_offset: float | None = None
+        self.driver_: TaskHandle[None] | None = None
+        """The task that a registry started for this schedule; it may not have had its first step yet."""
 
     def __repr__(self) -> str:
         return f"<Schedule {self.name} {self.state}, {self._backlog.active} active>"
@@ -115,6 +128,10 @@ class Schedule:
     def active(self) -> int:
         """Runs in hand."""
         return self._backlog.active
+
+    def is_current_job_(self) -> bool:
+        """Return whether the caller is running inside this schedule's job."""
+        return not set(enclosing_tasks()).isdisjoint(run.task for run in self._runs)
 
     def snapshot(self) -> ScheduleSnapshot:
         """The counts as they stand. Sync; to be called in Trio."""
@@ -209,11 +226,18 @@ class Schedule:
                     await self._drive(lambda run: _start_in(group, run))
                 finally:
                     take_back()
+        except BaseException:
+            self._log_unraised_failure()
+            raise
         finally:
             self._backlog.drop()
             self._driven = False
         if self._failure is not None:
             raise self._failure
+
+    def _log_unraised_failure(self) -> None:
+        if (failure := self._failure) is not None:
+            _log.error("schedule %s failed: %r", self.name, failure, exc_info=failure, extra={"schedule": self.name})
 
     async def _drive(self, start: Start) -> None:
         await trio.lowlevel.checkpoint()
@@ -248,6 +272,7 @@ class Schedule:
         settings = self._settings
         logs = settings.on_failure == "continue"
         run = ScheduledRun(self.name, self._job, due, settings.max_run_time, logs, self._settle)
+        self._runs.add(run)
         try:
             start(run)
         except OperationalError as exc:  # the gate of the group is closed
@@ -256,12 +281,16 @@ class Schedule:
 
     def _settle(self, run: ScheduledRun) -> None:
         now = trio.current_time()
+        self._runs.discard(run)
         self._accounts.ended(run, now)
         if self._last is not None:
             self._last = attrs.evolve(self._last, ended=now)
         self._backlog.ended()
-        if run.failure is not None and self._settings.on_failure == "raise" and self._failure is None:
-            self._failure = run.failure
+        if run.failure is not None:
+            if self._settings.on_failure == "raise" and self._driven and self._failure is None:
+                self._failure = run.failure
+            elif not run.logs:
+                run.log_failure()  # run() raises only one failure, and only while it is running
         if run.stop:
             self.stop()
         self._poke()
@@ -286,7 +315,14 @@ class Schedule:
         wall = self._wall_clock()
         if wall.tzinfo is None:
             raise InvalidSchedule("schedule", "wall_clock must give times with a zone, as datetime.now(UTC) does")
-        return Now(trio.current_time(), wall.timestamp())
+        now = Now(trio.current_time(), wall.timestamp())
+        previous, self._wall_offset = self._wall_offset, now.wall - now.time
+        jump = 0.0 if previous is None else self._wall_offset - previous
+        if abs(jump) >= CLOCK_JUMP and self._settings.trigger.mode == "cron":
+            direction, effect = ("forward", "missed") if jump > 0 else ("back", "delayed or repeated")
+            text = "schedule %s: the wall clock jumped %s by %.0f s; runs may be %s"
+            _log.warning(text, self.name, direction, abs(jump), effect, extra={"schedule": self.name})
+        return now
 
 
 def _check_name_and_job(name: object, job: object) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
-from ._exceptions import split_cancelled
+from ._exceptions import interrupted_error, split_cancelled
 from ._logs import current_trace_id
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class ScheduledRun:
     """One run. Its slot is reserved before it is made, and given back by `close`, which whoever starts it calls once,
     when nothing of the run is left; also for one that never got its first step."""
 
-    __slots__ = ("_job", "_limit", "_settle", "due", "end", "failure", "logs", "name", "started", "stop")
+    __slots__ = ("_job", "_limit", "_settle", "due", "end", "failure", "logs", "name", "started", "stop", "task")
 
     def __init__(
         self,
@@ -53,16 +53,26 @@ class ScheduledRun:
         self.failure: Exception | None = None
         self.stop: bool = False
         self.logs: bool = logs
+        self.task: trio.lowlevel.Task | None = None
         self._job = job
         self._limit = inf if limit is None else limit
         self._settle = settle
 
     async def perform(self) -> None:
         """Do the job. Lets nothing leave but `Cancelled` and what is no `Exception`."""
+        self.task = trio.lowlevel.current_task()
         self.started = trio.current_time()
         try:
             with trio.CancelScope(deadline=self.started + self._limit) as scope:
-                self.stop = await self._job() is ScheduleControl.STOP
+                try:
+                    self.stop = await self._job() is ScheduleControl.STOP
+                except BaseException as exc:
+                    if (error := interrupted_error(exc)) is not None:
+                        text = "run of schedule %s was cancelled while handling %r"
+                        _log.warning(text, self.name, error, exc_info=error, extra=self._where())
+                    raise
+            if scope.cancelled_caught:
+                _log.warning("run of schedule %s timed out after %g s", self.name, self._limit, extra=self._where())
             self.end = "timed_out" if scope.cancelled_caught else "completed"
         except Exception as exc:
             self._failed(exc)
@@ -102,4 +112,8 @@ class ScheduledRun:
         self.end = "failed"
         self.failure = exc
         if self.logs:
-            _log.error("run of schedule %s failed: %r", self.name, exc, exc_info=exc, extra=self._where())
+            self.log_failure()
+
+    def log_failure(self) -> None:
+        """Log the exception that the job raised."""
+        _log.error("run of schedule %s failed: %r", self.name, self.failure, exc_info=self.failure, extra=self._where())

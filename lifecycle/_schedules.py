@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Literal, final
 
 import attrs
 
+from ._errors import ContractViolation
 from ._schedule_errors import InvalidSchedule, ScheduleInUse, SchedulesActive, TooManySchedules
 
 if TYPE_CHECKING:
@@ -77,7 +78,7 @@ class Schedules:
         name = schedule.name
         if name in self._entries:
             return "already_present"
-        if schedule.state != "idle":
+        if schedule.state != "idle" or (schedule.driver_ is not None and not schedule.driver_.ended):
             raise ScheduleInUse(name)
         if len(self._entries) >= self._capacity:
             raise TooManySchedules(self._group.path, self._capacity)
@@ -87,6 +88,7 @@ class Schedules:
         else:
             of_driver = operation.with_kind("scheduled_driver")
             driver = self._group.spawn_operation(of_driver, schedule.run, name=label)
+        schedule.driver_ = driver
         self._entries[name] = _Entry(schedule, driver)
         return "scheduled"
 
@@ -99,10 +101,15 @@ class Schedules:
         """Stop a schedule, wait for its end, and forget its name and counts. False if there is none.
 
         A checkpoint. Cancelling ends only the wait: the schedule stays told to stop and keeps its name.
+        Raises `ContractViolation` when called from the schedule's own job.
         """
         entry = self._entries.get(name)
         if entry is None:
             return False
+        if entry.schedule.is_current_job_():
+            raise ContractViolation(
+                f"Deadlock: job {name!r} cannot remove its own schedule. Return ScheduleControl.STOP."
+            )
         if entry.schedule.state == "idle":
             entry.driver.cancel()  # it has not had its first turn
         entry.schedule.stop()

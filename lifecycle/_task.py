@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Generic, Literal, TypeVar, TypeVarTuple, final
 
 import trio
 
-from ._errors import TaskDidNotComplete
+from ._errors import ContractViolation, TaskDidNotComplete
 from ._exceptions import split_cancelled
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Iterator
 
     from ._group import TaskGroup
     from ._outcomes import Outcome
@@ -29,6 +29,15 @@ TaskKind = Literal[
 TASK_KINDS: tuple[TaskKind, ...] = (
     "service", "worker", "operation", "scheduled_driver", "scheduled_run", "blocking", "actor", "shutdown", "other",
 )  # fmt: skip
+
+
+def enclosing_tasks() -> Iterator[trio.lowlevel.Task]:
+    """Yield the current task and its ancestors. None of them can end while the current task waits."""
+    task = trio.lowlevel.current_task()
+    yield task
+    while task.parent_nursery is not None:
+        task = task.parent_nursery.parent_task
+        yield task
 
 
 class TaskRecord:
@@ -58,6 +67,11 @@ class TaskRecord:
     def request_stop(self, mode: StopMode) -> TaskGroup | None:
         """Tell the task to end. Sync, never raises; returns a group that is to be told too, if there is one."""
         raise NotImplementedError
+
+    @property
+    def cancelled_by_stop_(self) -> bool:
+        """Whether a request to stop the group cancels this task immediately."""
+        return False
 
     def describe(self) -> str:
         """What the task is doing, in a few words, for the report. Empty if there is nothing to say."""
@@ -102,6 +116,8 @@ class GroupTask(TaskRecord):
         except Exception as exc:
             outcome = self._panicked(exc)
         except BaseException as exc:
+            if not isinstance(self, TaskHandle):  # a handle has done this inside its own cancel scope
+                group.tree.task_cancelled(self, exc)
             cancelled, rest = split_cancelled(exc)
             if cancelled is not None and isinstance(rest, Exception):
                 outcome = self._panicked(rest)
@@ -164,8 +180,13 @@ class TaskHandle(GroupTask, Generic[T]):
         self._scope.cancel()
 
     async def wait(self) -> Outcome:
-        """Wait until the task's frame is gone and return how it ended. A checkpoint; cancelling ends only the wait."""
+        """Wait until the task's frame is gone and return how it ended. A checkpoint; cancelling ends only the wait.
+
+        Raises `ContractViolation` when called from the task itself.
+        """
         if self.outcome is None:
+            if self.task is not None and not self._scope.cancel_called and self.task in enclosing_tasks():
+                raise ContractViolation(f"Deadlock: task {self.path!r} cannot wait for itself")
             if self._ended is None:
                 self._ended = trio.Event()
             await self._ended.wait()
@@ -196,7 +217,11 @@ class TaskHandle(GroupTask, Generic[T]):
         """What `run` runs for a task with a handle: `fn` under the scope that ends it alone."""
         with self._scope:
             if not self._scope.cancel_called:
-                self._value = await fn(*args)
+                try:
+                    self._value = await fn(*args)
+                except BaseException as exc:
+                    self.group.tree.task_cancelled(self, exc)
+                    raise
                 self._returned = True
 
     def classify(self, returned: bool) -> tuple[Outcome, bool]:
@@ -222,6 +247,10 @@ class CancellableTask(TaskHandle[T]):
         super().__init__(name, group, kind)
         if group.stop_requested:
             self._scope.cancel()  # told already, with the gate left open
+
+    @property
+    def cancelled_by_stop_(self) -> bool:
+        return True
 
     def request_stop(self, mode: StopMode) -> TaskGroup | None:
         self._scope.cancel()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from contextlib import contextmanager
 from math import inf
 from typing import TYPE_CHECKING, final
@@ -9,6 +10,8 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from ._deadline import ShutdownDeadline
+from ._exceptions import interrupted_error
+from ._logs import place
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -16,18 +19,29 @@ if TYPE_CHECKING:
     from ._group import TaskGroup
     from ._task import TaskRecord
 
+_log = logging.getLogger("tenure.lifecycle")
+
 
 @final
 class Tree:
     """One deadline, one place for failures to go, one count of things that every group may do wrong."""
 
-    __slots__ = ("_cleanups", "_last_id", "closed_component_requests", "deadline", "on_failure", "shutdown_within")
+    __slots__ = (
+        "_cleanups",
+        "_last_id",
+        "closed_component_requests",
+        "deadline",
+        "interrupted_errors",
+        "on_failure",
+        "shutdown_within",
+    )
 
     def __init__(self, shutdown_within: float, on_failure: Callable[[TaskRecord, Exception], None]) -> None:
         self.deadline: ShutdownDeadline = ShutdownDeadline()
         self.shutdown_within: float = shutdown_within
         self.on_failure: Callable[[TaskRecord, Exception], None] = on_failure
         self.closed_component_requests: int = 0
+        self.interrupted_errors: int = 0
         self._last_id = 0
         self._cleanups: dict[trio.CancelScope, TaskGroup] = {}
         self.deadline.subscribe(self.tighten_cleanups)
@@ -40,6 +54,17 @@ class Tree:
     def task_failed(self, record: TaskRecord, cause: Exception) -> None:
         """An exception left an unsupervised task of this tree."""
         self.on_failure(record, cause)
+
+    def task_cancelled(self, task: TaskRecord | TaskGroup, cancelled: BaseException) -> None:
+        """Log and count the exception that this cancellation replaced, if there is one.
+
+        It does not fail the task: a retry loop that sleeps in an `except` block looks exactly the same.
+        """
+        error = interrupted_error(cancelled)
+        if error is not None:
+            self.interrupted_errors += 1
+            text = "task %s was cancelled while handling %r"
+            _log.warning(text, task.path, error, exc_info=error, extra=place(task.path))
 
     @contextmanager
     def cleanup(self, group: TaskGroup, within: float | None = None) -> Generator[trio.CancelScope, None, None]:

@@ -366,3 +366,8 @@ async def test_from_and_to_other_triggers() -> None:
         schedule.reconfigure(attrs.evolve(schedule.settings, trigger=Cron("15 * * * *")))
         await trio.sleep(HOUR)
     assert job.times == ["03 13:00:00", "03 13:45:00", "03 14:15:00"]
+
+
+def test_wildcard_seconds_do_not_skip_the_day_of_the_spring_gap():
+    eve = datetime(2027, 3, 27, 12, tzinfo=UTC).timestamp()
+    assert Cron("*/30 30 2 * * *", "Europe/Berlin").after(eve) == datetime(2027, 3, 28, 1, tzinfo=UTC).timestamp()

@@ -114,7 +114,7 @@ async def test_a_late_closure_that_fails_is_logged_and_holds_nothing(
         await eventually(lambda: lane.snapshot().lane_running == 0, within=LONG)
         messages = [record.getMessage() for record in caplog.records]
         assert messages == ["lane storage_io: fail failed after its caller had stopped waiting"]
-        assert lane.snapshot().failed == 0  # nobody was there to be told
+        assert lane.snapshot().failed == 1
         # A record of the log holds the exception, and that its frames: keep none.
         with caplog.at_level(logging.CRITICAL, "tenure.lifecycle"):
             value = Value()

@@ -73,7 +73,7 @@ async def test_a_run_that_fails_is_settled_once_and_the_schedule_goes_on(
         assert schedule.snapshot().run_times.count == 2
         schedule.stop()
     logged = [record for record in caplog.records if "schedule job" in record.getMessage()]
-    assert len(logged) == (2 if end == "failed" else 0)
+    assert len(logged) == (2 if end in ("failed", "timed_out") else 0)
     assert all(record.exc_info is not None and record.levelno == logging.ERROR for record in logged)
 
 
