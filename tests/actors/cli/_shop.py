@@ -73,3 +73,11 @@ async def other(inbox: Inbox[int]) -> None:
 
 def plain(system: System) -> None:
     """Is not async."""
+
+
+async def slow_start(system: System) -> None:
+    """Finishes starting at SIGUSR1."""
+    with trio.open_signal_receiver(signal.SIGUSR1) as signals:
+        print("starting", flush=True)
+        await anext(signals)
+    await system.wait_stopped()
