@@ -1,4 +1,4 @@
-"""What carries calls to an etcd: endpoints, the protocol of a transport, and the ways in which a call may fail.
+"""What carries calls to an etcd: the protocol of a transport, and the ways in which a call may fail.
 
 A transport knows nothing of etcd but HTTP: it sends a body to a path of one endpoint and gives back the body of the
 answer. It repeats nothing and chooses nothing; `Calls` does. What it must tell exactly is whether bytes of a call have
@@ -9,54 +9,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, Protocol
 
-import attrs
+from .._net._errors import CallFailed
 
 if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from .._errors import StoreError
+    from .._net._endpoint import Endpoint
 
 CallKind = Literal["write", "commit", "read", "keepalive", "admin"]
 """The class of a call. Each has its own limit of calls at a time, so that a renewal never waits behind a put. A
 *commit* is a write in which others are gathered. Reads and keepalives may be repeated, the others only if they had no
 effect."""
-
-
-@attrs.frozen
-class Endpoint:
-    """Where one member of an etcd cluster takes calls. `host` is a name or an address, an IPv6 one without brackets."""
-
-    host: str
-    port: int
-    tls: bool = False
-
-    @property
-    def authority(self) -> str:
-        """`host:port`, as in a URL."""
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
-
-    @property
-    def url(self) -> str:
-        """`http://host:port`, or `https:`; no path."""
-        return f"{'https' if self.tls else 'http'}://{self.authority}"
-
-    def __str__(self) -> str:
-        return self.authority
-
-
-@attrs.frozen
-class TlsFiles:
-    """Paths of PEM files: the certificates that sign servers' (None: those that the system trusts), and this client's
-    certificate with its key, or none. The key must not be encrypted."""
-
-    ca: str | None = None
-    cert: str | None = None
-    key: str | None = None
-
-
-class CallFailed(Exception):
-    """Root of the ways in which a transport fails. None of them leaves `leases.etcd`: `Calls` makes typed errors of
-    them."""
 
 
 class HttpAnswer(CallFailed):
@@ -66,19 +30,6 @@ class HttpAnswer(CallFailed):
         super().__init__(status)
         self.status = status
         self.body = body
-
-
-class NotSent(CallFailed):
-    """Nothing of the call can have had an effect: no connection, no TLS, none free in time.
-
-    `problem` is a short text without secrets. `error`, if given, is what the caller is told if no other endpoint does
-    better (a refused certificate); without it, that the store is unavailable.
-    """
-
-    def __init__(self, problem: str, error: StoreError | None = None) -> None:
-        super().__init__(problem)
-        self.problem = problem
-        self.error = error
 
 
 class SentUnanswered(CallFailed):

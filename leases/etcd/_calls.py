@@ -10,17 +10,20 @@ import attrs
 import trio
 
 from .._errors import CertificateRefused, LoginRefused, NotAStore, OutcomeUnknown, ServerError, StoreUnavailable
+from .._net._credentials import Credentials
+from .._net._errors import NotSent
 from .._quiet_log import QuietLog
-from ._call import AnswerTooLarge, HttpAnswer, NotSent, SentUnanswered
+from ._call import AnswerTooLarge, HttpAnswer, SentUnanswered
 from ._failure import error_of
-from ._login import Credentials, Login
+from ._login import Login
 from ._rotation import Rotation
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping, Sequence
 
     from .._errors import LeasesError, StoreError
-    from ._call import CallKind, Chunks, Endpoint, Transport
+    from .._net._endpoint import Endpoint
+    from ._call import CallKind, Chunks, Transport
 
 _AUTHENTICATE = "/v3/auth/authenticate"
 _SILENT = 0.5  # seconds without an answer after which a caller's deadline speaks against the endpoint

@@ -11,8 +11,10 @@ import attrs
 import trio
 
 from .._errors import Etcd3PyMissing
-from ._call import HttpAnswer, NotSent, TlsFiles
-from ._dial import Dialer
+from .._net._dial import Dialer
+from .._net._endpoint import TlsFiles
+from .._net._errors import NotSent
+from ._call import HttpAnswer
 from ._gateway import Gateway
 from ._http import ANSWER_LIMIT, Connection
 
@@ -20,7 +22,8 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Mapping
 
-    from ._call import CallKind, Endpoint
+    from .._net._endpoint import Endpoint
+    from ._call import CallKind
     from ._etcd3py_session import Session
 
 T = TypeVar("T")

@@ -19,14 +19,15 @@ from etcd3 import Client  # type: ignore[import-untyped]  # pyright: ignore[repo
 from requests.structures import CaseInsensitiveDict
 
 from .._errors import NotAStore
-from ._call import AnswerTooLarge, CallFailed, NotSent, SentUnanswered
+from .._net._errors import CallFailed, NotSent
+from ._call import AnswerTooLarge, SentUnanswered
 from ._http import ERROR_LIMIT, certificate_refusal
 
 if TYPE_CHECKING:
     import socket
     from collections.abc import Callable, Generator
 
-    from ._call import Endpoint
+    from .._net._endpoint import Endpoint
 
 _HTTP = b"HTTP/"
 _PIECE = 64 << 10

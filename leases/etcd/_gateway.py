@@ -9,14 +9,17 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
-from ._call import NotSent, SentUnanswered, TlsFiles
-from ._dial import Dialer
+from .._net._dial import Dialer
+from .._net._endpoint import TlsFiles
+from .._net._errors import NotSent
+from ._call import SentUnanswered
 from ._http import ANSWER_LIMIT, HttpConnection
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
-    from ._call import CallKind, Chunks, Endpoint
+    from .._net._endpoint import Endpoint
+    from ._call import CallKind, Chunks
     from ._http import Connection
 
 _SILENT = 0.5  # seconds without an answer after which a connection is held to be dead

@@ -10,10 +10,11 @@ import h11
 import trio
 
 from .._errors import CertificateRefused, NotAStore
-from ._call import AnswerTooLarge, CallFailed, HttpAnswer, NotSent, SentUnanswered
+from .._net._errors import CallFailed, NotSent
+from ._call import AnswerTooLarge, HttpAnswer, SentUnanswered
 
 if TYPE_CHECKING:
-    from ._call import Endpoint
+    from .._net._endpoint import Endpoint
 
 ANSWER_LIMIT = 64 << 20
 """Bytes of one answer; a longer one ends the call and its connection."""

@@ -16,7 +16,7 @@ from ._wire import Found, Header
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
-    from ._call import Endpoint
+    from .._net._endpoint import Endpoint
     from ._calls import Calls
 
 BODY_LIMIT = 512

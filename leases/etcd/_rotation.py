@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Sequence
 
-    from ._call import Endpoint
+    from .._net._endpoint import Endpoint
 
 DOWN_LEAST = 0.2
 """Seconds that an endpoint is left alone after its first failure; each further one after that doubles them."""

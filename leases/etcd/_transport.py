@@ -6,13 +6,14 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from ._call import TlsFiles
+from .._net._endpoint import TlsFiles
 from ._gateway import Gateway
 
 if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
-    from ._call import CallKind, Chunks, Endpoint, Transport
+    from .._net._endpoint import Endpoint
+    from ._call import CallKind, Chunks, Transport
     from ._url import EtcdUrl
 
 HOT: frozenset[CallKind] = frozenset({"keepalive", "commit"})

@@ -23,8 +23,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from .._errors import LeasesError, StoreError
+    from .._net._endpoint import Endpoint
     from .._values import Change
-    from ._call import Chunks, Endpoint
+    from ._call import Chunks
     from ._calls import Calls
 
 MESSAGE_LIMIT = 64 << 20

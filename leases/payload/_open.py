@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from .._errors import StoreUrlInvalid
+from .._net._url import redact
 from .._open import EMBEDDED, open_store
 from ..memory import MemoryClient
 from ._coordinated import CoordinatedPayloads
@@ -58,8 +59,9 @@ def _made(url: str, limits: StoreLimits | None, min_ttl: int | None) -> Abstract
         return RedisPayloads(url, limits=limits or _with(REDIS_LIMITS, min_ttl))
     if found and scheme == "etcd":
         return _on_etcd(url, limits, min_ttl)
-    shown = url if "@" not in url else f"{scheme}:..."
-    raise StoreUrlInvalid(shown, f"a payload store is {EMBEDDED!r} or begins with 'redis://', 'rediss://' or 'etcd://'")
+    raise StoreUrlInvalid(
+        redact(url), f"a payload store is {EMBEDDED!r} or begins with 'redis://', 'rediss://' or 'etcd://'"
+    )
 
 
 def _with(limits: StoreLimits, min_ttl: int | None) -> StoreLimits:

@@ -32,7 +32,7 @@ from .._errors import (
     StoreSilent,
     StoreUnavailable,
 )
-from ..etcd._call import NotSent
+from .._net._errors import NotSent
 from ._redis_large import size_of_word
 from ._redis_link import Connections, Unanswered, Unsent
 

@@ -13,7 +13,7 @@ from coredis.exceptions import BusyLoadingError, ReadOnlyError, RedisError
 from coredis.exceptions import ConnectionError as ConnectionFailed
 
 from .._errors import CertificateRefused, LoginRefused, StoreClosed
-from ..etcd._dial import Dialer
+from .._net._dial import Dialer
 from ._redis_wire import Wire
 
 if TYPE_CHECKING:

@@ -12,7 +12,8 @@ import attrs
 import trio
 from trio.testing import memory_stream_pair
 
-from leases.etcd._call import Endpoint, HttpAnswer
+from leases._net._endpoint import Endpoint
+from leases.etcd._call import HttpAnswer
 from leases.etcd._calls import Calls, CallSettings
 from leases.etcd._gateway import Gateway
 

@@ -21,8 +21,10 @@ import trio.testing
 from actors.testing import eventually
 from leases import _errors
 from leases._errors import Etcd3PyMissing
+from leases._net._endpoint import Endpoint, TlsFiles
+from leases._net._errors import NotSent
 from leases.etcd import _etcd3py, _etcd3py_session
-from leases.etcd._call import AnswerTooLarge, Endpoint, HttpAnswer, NotSent, SentUnanswered, TlsFiles
+from leases.etcd._call import AnswerTooLarge, HttpAnswer, SentUnanswered
 from leases.etcd._etcd3py import Etcd3Py
 from leases.etcd._http import ERROR_LIMIT
 

@@ -16,7 +16,9 @@ import trio.testing
 
 from actors.testing import eventually
 from leases import _errors
-from leases.etcd._call import Endpoint, HttpAnswer, NotSent, SentUnanswered, TlsFiles
+from leases._net._endpoint import Endpoint, TlsFiles
+from leases._net._errors import NotSent
+from leases.etcd._call import HttpAnswer, SentUnanswered
 from leases.etcd._gateway import Gateway
 
 from ._certificates import Certificates

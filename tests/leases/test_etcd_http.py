@@ -14,7 +14,9 @@ from hypothesis import strategies as st
 from trio.testing import memory_stream_pair
 
 from leases import _errors
-from leases.etcd._call import AnswerTooLarge, Endpoint, HttpAnswer, NotSent, SentUnanswered
+from leases._net._endpoint import Endpoint
+from leases._net._errors import NotSent
+from leases.etcd._call import AnswerTooLarge, HttpAnswer, SentUnanswered
 from leases.etcd._http import ERROR_LIMIT, HttpConnection
 from leases.etcd._objects import NotObjects, Objects, objects_of
 

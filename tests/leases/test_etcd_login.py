@@ -13,10 +13,13 @@ import trio.testing
 
 from actors.testing import eventually
 from leases import _errors
-from leases.etcd._call import Endpoint, HttpAnswer, NotSent, SentUnanswered
+from leases._net._credentials import Credentials
+from leases._net._endpoint import Endpoint
+from leases._net._errors import NotSent
+from leases.etcd._call import HttpAnswer, SentUnanswered
 from leases.etcd._calls import Calls
 from leases.etcd._gateway import Gateway
-from leases.etcd._login import REFUSED_FOR, Credentials
+from leases.etcd._login import REFUSED_FOR
 from leases.etcd._watch import Clusters, Watched, open_watch
 
 from ._etcd import EtcdServer

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from leases import EtcdStore, EtcdUrl, StoreUrlInvalid
-from leases.etcd._call import Endpoint, TlsFiles
-from leases.etcd._login import Credentials
+from leases._net._credentials import Credentials
+from leases._net._endpoint import Endpoint, TlsFiles
 
 
 def test_what_is_left_out_has_a_default() -> None:
@@ -50,24 +50,28 @@ def test_the_identity_is_that_of_the_cluster() -> None:
     [
         ("redis://h", "begin with 'etcd://'"),
         ("etcd:h", "begin with 'etcd://'"),
-        ("etcd://", "no endpoint"),
-        ("etcd:///prefix", "no endpoint"),
-        ("etcd://h:1,,h:2", "no endpoint"),
-        ("etcd://h:port", "no endpoint"),
-        ("etcd://a..b", "no endpoint"),
-        (f"etcd://{64 * 'a'}", "no endpoint"),
+        ("etcd://", "invalid endpoint"),
+        ("etcd:///prefix", "invalid endpoint"),
+        ("etcd://h:1,,h:2", "invalid endpoint"),
+        ("etcd://h:port", "invalid endpoint"),
+        ("etcd://a..b", "invalid endpoint"),
+        (f"etcd://{64 * 'a'}", "invalid endpoint"),
         ("etcd://h:0", "between 1 and 65535"),
         ("etcd://h:65536", "between 1 and 65535"),
-        ("etcd://::1", "no endpoint"),
+        ("etcd://::1", "invalid endpoint"),
         ("etcd://h/a//b", "slashes"),
         ("etcd://h/a/", "slashes"),
-        ("etcd://h/%FF", "no UTF-8"),
+        ("etcd://h/%FF", "not valid UTF-8"),
+        ("etcd://h/shop\n", "whitespace"),
+        ("etcd://h/shop\r", "whitespace"),
+        ("etcd://h/shop ?timeout=1", "whitespace"),
+        ("etcd://h/\n", "whitespace"),
         ("etcd://h/a#b", "fragment"),
         ("etcd://h?rpc=grpc", "neither"),
         ("etcd://h?rpc", "name=value"),
         ("etcd://h?rpc=", "empty"),
         ("etcd://h?rpc=gateway&rpc=etcd3py", "twice"),
-        ("etcd://h?speed=1", "an option 'speed'"),
+        ("etcd://h?speed=1", "unknown option 'speed'"),
         ("etcd://h?tls=yes", "neither"),
         ("etcd://h?tls=false&ca=/ca", "tls=false"),
         ("etcd://h?key=/k", "without cert="),
@@ -91,6 +95,8 @@ def test_what_cannot_be_is_refused_with_a_reason(url: str, problem: str) -> None
     "url",
     [
         "etcd://user:hunter2@h",
+        "etcd://h?password=x@hunter2",
+        "u:hunter2@h",
         "etcd://user:hunter2@h:port/p",
         "etcd://user@h?password=hunter2",
         "etcd://user@h?password-file=/p&password=hunter2",
@@ -105,3 +111,11 @@ def test_a_password_is_refused_and_shown_nowhere(url: str) -> None:
     with pytest.raises(StoreUrlInvalid) as caught:
         EtcdUrl.parse(url)
     assert "hunter2" not in f"{caught.value}{caught.value!r}{caught.value.__cause__!r}{caught.value.__context__!r}"
+
+
+def test_option_names_accept_underscores() -> None:
+    assert EtcdUrl.parse("etcd://u@h?password_env=P") == EtcdUrl.parse("etcd://u@h?password-env=P")
+
+
+def test_percent_encoded_whitespace_is_part_of_the_prefix() -> None:
+    assert EtcdUrl.parse("etcd://h/shop%0A").prefix == "shop\n"

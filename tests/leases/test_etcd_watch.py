@@ -16,9 +16,9 @@ from hypothesis import strategies as st
 
 from actors.testing import eventually
 from leases import _errors
+from leases._net._endpoint import Endpoint
 from leases._values import Batch, Changed, KeyValue, Removed
 from leases.etcd import _watch
-from leases.etcd._call import Endpoint
 from leases.etcd._calls import Calls, CallSettings
 from leases.etcd._gateway import Gateway
 from leases.etcd._watch import Clusters, Watched, open_watch

@@ -100,6 +100,7 @@ def test_a_url_is_read() -> None:
         "redis://",
         "redis:///0",
         "redis://a,b",
+        "redis://a..b",
         "redis://host:0",
         "redis://host:70000",
         "redis://host/db",

@@ -11,10 +11,11 @@ import attrs
 import trio
 
 from .._errors import CertificateRefused
-from ._call import NotSent, TlsFiles
+from ._endpoint import TlsFiles
+from ._errors import NotSent
 
 if TYPE_CHECKING:
-    from ._call import Endpoint
+    from ._endpoint import Endpoint
 
 
 class _KeyIsEncrypted(Exception):

@@ -1,0 +1,37 @@
+"""Server addresses and TLS settings."""
+
+from __future__ import annotations
+
+import attrs
+
+
+@attrs.frozen
+class Endpoint:
+    """A server's address. `host` is a name or an IP address; an IPv6 address has no brackets."""
+
+    host: str
+    port: int
+    tls: bool = False
+
+    @property
+    def authority(self) -> str:
+        """`host:port`, as in a URL."""
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @property
+    def url(self) -> str:
+        """`http://host:port`, or `https:`; no path."""
+        return f"{'https' if self.tls else 'http'}://{self.authority}"
+
+    def __str__(self) -> str:
+        return self.authority
+
+
+@attrs.frozen
+class TlsFiles:
+    """Paths of PEM files: the certificates that sign servers' (None: those that the system trusts), and this client's
+    certificate with its key, or none. The key must not be encrypted."""
+
+    ca: str | None = None
+    cert: str | None = None
+    key: str | None = None

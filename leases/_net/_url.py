@@ -1,0 +1,130 @@
+"""The syntax that all store URLs share: `scheme://[user@]host:port,host:port/path?option=value&...`."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+from urllib.parse import parse_qsl, unquote
+
+from .._errors import StoreUrlInvalid
+from ._credentials import Credentials
+from ._endpoint import Endpoint, TlsFiles
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+_COMMON_OPTIONS = ("ca", "cert", "key", "password-file", "password-env", "timeout")
+_HOST = re.compile(r"(?:\[(?P<v6>[0-9a-fA-F:.]+)\]|(?P<name>[^\[\]:@/?#\s,]+))(?::(?P<port>[0-9]{1,5}))?")
+_MAX_TIMEOUT = 3600.0
+
+
+def redact(url: str) -> str:
+    """The URL without its options and without anything before the last '@', since either may contain a password."""
+    scheme, separator, rest = url.partition("://")
+    if not separator:
+        scheme, rest = "", url
+    if "@" in rest.partition("?")[2]:
+        rest = "..."  # Ambiguous: the password could be on either side of the '@'.
+    return f"{scheme[:16]}{separator}{rest.rpartition('@')[2].partition('?')[0]}"
+
+
+class StoreUrl:
+    """A store URL split into its components. The constructor and the methods raise StoreUrlInvalid.
+
+    Args:
+        schemes: the accepted schemes.
+        options: the accepted options, in addition to those for TLS files, the password and the timeout.
+    """
+
+    def __init__(self, url: str, *, schemes: Sequence[str], options: Collection[str]) -> None:
+        self._redacted = redact(url)
+        self.scheme, separator, rest = url.partition("://")
+        if not separator or self.scheme not in schemes:
+            raise self.invalid("it must begin with " + " or ".join(f"'{scheme}://'" for scheme in schemes))
+        location, _, query = rest.partition("?")
+        if "#" in rest:
+            raise self.invalid("fragments are not supported; write '#' as %23")
+        if "@" in query:
+            raise self.invalid("an '@' in an option must be written as %40, and inline passwords are not supported")
+        authority, _, self.path = location.partition("/")
+        user, _, self._hosts = authority.rpartition("@")
+        if ":" in user:
+            raise self.invalid("inline passwords are not supported; use password-file= or password-env=")
+        # Stripping the whitespace instead would hide any data that is already stored under such a prefix.
+        if self.path != self.path.strip():
+            raise self.invalid(
+                "the path begins or ends with whitespace; remove it, or percent-encode it (%20, %0A, %0D) if intended"
+            )
+        self.user = unquote(user)
+        self.options = self._parse_options(query, {*_COMMON_OPTIONS, *options})
+
+    def invalid(self, problem: str) -> StoreUrlInvalid:
+        """An error about this URL that is safe to log."""
+        return StoreUrlInvalid(self._redacted, problem)
+
+    def endpoints(self, default_port: int, *, tls: bool) -> tuple[Endpoint, ...]:
+        """The endpoints in their given order, without duplicates."""
+        endpoints: list[Endpoint] = []
+        for host in self._hosts.split(","):
+            match = _HOST.fullmatch(host)
+            if match is None or not _is_host_name(match["name"] or ""):
+                shown = f" {host!r}" if host in self._redacted else ""  # Otherwise it may be part of a password.
+                raise self.invalid(f"invalid endpoint{shown}; expected 'host:port'")
+            port = int(match["port"] or default_port)
+            if not 1 <= port <= 65535:
+                raise self.invalid(f"port {port} is not between 1 and 65535")
+            endpoints.append(Endpoint((match["v6"] or match["name"]).lower(), port, tls))
+        return tuple(dict.fromkeys(endpoints))
+
+    def tls_files(self) -> TlsFiles:
+        """The `ca`, `cert` and `key` options."""
+        files = TlsFiles(self.options.get("ca"), self.options.get("cert"), self.options.get("key"))
+        if files.key is not None and files.cert is None:
+            raise self.invalid("key= is given without cert=")
+        return files
+
+    def credentials(self, user: str, *, default_user: str = "", prefix: str = "") -> Credentials | None:
+        """The login of `user`, from the password options whose names start with `prefix`; None if there is none."""
+        file, variable = self.options.get(f"{prefix}password-file"), self.options.get(f"{prefix}password-env")
+        if not (user or file or variable):
+            return None
+        if not (user or default_user):
+            raise self.invalid(f"a password is given but no user; write '{self.scheme}://user@host:port'")
+        if (file is None) == (variable is None):
+            raise self.invalid(f"a user needs either {prefix}password-file= or {prefix}password-env=, but not both")
+        return Credentials(user or default_user, file, variable)
+
+    def timeout(self) -> float:
+        """The `timeout` option, in seconds."""
+        text = self.options.get("timeout", "5")
+        try:
+            timeout = float(text)
+        except ValueError:
+            timeout = 0.0
+        if not 0.0 < timeout <= _MAX_TIMEOUT:
+            raise self.invalid(f"timeout must be more than 0 and at most {_MAX_TIMEOUT:g} seconds (got {text!r})")
+        return timeout
+
+    def _parse_options(self, query: str, known: Collection[str]) -> dict[str, str]:
+        try:
+            pairs = parse_qsl(query, keep_blank_values=True, strict_parsing=bool(query), errors="strict")
+        except ValueError:
+            raise self.invalid("options must have the form 'name=value&name=value'") from None
+        options: dict[str, str] = {}
+        for given, value in pairs:
+            name = given.replace("_", "-")
+            if name not in known:
+                raise self.invalid(f"unknown option {given!r}; valid options are {', '.join(sorted(known))}")
+            if name in options or not value:
+                raise self.invalid(f"option {name!r} is {'given twice' if value else 'empty'}")
+            options[name] = value
+        return options
+
+
+def _is_host_name(host: str) -> bool:
+    """Whether every label has 1 to 63 characters. The resolver raises UnicodeError otherwise."""
+    try:
+        host.encode("idna")
+    except UnicodeError:
+        return False
+    return True
