@@ -23,8 +23,7 @@ from .._running import running
 from .._values import LeaseGrant, LeaseInfo, StoreLimits
 from ._frame import FORMAT, Unreadable
 from ._parts import check_names, check_values
-from ._redis_large import Room
-from ._redis_record import INLINE, PIECE, Record, Written, restored, sizes_of
+from ._redis_record import INLINE, PIECE, PartAssembler, Record, Written, restored
 from ._redis_scripts import CHECK, CLEAR, DELETE, GRANT, KEEP_ALIVE, PUT, TIME_TO_LIVE
 from ._redis_url import RedisUrl
 from ._store import PayloadUsage
@@ -106,12 +105,15 @@ class RedisPayloads:
             words = [word for value in values for word in value.told()]
             done = await calls.ask("put", b"EVAL", PUT, 1, key, *words, key=key.decode())
         else:
-            fields = [word for value in values for word in value.fields()]
-            _, _, done = await calls.ask_together(
+            fields = [field for value in values for field in value.fields()]
+            # A very large value takes one HSET per piece, so that only one piece at a time is copied for sending.
+            groups = _batches(fields, 1) if size > _AT_ONCE else [fields]
+            *_, done = await calls.ask_together(
                 "put",
                 (b"EVAL", CLEAR, 1, key, *[value.name for value in values]),
-                (b"HSET", key, *fields),
-                (b"EVAL", CHECK, 1, key, *fields[::2]),
+                *[(b"HSET", key, *[word for field in group for word in field]) for group in groups],
+                (b"EVAL", CHECK, 1, key, *[name for name, _ in fields]),
+                size=size,
                 key=key.decode(),
             )
         if not done:
@@ -165,18 +167,11 @@ class RedisPayloads:
         """How values are made up, and the content of those that are not very large."""
         fields = [mark + name.encode() for name in names for mark in (b"+", b"=")] or [b"ttl"]
         key = _key(lease_id)
-        rooms: dict[bytes, Room] = {}  # by what describes the value, which is different at each write
-
-        def place(described: bytes, size: int) -> list[memoryview]:
-            room = rooms[described] = Room(sizes_of(described, size))
-            return room.views(size)
-
-        answer = await calls.ask("get", b"HMGET", key, *fields, key=key.decode(), place=place)
+        answer = await calls.ask("get", b"HMGET", key, *fields, key=key.decode())
         found: dict[str, _Found] = {}
         for name, described, content in zip(names, answer[::2], answer[1::2], strict=False):
             if described:
-                pieces = rooms[described].pieces() if isinstance(content, int) else [content]
-                found[name] = self._read(lease_id, name, described), None if content is None else pieces
+                found[name] = self._read(lease_id, name, described), None if content is None else [content]
         return found
 
     async def _parts(
@@ -203,13 +198,13 @@ class RedisPayloads:
         """The content of a very large value; None if some of it is not there."""
         if record.size > record.pieces * PIECE:
             return None
-        room = Room(record.sizes)
+        assembler = PartAssembler(record.sizes)
         for field in record.fields(name.encode()):
-            piece = await calls.ask("get", b"HGET", _key(lease_id), field, place=lambda _, size: room.views(size))
+            piece = await calls.ask("get", b"HGET", _key(lease_id), field)
             if piece is None:
                 return None
-            room.came(piece)
-        return room.pieces() if room.there == record.size else None
+            assembler.feed(piece)
+        return [part for part in assembler.parts if part] if assembler.received == record.size else None
 
     def _read(self, lease_id: int, name: str, written: bytes) -> Record:
         try:

@@ -33,14 +33,13 @@ from .._errors import (
     StoreUnavailable,
 )
 from .._net._errors import NotSent
-from ._redis_large import size_of_word
 from ._redis_link import Connections, Unanswered, Unsent
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from ._redis_large import Command, Place, Word
     from ._redis_url import RedisUrl
+    from ._redis_wire import Argument, Command
 
 SLOWEST = 8 * 1024**2
 """Bytes per second at which a large value may travel: a call's limit grows with what it sends."""
@@ -86,19 +85,19 @@ class Calls:
     async def ask(
         self,
         operation: str,
-        *words: Word,
+        command: bytes,
+        *words: Argument,
         key: str = "",
         of_lease: bool = False,
         once: bool = False,
-        place: Place | None = None,
     ) -> Any:
         """A command's answer. `key` is what an error may name. What is to be done only `once` raises OutcomeUnknown if
-        it was sent and not answered. For `place` see `Connections.ask`. A checkpoint."""
-        return await self._ask(operation, (words,), key, of_lease=of_lease, once=once, place=place)
+        it was sent and not answered. A checkpoint."""
+        return await self._ask(operation, ((command, *words),), key, of_lease=of_lease, once=once)
 
-    async def ask_together(self, operation: str, *commands: Command, key: str) -> Sequence[Any]:
+    async def ask_together(self, operation: str, *commands: Command, key: str, size: int) -> Sequence[Any]:
         """The answers of commands that are done at one moment, all or none. It may be repeated. A checkpoint."""
-        answers = await self._ask(operation, ((b"MULTI",), *commands, (b"EXEC",)), key)
+        answers = await self._ask(operation, ((b"MULTI",), *commands, (b"EXEC",)), key, size=size)
         for answer in answers:
             if isinstance(answer, RedisError):
                 raise self._refusal(operation, answer, key) from answer
@@ -110,15 +109,15 @@ class Calls:
         commands: Sequence[Command],
         key: str,
         *,
+        size: int = 0,
         of_lease: bool = False,
         once: bool = False,
-        place: Place | None = None,
     ) -> Any:
-        limit = self._url.timeout + sum(size_of_word(word) for words in commands for word in words) / SLOWEST
+        limit = self._url.timeout + size / SLOWEST
         connections = self._leases if of_lease else self._values
         try:
             with trio.move_on_after(limit):
-                return await connections.ask(*commands, again=not once, place=place)
+                return await connections.ask(*commands, again=not once)
         except Unsent as error:
             raise self._unsent(operation, error.__cause__) from error.__cause__
         except Unanswered as error:

@@ -8,27 +8,21 @@ from typing import TYPE_CHECKING, Any
 
 import attrs
 import trio
-from coredis.connection import BaseConnection, TCPLocation
 from coredis.exceptions import BusyLoadingError, ReadOnlyError, RedisError
 from coredis.exceptions import ConnectionError as ConnectionFailed
 
 from .._errors import CertificateRefused, LoginRefused, StoreClosed
 from .._net._dial import Dialer
-from ._redis_wire import Wire
+from ._redis_wire import AnyioStream, RedisConnection
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from anyio.abc import ByteStream
-
-    from ._redis_large import Command, Place
     from ._redis_url import RedisUrl
+    from ._redis_wire import Command
 
 CONNECTING = 0.5
 """The part of a call's time that may go into making a connection."""
-
-
-_ANY = (b"PING",)  # what `coredis` is told in the place of each command, and is not sent: see `Wire.carry`
 
 
 class Unsent(Exception):
@@ -39,28 +33,12 @@ class Unanswered(Exception):
     """The connection ended before the answer."""
 
 
-class _Connection(BaseConnection):
-    """What `coredis` makes of a stream: the login, the protocol, and answers in the order of the requests."""
-
-    def __init__(self, url: RedisUrl, password: str | None, wire: Wire) -> None:
-        user = None if url.credentials is None else url.credentials.user
-        place = TCPLocation(url.endpoint.host, url.endpoint.port)
-        super().__init__(place, username=user, password=password, db=url.db)
-        self.wire = wire
-
-    async def _connect(self) -> ByteStream:
-        return self.wire
-
-    def describe(self) -> str:
-        return f"<connection to {self.location}>"
-
-
 @attrs.define(eq=False)
 class _Attempt:
     """A connection that is being made."""
 
     done: trio.Event = attrs.field(factory=trio.Event)
-    connection: _Connection | None = None
+    connection: RedisConnection | None = None
     failure: Exception | None = None
 
 
@@ -82,9 +60,9 @@ class Connections:
         self._url = url
         self._dial = Dialer(url.tls or Dialer().tls, limit=url.timeout * CONNECTING)
         self._turns = trio.CapacityLimiter(most)
-        self._idle: list[_Connection] = []
+        self._idle: list[RedisConnection] = []
         self._left: list[_Attempt] = []  # those that nobody waits for any more
-        self._logins: set[Wire] = set()
+        self._logins: set[AnyioStream] = set()
         self._nursery: trio.Nursery | None = None
         self._running = trio.Event()
         self._closed = False
@@ -99,7 +77,7 @@ class Connections:
                 finally:
                     self._running = trio.Event()
                     for wire in self._logins:
-                        wire.give_up()
+                        wire.abort()
         finally:
             self._idle.clear()
 
@@ -109,16 +87,16 @@ class Connections:
         if self._nursery is not None:
             self._nursery.cancel_scope.cancel()
 
-    async def ask(self, *commands: Command, again: bool, place: Place | None = None) -> Any:
+    async def ask(self, *commands: Command, again: bool) -> Any:
         """Send a command, or the commands of a transaction; the answer of the last. With `again` it is repeated if a
-        connection that was kept turns out to have ended. If there is a `place` for large strings, the answer has only
-        their sizes. Raises Unsent, Unanswered, and RedisError if the Redis refuses. Cancelled, it may be done."""
+        connection that was kept turns out to have ended.
+        Raises Unsent, Unanswered, and RedisError if the Redis refuses. Cancelled, it may be done."""
         async with self._turns:
             while self._idle:
                 connection = self._idle.pop()
                 if connection.reusable:
                     try:
-                        return await self._ask(connection, commands, place)
+                        return await self._ask(connection, commands)
                     except ReadOnlyError:
                         # The primary was demoted and did nothing. A new connection may reach its successor.
                         while self._idle:
@@ -126,13 +104,15 @@ class Connections:
                     except Unanswered:
                         if not again:
                             raise
-            return await self._ask(await self._connected(), commands, place)
+            return await self._ask(await self._connected(), commands)
 
-    async def _ask(self, connection: _Connection, commands: tuple[Command, ...], place: Place | None) -> Any:
+    async def _ask(self, connection: RedisConnection, commands: tuple[Command, ...]) -> Any:
         answered = False
         try:
-            connection.wire.carry(commands, place)
-            answer = await connection.create_request(*_ANY, decode=False)
+            replies = await connection.execute(commands)
+            for reply in replies:
+                if isinstance(reply, Exception):
+                    raise reply
             answered = True
         except ReadOnlyError:
             raise  # and close the connection
@@ -146,9 +126,9 @@ class Connections:
                 self._idle.append(connection)
             else:
                 connection.invalidate()
-        return answer
+        return replies[-1]
 
-    async def _connected(self) -> _Connection:
+    async def _connected(self) -> RedisConnection:
         """A new connection. Who is cancelled meanwhile leaves it to the next, so that there are never more than `most`
         of them, made or being made."""
         self._check_open()
@@ -179,8 +159,9 @@ class Connections:
         try:
             password = await self._password()
             stream = await self._dial(self._url.endpoint)
-            wire = Wire(stream, deadline if self._running.is_set() else -inf)
-            await self._carry(_Connection(self._url, password, wire), attempt)
+            wire = AnyioStream(stream, deadline if self._running.is_set() else -inf)
+            user = None if self._url.credentials is None else self._url.credentials.user
+            await self._carry(RedisConnection(wire, self._url.endpoint, user, password, self._url.db), attempt)
         except Exception as error:
             attempt.failure = error
         finally:
@@ -188,7 +169,7 @@ class Connections:
             if attempt in self._left:
                 self._left.remove(attempt)
 
-    async def _carry(self, connection: _Connection, attempt: _Attempt) -> None:
+    async def _carry(self, connection: RedisConnection, attempt: _Attempt) -> None:
         wire = connection.wire
         self._logins.add(wire)
         try:
@@ -200,7 +181,7 @@ class Connections:
         finally:
             self._logins.discard(wire)
 
-    def _ready(self, connection: _Connection, attempt: _Attempt) -> None:
+    def _ready(self, connection: RedisConnection, attempt: _Attempt) -> None:
         connection.wire.logged_in()
         self._logins.discard(connection.wire)
         attempt.connection = connection
@@ -209,7 +190,7 @@ class Connections:
             self._idle.append(connection)
         attempt.done.set()
 
-    def _check_certificate(self, wire: Wire, error: Exception) -> None:
+    def _check_certificate(self, wire: AnyioStream, error: Exception) -> None:
         """Raises NotSent if a server with TLS ended the connection without a word: since TLS 1.3 it looks at the
         client's certificate when the client has done its handshake."""
         endpoint = self._url.endpoint

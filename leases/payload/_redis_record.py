@@ -8,6 +8,7 @@ that nobody puts together pieces of two values; pieces keep replies small, and w
 from __future__ import annotations
 
 import re
+from io import BytesIO
 from secrets import token_hex
 from typing import TYPE_CHECKING
 
@@ -88,13 +89,10 @@ class Written:
         record = Record.of(parts, token_hex(8))
         return cls(name, record, list(cut(parts)) if record.pieces else [parts])
 
-    def fields(self) -> Iterator[bytes | Parts]:
-        """All fields, each with what it holds."""
-        yield b"+" + self.name
-        yield self.record.written()
-        for field, piece in zip(self.record.fields(self.name), self.content, strict=True):
-            yield field
-            yield piece
+    def fields(self) -> Iterator[tuple[bytes, Parts]]:
+        """All hash fields, each with its content."""
+        yield b"+" + self.name, (self.record.written(),)
+        yield from zip(self.record.fields(self.name), self.content, strict=True)
 
     def told(self) -> Iterator[bytes | int | Parts]:
         """What the script `PUT` is told of it."""
@@ -109,15 +107,6 @@ def kept_as_is(part: bytes | memoryview) -> bytes | memoryview:
     """The bytes of a part in a row, as they are now."""
     part = flat(part)
     return part if isinstance(part, bytes) or type(part.obj) is bytes else bytes(part)
-
-
-def sizes_of(described: bytes, size: int) -> Sequence[int]:
-    """The sizes of the parts in a content of this size, as its record says; one part if it says nothing like that."""
-    try:
-        record = Record.read(described)
-    except Unreadable:
-        return (size,)
-    return record.sizes if record.size == size else (size,)
 
 
 def cut(parts: Parts) -> Iterator[Parts]:
@@ -163,3 +152,25 @@ def _taken(sizes: Sequence[int], pieces: Sequence[bytes]) -> Iterator[bytes]:
             size -= len(gathered[-1])
             rest = rest[len(gathered[-1]) :]
         yield piece if size else b"".join(gathered)
+
+
+class PartAssembler:
+    """Rebuilds the parts of a large value piece by piece, so that the value is never in memory twice."""
+
+    def __init__(self, sizes: Sequence[int]) -> None:
+        self.received = 0
+        self._sizes = sizes
+        self._buffer = BytesIO()
+        self.parts: list[bytes] = []
+
+    def feed(self, piece: bytes) -> None:
+        """Add the next piece. Bytes beyond the last part are counted in `received` and dropped."""
+        self.received += len(piece)
+        rest = memoryview(piece)
+        while len(self.parts) < len(self._sizes):
+            size = self._sizes[len(self.parts)]
+            rest = rest[self._buffer.write(rest[: size - self._buffer.tell()]) :]
+            if self._buffer.tell() < size:
+                return
+            self.parts.append(self._buffer.getvalue())  # Takes over the buffer without copying it.
+            self._buffer = BytesIO()

@@ -1,29 +1,83 @@
-"""The stream under a connection of `coredis`. Large strings pass it by: in both directions, this module has them."""
+"""Adapter that runs a coredis connection on a Trio stream.
+
+`BaseConnection._connect`, the hook that coredis documents for subclasses, is the only private coredis name in use.
+"""
 
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import anyio
 import trio
 from anyio.abc import ByteStream
-
-from ._redis_large import Intake, packed
+from coredis.commands import CommandRequest
+from coredis.connection import BaseConnection, TCPLocation
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from ._redis_large import Command, Place
+    from .._net._endpoint import Endpoint
+    from ._store import Parts
 
-_RECEIVED = 64 * 1024  # bytes at a time, of what is not a large string
+Argument: TypeAlias = "bytes | int | Parts"
+"""A command argument. A tuple of buffers is concatenated when it is sent."""
+
+Command: TypeAlias = "tuple[bytes, *tuple[Argument, ...]]"
+"""A command name and its arguments."""
+
+_BATCH_SIZE = 4 * 1024**2
+_RECEIVE_SIZE = 1024**2
+
+# coredis makes several short-lived copies of each value. By default glibc returns that memory to the kernel after every
+# call, and the page faults cost more than the copying. Freeing one large block raises its dynamic thresholds (see
+# M_MMAP_THRESHOLD in mallopt(3)), so it reuses the memory. The block's pages are never touched.
+bytes(8 * 1024**2)
 
 
-class Wire(ByteStream):
-    """A Trio stream as anyio has it. Until `deadline` something must come, or the stream counts as broken.
+class RedisConnection(BaseConnection):
+    """A coredis connection on an open stream. coredis logs in, serializes commands and parses replies."""
 
-    `coredis` takes a login that is cancelled for a fault of its own, and logs it. So a login is shielded, and ended by
-    `give_up`.
+    def __init__(self, wire: AnyioStream, endpoint: Endpoint, user: str | None, password: str | None, db: int) -> None:
+        super().__init__(TCPLocation(endpoint.host, endpoint.port), username=user, password=password, db=db)
+        self.wire = wire
+        self.endpoint = endpoint
+
+    async def _connect(self) -> ByteStream:
+        return self.wire
+
+    def describe(self) -> str:
+        return f"<connection to {self.endpoint}>"
+
+    async def execute(self, commands: Sequence[Command]) -> list[Any]:
+        """Send commands in order and return all replies. A failed command's reply is its exception.
+
+        coredis copies what it sends, so a large pipeline is sent in batches to bound the extra memory.
+        """
+        if len(commands) == 1:
+            return [await self.create_request(commands[0][0], *_arguments(commands[0]), raise_exceptions=False)]
+        replies: list[Any] = []
+        batch: list[CommandRequest[Any]] = []
+        size = 0
+        for command in commands:
+            if size >= _BATCH_SIZE:
+                replies += await self.create_request_batch(batch)
+                batch, size = [], 0
+            arguments = _arguments(command)
+            batch.append(CommandRequest(command[0], *arguments, execution_parameters={}))
+            size += sum([len(argument) for argument in arguments if isinstance(argument, bytes)])
+        return replies + await self.create_request_batch(batch)
+
+
+def _arguments(command: Command) -> list[bytes | int]:
+    return [b"".join(argument) if isinstance(argument, tuple) else argument for argument in command[1:]]
+
+
+class AnyioStream(ByteStream):
+    """A Trio stream with AnyIO's interface. Until `logged_in` is called, reads fail at `deadline`.
+
+    coredis logs a canceled login as an internal error. The login therefore runs in the shielded scope `login`, and
+    `abort` ends it by failing the read.
     """
 
     def __init__(self, stream: trio.abc.Stream, deadline: float) -> None:
@@ -33,69 +87,47 @@ class Wire(ByteStream):
         self.deadline = deadline
         self.silent = True
         self.failure: BaseException | None = None
-        self._instead: list[bytes | memoryview] = []
-        self._intake = Intake()
 
-    def carry(self, commands: Sequence[Command], place: Place | None) -> None:
-        """Send these commands in the place of what `coredis` sends next, and make one answer of theirs. `place` has its
-        large strings; see `Intake`."""
-        self._instead = packed(commands)
-        self._intake = Intake(place, commands=len(commands))
+    async def receive(self, max_bytes: int = _RECEIVE_SIZE) -> bytes:
+        if self.deadline == inf:
+            return await self._receive(max_bytes)
+        with trio.CancelScope(deadline=self.deadline) as self._waiting:
+            return await self._receive(max_bytes)
+        raise anyio.BrokenResourceError("the login timed out")
 
-    async def receive(self, max_bytes: int = _RECEIVED) -> bytes:
+    async def _receive(self, max_bytes: int) -> bytes:
         try:
-            with trio.CancelScope(deadline=self.deadline) as self._waiting:
-                while True:
-                    data = await self._stream.receive_some(max_bytes)
-                    if not data:
-                        raise anyio.EndOfStream
-                    self.silent = False
-                    answer, views = self._intake.feed(bytes(data))
-                    for view in views:
-                        await self._fill(view)
-                    if answer:
-                        return answer
-        except (trio.BrokenResourceError, OSError) as error:
+            data = await self._stream.receive_some(max_bytes)
+        except trio.BrokenResourceError as error:
             self.failure = error.__cause__
             raise anyio.BrokenResourceError from error
         except trio.ClosedResourceError as error:
             raise anyio.ClosedResourceError from error
-        raise anyio.BrokenResourceError("no answer in time")
-
-    async def _fill(self, view: memoryview) -> None:
-        while view:
-            if isinstance(self._stream, trio.SocketStream):
-                size = await self._stream.socket.recv_into(view)
-            else:
-                data = await self._stream.receive_some(len(view))
-                size = len(data)
-                view[:size] = data
-            if not size:
-                raise anyio.EndOfStream
-            view = view[size:]
+        if not data:
+            raise anyio.EndOfStream
+        self.silent = False
+        return bytes(data)
 
     def logged_in(self) -> None:
-        """From now on an answer may take as long as its caller waits."""
-        self.deadline = inf
+        """Remove the login deadline, also from the read that is already waiting."""
+        self.deadline = self._waiting.deadline = inf
         self.login.shield = False
 
-    def give_up(self) -> None:
-        """Let the stream count as broken."""
+    def abort(self) -> None:
+        """Fail the login immediately."""
         self.deadline = -inf
         self._waiting.cancel()
 
     async def send(self, item: bytes) -> None:
-        buffers, self._instead = self._instead or [item], []
         try:
-            for buffer in buffers:
-                await self._stream.send_all(buffer)
+            await self._stream.send_all(item)
         except trio.BrokenResourceError as error:
             raise anyio.BrokenResourceError from error
         except trio.ClosedResourceError as error:
             raise anyio.ClosedResourceError from error
 
     async def send_eof(self) -> None:
-        raise NotImplementedError("nobody asks a Redis for half a connection")
+        raise NotImplementedError("Redis connections are never half-closed")
 
     async def aclose(self) -> None:
         await trio.aclose_forcefully(self._stream)

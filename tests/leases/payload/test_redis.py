@@ -387,7 +387,7 @@ async def test_one_value_comes_at_once_and_many_in_answers_of_bounded_size(redis
         await payloads.revoke(lease_id)
 
 
-async def test_large_values_are_not_copied(redis_server: RedisServer) -> None:
+async def test_large_values_are_copied_one_piece_at_a_time(redis_server: RedisServer) -> None:
     size = 64 * 2**20
     async with RedisPayloads(redis_server.url) as payloads:
         lease_id = (await payloads.grant(60)).id
@@ -395,10 +395,10 @@ async def test_large_values_are_not_copied(redis_server: RedisServer) -> None:
         tracemalloc.start()
         try:
             await payloads.put(lease_id, {"a": (b"head", content)})
-            assert tracemalloc.get_traced_memory()[1] < 0.1 * size
+            assert tracemalloc.get_traced_memory()[1] < 20 * 2**20
             tracemalloc.reset_peak()
             found = await payloads.get(lease_id, ["a"])
-            assert tracemalloc.get_traced_memory()[1] < 1.1 * size
+            assert tracemalloc.get_traced_memory()[1] < 1.125 * size + 20 * 2**20
         finally:
             tracemalloc.stop()
         assert found == {"a": (b"head", content)}
