@@ -365,7 +365,9 @@ class PermissionRefused(StoreError):
         self.operation = operation
 
     def __str__(self) -> str:
-        return f"{self.store} does not let the user {self.user!r} do {self.operation}: grant the role the prefix"
+        redis = self.store.startswith("redis")
+        advice = "check the user's ACL (ACL LOG shows what was denied)" if redis else "grant the role the prefix"
+        return f"{self.store} does not let the user {self.user!r} do {self.operation}: {advice}"
 
 
 class CertificateRefused(StoreError):
@@ -392,7 +394,7 @@ class NotAStore(StoreError):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"{self.endpoint} is no store that can be used: {self.problem}"
+        return f"{self.endpoint} is not a usable store: {self.problem}"
 
 
 class Etcd3PyMissing(StoreError):
@@ -406,8 +408,8 @@ class Etcd3PyMissing(StoreError):
 
 
 class ServerError(StoreError):
-    """The store answered with an error that has no class of its own. `code` is its gRPC code, None if the answer was
-    over this client's limit: ask for less."""
+    """The store answered with an error that has no class of its own. `code` is etcd's gRPC code. It is None for Redis,
+    and for an etcd response that exceeds this client's size limit."""
 
     def __init__(self, store: str, operation: str, code: int | None, message: str) -> None:
         super().__init__(store, operation, code, message)
@@ -417,7 +419,8 @@ class ServerError(StoreError):
         self.message = message
 
     def __str__(self) -> str:
-        return f"{self.store} answered {self.operation} with an error (gRPC code {self.code}): {self.message}"
+        code = "" if self.code is None else f" (gRPC code {self.code})"
+        return f"{self.store} answered {self.operation} with an error{code}: {self.message}"
 
 
 class WatchLost(StoreError):

@@ -1,5 +1,5 @@
 """Networking shared by the etcd and Redis clients.
 
 `_url` parses a store URL into an `Endpoint` list, `TlsFiles` and `Credentials`. `_dial` opens TCP and TLS connections.
-Nothing here knows either server's protocol.
+`_limiter` queues calls. Nothing here knows either server's protocol.
 """

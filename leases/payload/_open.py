@@ -14,6 +14,7 @@ from ..memory import MemoryClient
 from ._coordinated import CoordinatedPayloads
 from ._memory import MEMORY_PAYLOAD_LIMITS, MemoryPayloads
 from ._redis import REDIS_LIMITS, RedisPayloads
+from ._redis_url import SCHEMES
 from ._store import PayloadStore
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ async def open_payloads(
 ) -> AsyncGenerator[PayloadStore, None]:
     """A payload store for the length of a block.
 
-    `where` is `"embedded:"` (a fresh store in this process), `"redis://host:port/db?..."` or `"rediss://..."` (see
+    `where` is `"embedded:"` (a fresh store in this process), a Redis or Sentinel URL (see
     `RedisUrl`), `"etcd://..."` (see `EtcdUrl`; for small values), or a store: a payload store is given as it is, an
     embedded coordination store has one that goes with it, of others the keys are used. Such a store is the caller's, is
     not closed, and brings its own limits. `min_ttl` changes only that one of the limits that the kind of store has.
@@ -55,12 +56,13 @@ def _made(url: str, limits: StoreLimits | None, min_ttl: int | None) -> Abstract
     scheme, found, _ = url.partition("://")
     if url == EMBEDDED:
         return MemoryPayloads(limits=limits or _with(MEMORY_PAYLOAD_LIMITS, min_ttl))
-    if found and scheme in ("redis", "rediss"):
+    if found and scheme in SCHEMES:
         return RedisPayloads(url, limits=limits or _with(REDIS_LIMITS, min_ttl))
     if found and scheme == "etcd":
         return _on_etcd(url, limits, min_ttl)
     raise StoreUrlInvalid(
-        redact(url), f"a payload store is {EMBEDDED!r} or begins with 'redis://', 'rediss://' or 'etcd://'"
+        redact(url),
+        f"a payload store is {EMBEDDED!r} or begins with 'redis[s]://', 'redis[s]+sentinel://' or 'etcd://'",
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AsyncExitStack
+from importlib import import_module
 from importlib.util import find_spec
 from secrets import randbits
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
-    from ._redis_calls import Calls
+    from ._redis_calls import RedisClient
     from ._store import Parts
 
 REDIS_LIMITS = StoreLimits(min_ttl=5, max_value=512 * 1024**2)
@@ -51,23 +52,23 @@ _Found: TypeAlias = "tuple[Record, Sequence[bytes] | None]"
 
 
 class RedisPayloads:
-    """A `PayloadStore` on a Redis from 6 on, or a Valkey, by `coredis`. Use it in an `async with` block.
+    """A `PayloadStore` on Redis or Valkey, standalone or with Sentinel. Use it in an `async with` block.
 
-    See `RedisUrl` for the URL. Entering the block logs in, and raises what is wrong: CoredisMissing, StoreUnavailable,
-    LoginRefused, CertificateRefused, and NotAStore also for a Redis that pushes values out when its memory is full.
-    Leaving it closes all connections; it can be entered again. What breaks in between is connected anew by the next
-    call.
+    See `RedisUrl` for the URL. Entering the block logs in and checks the server. It raises CoredisMissing,
+    StoreUnavailable, LoginRefused, PermissionRefused or CertificateRefused, and NotAStore for Redis Cluster, a missing
+    database or an eviction policy. Leaving the block closes all connections; it can be entered again. The store
+    reconnects after a broken connection or a failover.
 
-    A call takes at most the URL's `timeout`, and a second more for each 8 MiB that it sends; a large value is got by
-    several calls. `connections` is how many may be under way at a time; others wait. Each value is stored at one
-    moment or not at all, and an answer is never that of another call, whatever was cancelled.
+    A call times out after the URL's `timeout`, plus one second per 8 MiB that it sends. Up to `connections` calls run
+    concurrently. Others wait, and the wait does not count against their timeout while the server keeps replying. Each
+    value is stored atomically, even if the call is canceled.
     """
 
     def __init__(self, url: str | RedisUrl, *, limits: StoreLimits | None = None, connections: int = 16) -> None:
         self.url: RedisUrl = RedisUrl.parse(url) if isinstance(url, str) else url
         self._limits: StoreLimits = limits or REDIS_LIMITS
         self._connections = connections
-        self._calls: Calls | None = None
+        self._calls: RedisClient | None = None
         self._block: AsyncExitStack = AsyncExitStack()
 
     def __repr__(self) -> str:
@@ -75,7 +76,7 @@ class RedisPayloads:
 
     @property
     def uid(self) -> str:
-        """Names the database by its host, port and number; the same for all its clients that are given the same."""
+        """Identifies the database by its address; see `RedisUrl.uid`."""
         return self.url.uid
 
     @property
@@ -103,13 +104,12 @@ class RedisPayloads:
         calls, key = self._open(), _key(lease_id)
         if size < _BY_ITSELF:
             words = [word for value in values for word in value.told()]
-            done = await calls.ask("put", b"EVAL", PUT, 1, key, *words, key=key.decode())
+            done = await calls.put((b"EVAL", PUT, 1, key, *words), key=key.decode(), size=size)
         else:
             fields = [field for value in values for field in value.fields()]
             # A very large value takes one HSET per piece, so that only one piece at a time is copied for sending.
             groups = _batches(fields, 1) if size > _AT_ONCE else [fields]
-            *_, done = await calls.ask_together(
-                "put",
+            done = await calls.put(
                 (b"EVAL", CLEAR, 1, key, *[value.name for value in values]),
                 *[(b"HSET", key, *[word for field in group for word in field]) for group in groups],
                 (b"EVAL", CHECK, 1, key, *[name for name, _ in fields]),
@@ -133,7 +133,7 @@ class RedisPayloads:
                     found[name] = parts
         return found
 
-    async def _portions(self, calls: Calls, lease_id: int, names: Sequence[str]) -> list[Sequence[str]]:
+    async def _portions(self, calls: RedisClient, lease_id: int, names: Sequence[str]) -> list[Sequence[str]]:
         """The names of what is got by one command each. Of many values the sizes are asked first."""
         if len(names) <= _UNSEEN:
             return [names]
@@ -150,7 +150,7 @@ class RedisPayloads:
         return [*portions, portion] if portion else portions
 
     async def _described(
-        self, operation: str, calls: Calls, lease_id: int, names: Sequence[str]
+        self, operation: str, calls: RedisClient, lease_id: int, names: Sequence[str]
     ) -> list[tuple[str, Record]]:
         """How those of the values that are there are made up."""
         key = _key(lease_id)
@@ -163,7 +163,7 @@ class RedisPayloads:
             found += [(name, self._read(lease_id, name, record)) for name, record in pairs if record]
         return found
 
-    async def _records(self, calls: Calls, lease_id: int, names: Sequence[str]) -> dict[str, _Found]:
+    async def _records(self, calls: RedisClient, lease_id: int, names: Sequence[str]) -> dict[str, _Found]:
         """How values are made up, and the content of those that are not very large."""
         fields = [mark + name.encode() for name in names for mark in (b"+", b"=")] or [b"ttl"]
         key = _key(lease_id)
@@ -175,7 +175,7 @@ class RedisPayloads:
         return found
 
     async def _parts(
-        self, calls: Calls, lease_id: int, name: str, record: Record, content: Sequence[bytes] | None
+        self, calls: RedisClient, lease_id: int, name: str, record: Record, content: Sequence[bytes] | None
     ) -> Parts | None:
         """The value; None if it was deleted meanwhile."""
         for _ in range(_TRIES):
@@ -194,7 +194,7 @@ class RedisPayloads:
             record, content = now
         raise RecordDamaged(self.uid, _shown(lease_id, name), "a part of its content is missing")
 
-    async def _pieces(self, calls: Calls, lease_id: int, name: str, record: Record) -> Sequence[bytes] | None:
+    async def _pieces(self, calls: RedisClient, lease_id: int, name: str, record: Record) -> Sequence[bytes] | None:
         """The content of a very large value; None if some of it is not there."""
         if record.size > record.pieces * PIECE:
             return None
@@ -292,12 +292,17 @@ class RedisPayloads:
     async def __aenter__(self) -> Self:
         if find_spec("coredis") is None:
             raise CoredisMissing
-        from ._redis_calls import Calls
+        # On the event loop, this slow import would use up the timeouts of other stores' calls.
+        await trio.to_thread.run_sync(import_module, "coredis", limiter=trio.CapacityLimiter(1))
+        from anyio.lowlevel import checkpoint
 
-        calls = Calls(self.url, most=self._connections)
+        from ._redis_calls import RedisClient
+
+        await checkpoint()  # Makes AnyIO import its Trio backend before the first timeout starts.
+        calls = RedisClient(self.url, connections=self._connections)
         async with AsyncExitStack() as block:
             await block.enter_async_context(running(*calls.runs))
-            await calls.check_eviction()
+            await calls.check_server()
             self._block = block.pop_all()
         self._calls = calls
         return self
@@ -316,7 +321,7 @@ class RedisPayloads:
             calls.close()
         await trio.lowlevel.checkpoint()
 
-    def _open(self) -> Calls:
+    def _open(self) -> RedisClient:
         if self._calls is None:
             raise StoreClosed(self.uid)
         return self._calls

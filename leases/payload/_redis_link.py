@@ -1,36 +1,31 @@
-"""Connections to a Redis, by `coredis`. Each carries one request at a time, and one whose answer nobody waited for is
-closed: so no caller can be given the answer of another."""
+"""A pool of connections to the Redis primary.
+
+A connection serves one call at a time and is closed if that call is canceled, so no caller gets another's reply.
+"""
 
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 import attrs
 import trio
-from coredis.exceptions import BusyLoadingError, ReadOnlyError, RedisError
-from coredis.exceptions import ConnectionError as ConnectionFailed
+from coredis.exceptions import AuthorizationError, BusyLoadingError, ReadOnlyError, RedisError, ResponseError
 
 from .._errors import CertificateRefused, LoginRefused, StoreClosed
 from .._net._dial import Dialer
+from ._redis_errors import Unanswered, Unsent, is_from_replica
 from ._redis_wire import AnyioStream, RedisConnection
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
+    from ._redis_sentinel import PrimaryLocator
     from ._redis_url import RedisUrl
     from ._redis_wire import Command
 
 CONNECTING = 0.5
 """The part of a call's time that may go into making a connection."""
-
-
-class Unsent(Exception):
-    """There is no connection, and nothing was asked. The cause says why."""
-
-
-class Unanswered(Exception):
-    """The connection ended before the answer."""
 
 
 @attrs.define(eq=False)
@@ -52,14 +47,16 @@ class _Started:
         self._call()
 
 
-class Connections:
-    """At most so many requests at a time, each on a connection of its own, which are kept for the next ones. `run` runs
-    as long as they are used."""
+class ConnectionPool:
+    """Opens connections on demand and reuses them. The caller limits concurrency and keeps `run` running.
 
-    def __init__(self, url: RedisUrl, most: int) -> None:
-        self._url = url
+    Connects to the primary that `locator` reports, or without one to the URL's endpoint.
+    """
+
+    def __init__(self, url: RedisUrl, locator: PrimaryLocator | None = None) -> None:
+        self.url = url
+        self._locator = locator
         self._dial = Dialer(url.tls or Dialer().tls, limit=url.timeout * CONNECTING)
-        self._turns = trio.CapacityLimiter(most)
         self._idle: list[RedisConnection] = []
         self._left: list[_Attempt] = []  # those that nobody waits for any more
         self._logins: set[AnyioStream] = set()
@@ -87,50 +84,73 @@ class Connections:
         if self._nursery is not None:
             self._nursery.cancel_scope.cancel()
 
-    async def ask(self, *commands: Command, again: bool) -> Any:
-        """Send a command, or the commands of a transaction; the answer of the last. With `again` it is repeated if a
-        connection that was kept turns out to have ended.
-        Raises Unsent, Unanswered, and RedisError if the Redis refuses. Cancelled, it may be done."""
-        async with self._turns:
-            while self._idle:
-                connection = self._idle.pop()
-                if connection.reusable:
-                    try:
-                        return await self._ask(connection, commands)
-                    except ReadOnlyError:
-                        # The primary was demoted and did nothing. A new connection may reach its successor.
-                        while self._idle:
-                            self._idle.pop().invalidate()
-                    except Unanswered:
-                        if not again:
-                            raise
-            return await self._ask(await self._connected(), commands)
+    def close_idle(self) -> None:
+        """Close unused connections, so that the next call resolves the address again."""
+        while self._idle:
+            self._idle.pop().invalidate()
 
-    async def _ask(self, connection: RedisConnection, commands: tuple[Command, ...]) -> Any:
-        answered = False
+    async def execute(self, commands: Sequence[Command], *, idempotent: bool) -> list[Any]:
+        """Send commands on one connection and return their replies. If canceled, they may still take effect.
+
+        Retries on a new connection if a pooled one leads to a demoted primary or, if `idempotent`, turns out to be
+        broken. Raises Unsent, Unanswered, or the first error reply as a RedisError.
+        """
+        while self._idle:
+            connection = self._idle.pop()
+            if not connection.reusable or self._is_superseded(connection):
+                connection.invalidate()
+                continue
+            try:
+                return await self._execute(connection, commands)
+            except RedisError as error:
+                if not is_from_replica(error):
+                    raise
+            except Unanswered:
+                if not idempotent:
+                    raise
+            self.close_idle()
+        return await self._execute(await self._connected(), commands)
+
+    async def _execute(self, connection: RedisConnection, commands: Sequence[Command]) -> list[Any]:
+        reuse = False
         try:
             replies = await connection.execute(commands)
             for reply in replies:
                 if isinstance(reply, Exception):
                     raise reply
-            answered = True
-        except ReadOnlyError:
-            raise  # and close the connection
-        except RedisError as error:
-            answered = isinstance(error, BusyLoadingError) or not isinstance(error, ConnectionFailed)
-            if answered:
-                raise
-            raise Unanswered from error
+            if any(map(_reports_missing, replies)):
+                await self._confirm_primary(connection)
+            reuse = not self._is_superseded(connection)
+        except (ResponseError, BusyLoadingError) as error:
+            reuse = not is_from_replica(error)
+            raise
+        except Exception as error:  # coredis passes on whatever ended the connection.
+            raise Unanswered("the connection was closed before the reply") from error
         finally:
-            if answered and connection.reusable:
+            if reuse and connection.reusable:
                 self._idle.append(connection)
             else:
                 connection.invalidate()
-        return replies[-1]
+        if not reuse:
+            raise Unanswered("the primary changed during the call")
+        return replies
+
+    async def _confirm_primary(self, connection: RedisConnection) -> None:
+        """A demoted primary serves stale reads without an error, and callers would take a miss for lost data."""
+        (hello,) = await connection.execute([(b"HELLO", 3)])
+        if isinstance(hello, Exception):
+            if not isinstance(hello, AuthorizationError):  # Early Redis 6 releases apply ACLs to HELLO.
+                raise hello
+        elif hello.get(b"role") == b"replica":
+            raise ReadOnlyError("a replica cannot confirm that a key is missing")
+        if self._locator is not None:
+            await self._locator.refresh()
+
+    def _is_superseded(self, connection: RedisConnection) -> bool:
+        return self._locator is not None and connection.endpoint != self._locator.primary
 
     async def _connected(self) -> RedisConnection:
-        """A new connection. Who is cancelled meanwhile leaves it to the next, so that there are never more than `most`
-        of them, made or being made."""
+        """A new connection. A canceled caller leaves its attempt to the next one, which bounds the attempts."""
         self._check_open()
         await self._running.wait()
         assert self._nursery is not None
@@ -151,17 +171,18 @@ class Connections:
 
     def _check_open(self) -> None:
         if self._closed:
-            raise Unsent from StoreClosed(self._url.uid)
+            raise Unsent from StoreClosed(self.url.uid)
 
     async def _connect(self, attempt: _Attempt) -> None:
         """Make a connection, and carry it until it ends."""
-        deadline = trio.current_time() + self._url.timeout
+        deadline = trio.current_time() + self.url.timeout
         try:
             password = await self._password()
-            stream = await self._dial(self._url.endpoint)
+            endpoint = self.url.endpoint if self._locator is None else await self._locator.refresh()
+            stream = await self._dial(endpoint)
             wire = AnyioStream(stream, deadline if self._running.is_set() else -inf)
-            user = None if self._url.credentials is None else self._url.credentials.user
-            await self._carry(RedisConnection(wire, self._url.endpoint, user, password, self._url.db), attempt)
+            user = None if self.url.credentials is None else self.url.credentials.user
+            await self._carry(RedisConnection(wire, endpoint, user, password, self.url.db), attempt)
         except Exception as error:
             attempt.failure = error
         finally:
@@ -176,7 +197,7 @@ class Connections:
             with wire.login:
                 await connection.run(task_status=_Started(lambda: self._ready(connection, attempt)))
         except Exception as error:
-            self._check_certificate(wire, error)
+            self._check_certificate(connection, error)
             raise
         finally:
             self._logins.discard(wire)
@@ -190,10 +211,10 @@ class Connections:
             self._idle.append(connection)
         attempt.done.set()
 
-    def _check_certificate(self, wire: AnyioStream, error: Exception) -> None:
+    def _check_certificate(self, connection: RedisConnection, error: Exception) -> None:
         """Raises NotSent if a server with TLS ended the connection without a word: since TLS 1.3 it looks at the
         client's certificate when the client has done its handshake."""
-        endpoint = self._url.endpoint
+        endpoint, wire = connection.endpoint, connection.wire
         if endpoint.tls and wire.silent and trio.current_time() < wire.deadline:
             refusal = self._dial.refusal(endpoint, wire.failure)
             if wire.failure is None:
@@ -203,11 +224,16 @@ class Connections:
 
     async def _password(self) -> str | None:
         """What is said at the login. It is read each time, so that it may be replaced while the process runs."""
-        credentials = self._url.credentials
+        credentials = self.url.credentials
         if credentials is None:
             return None
         try:
             return await credentials.read()
         except (OSError, ValueError) as error:
             problem = f"its password cannot be read from {credentials.source}"
-            raise LoginRefused(self._url.uid, credentials.user, problem) from error
+            raise LoginRefused(self.url.uid, credentials.user, problem) from error
+
+
+def _reports_missing(reply: object) -> bool:
+    """Whether a reply may mean that a lease or value does not exist: it is, or contains, nil, zero or nothing."""
+    return not reply or (isinstance(reply, list) and not all(cast("list[object]", reply)))

@@ -18,15 +18,20 @@ end
 GRANT = b"""
 if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end
 redis.call('HSET', KEYS[1], 'ttl', ARGV[1])
-redis.call('PEXPIRE', KEYS[1], ARGV[1] * 1000)
+local expiry = redis.pcall('PEXPIRE', KEYS[1], ARGV[1] * 1000)
+if type(expiry) == 'table' then
+  redis.call('HDEL', KEYS[1], 'ttl')
+  return expiry
+end
 return 1
 """
-"""ARGV: the TTL. Answers 0 if the id is taken."""
+"""ARGV: the TTL. Answers 0 if the id is taken. If PEXPIRE is denied, it removes the key, which would never expire."""
 
 KEEP_ALIVE = b"""
 local answers = {}
 for number, key in ipairs(KEYS) do
   local ttl = redis.pcall('HGET', key, 'ttl')
+  if type(ttl) == 'table' and not string.find(ttl.err, 'WRONGTYPE') then return ttl end
   answers[number] = type(ttl) == 'string' and redis.call('PEXPIRE', key, ttl * 1000) == 1 and tonumber(ttl) or 0
 end
 return answers

@@ -94,16 +94,18 @@ class RedisServer:
     def launch(self) -> None:
         """Start the process and wait for nothing."""
         assert not self.running
-        flags = ("--port", str(self.port), "--bind", "127.0.0.1", "--dir", str(self.place), "--save", "")
         with self.log_file.open("ab") as log:
             self._processes[:] = [
                 subprocess.Popen(
-                    [*_bound_to_this_process(), str(self.program), *flags, *self.arguments],
+                    [*_bound_to_this_process(), str(self.program), *self._flags(), *self.arguments],
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
                 )
             ]
+
+    def _flags(self) -> tuple[str, ...]:
+        return ("--port", str(self.port), "--bind", "127.0.0.1", "--dir", str(self.place), "--save", "")
 
     @property
     def running(self) -> bool:
@@ -152,3 +154,15 @@ class RedisServer:
     def stop(self) -> None:
         """End it for good, and remove its directory. May be repeated."""
         self._end()
+
+
+class SentinelServer(RedisServer):
+    """A Sentinel that monitors `primary` as the service "main". `settings` are extra configuration lines."""
+
+    def __init__(self, primary: RedisServer, *settings: str) -> None:
+        super().__init__()
+        self._config = self.place / "sentinel.conf"
+        self._config.write_text("\n".join([f"sentinel monitor main 127.0.0.1 {primary.port} 1", *settings, ""]))
+
+    def _flags(self) -> tuple[str, ...]:
+        return (str(self._config), "--sentinel", "--port", str(self.port), "--bind", "127.0.0.1")

@@ -70,6 +70,12 @@ async def test_another_url_is_refused(url: str) -> None:
 # ---------------------------------------------------------------- the URL of a Redis
 
 
+def test_a_sentinel_url_identifies_the_service() -> None:
+    url = RedisUrl.parse("rediss+sentinel://me@b:1,a/main/2?password-env=P")
+    assert url.uid == RedisUrl.parse("redis+sentinel://a,b:1/main?db=2").uid == "redis+sentinel://a:26379,b:1/main/2"
+    assert str(url) == "rediss+sentinel://me@a:26379,b:1/main/2"
+
+
 def test_a_url_is_read() -> None:
     plain = RedisUrl.parse("redis://Host")
     assert (str(plain.endpoint), plain.db, plain.tls, plain.credentials, plain.timeout) == (
@@ -100,6 +106,13 @@ def test_a_url_is_read() -> None:
         "redis://",
         "redis:///0",
         "redis://a,b",
+        "redis://host?sentinel-password-env=P",
+        "redis://host?min-replicas=-1",
+        "redis+sentinel://a,b",
+        "redis+sentinel://a/main/x",
+        "redis+sentinel://a/main\n",
+        "redis+sentinel://a/main?sentinel-user=me",
+        "redis+sentinel://a/main?sentinel-password=secret",
         "redis://a..b",
         "redis://host:0",
         "redis://host:70000",

@@ -228,6 +228,51 @@ async def test_logins(own_server: RedisServer, tmp_path: Path, monkeypatch: pyte
             await payloads.grant(60)
 
 
+@pytest.mark.parametrize("db", [0, 1])
+async def test_redis_cluster_is_refused_by_name(db: int) -> None:
+    with RedisServer("--cluster-enabled", "yes") as server, pytest.raises(NotAStore, match="Redis Cluster"):
+        async with RedisPayloads(f"redis://{server.endpoint}/{db}"):
+            pass
+
+
+async def test_a_missing_database_is_named(redis_server: RedisServer) -> None:
+    with pytest.raises(NotAStore, match="database 99 does not exist"):
+        async with RedisPayloads(f"redis://{redis_server.endpoint}/99"):
+            pass
+
+
+@pytest.mark.parametrize("command", ["select", "eval", "exists", "hset", "pexpire"])
+async def test_a_missing_acl_right_is_named_and_leaves_no_key(own_server: RedisServer, command: str) -> None:
+    own_server.ask("ACL", "SETUSER", "default", f"-{command}")
+    with pytest.raises(PermissionRefused, match="ACL"):
+        async with RedisPayloads(f"redis://{own_server.endpoint}/1") as payloads:
+            await payloads.grant(60)
+    assert b"db1" not in own_server.ask("INFO", "keyspace")
+
+
+async def test_a_denied_renewal_is_not_reported_as_a_lost_lease(own_server: RedisServer) -> None:
+    async with RedisPayloads(own_server.url) as payloads:
+        lease_id = (await payloads.grant(60)).id
+        own_server.ask("ACL", "SETUSER", "default", "-hget")
+        with pytest.raises(PermissionRefused):
+            await payloads.keep_alive([lease_id])
+
+
+async def test_a_full_server_rejects_every_kind_of_write_as_full(own_server: RedisServer) -> None:
+    async with RedisPayloads(own_server.url) as payloads:
+        lease_id = (await payloads.grant(60)).id
+        await payloads.put(lease_id, {"a": (b"1",)})
+        own_server.ask("CONFIG", "SET", "maxmemory", "1")
+        with pytest.raises(StoreFull):
+            await payloads.grant(60)
+        for size in (1, 300_000, 9_000_000):
+            with pytest.raises(StoreFull):
+                await payloads.put(lease_id, {"a": (bytes(size),)})
+        assert await payloads.keep_alive([lease_id]) == {lease_id: 60.0}
+        assert await payloads.get(lease_id, ["a"]) == {"a": (b"1",)}
+        assert await payloads.delete(lease_id, ["a"]) == 1
+
+
 async def test_nobody_is_there() -> None:
     with pytest.raises(StoreUnavailable, match="refused"):
         async with RedisPayloads(f"redis://127.0.0.1:{free_port()}"):
@@ -249,7 +294,7 @@ async def test_another_program_is_there(caplog: pytest.LogCaptureFixture) -> Non
         await trio.sleep(1)
 
     async with serving(page) as place:
-        with pytest.raises(NotAStore, match="no Redis"):
+        with pytest.raises(NotAStore, match="Redis protocol"):
             async with RedisPayloads(f"redis://{place}"):
                 pass
     assert [record for record in caplog.records if record.levelno >= logging.ERROR] == []
