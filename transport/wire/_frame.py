@@ -41,6 +41,7 @@ class Operation(IntEnum):
     SESSION = 13
     LOAD = 128
     PLACE = 129
+    CONTEXT = 130
 
 
 class Trace(Struct, frozen=True, gc=False):

@@ -17,6 +17,7 @@ from cattrs.fns import identity
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
 from ._shapes import Kind, Shapes, Unfit, arguments_of, class_of, field_kinds, members, origin_of, required
+from ._union_tags import UntaggedResolver
 
 Writer: TypeAlias = Callable[[Any], Any]
 Reader: TypeAlias = Callable[[Any, Any], Any]
@@ -32,7 +33,8 @@ class WrongChoice(ValueError):
 class Hooks:
     """What writes and reads each type, made once for it. Raises `Unfit` for a type that cannot be sent."""
 
-    def __init__(self) -> None:
+    def __init__(self, untagged: UntaggedResolver) -> None:
+        self._untagged = untagged
         self.out = Shapes(reading=False)
         self.back = Shapes(reading=True)
         self._converter = Converter(detailed_validation=False)
@@ -43,6 +45,8 @@ class Hooks:
         """What makes a value one that msgspec packs."""
         if self.out.is_simple(kind):
             return identity
+        if not _is_hashable(kind):
+            return self._make_writer(kind)
         if kind not in self._writers:
             # A type that holds itself meets this one while it is made.
             self._writers[kind] = lambda value: self._writers[kind](value)
@@ -53,6 +57,8 @@ class Hooks:
         """What makes a value of what msgspec unpacks for `self.unpacked(kind)`."""
         if self.back.is_simple(kind):
             return _same
+        if not _is_hashable(kind):
+            return self._make_reader(kind)
         if kind not in self._readers:
             self._readers[kind] = lambda value, _: self._readers[kind](value, _)
             self._readers[kind] = self._make_reader(kind)
@@ -93,21 +99,19 @@ class Hooks:
         return lambda value: [write_item(one) for one in value]
 
     def _union_writer(self, kinds: list[Kind]) -> Writer:
-        """The first class goes as a map, so that a field can later be of more classes; another one with its name."""
+        """Tag every class of a union that has several. The order must not matter, because `A | B == B | A`."""
         classes = [one for one in kinds if class_of(one) is not None]
         if not classes:
             write = self.writer(_but_none(kinds))
             return lambda value: None if value is None else write(value)
         writers = {class_of(one): self.writer(one) for one in classes}
-        first = class_of(classes[0])
+        tagged = len(classes) > 1
 
         def write_one(value: Any) -> Any:
             cls = value.__class__
             if cls not in writers:
-                if cls is dict or class_of(cls) is not None:  # it would be taken for the first class
-                    raise WrongChoice(f"{cls.__qualname__} is not in the union")
                 return value
-            return writers[cls](value) if cls is first else (cls.__name__, writers[cls](value))
+            return (cls.__name__, writers[cls](value)) if tagged else writers[cls](value)
 
         return write_one
 
@@ -173,14 +177,15 @@ class Hooks:
             if self.unpacked(one) is msgspec.Raw:
                 return lambda raw, _: None if memoryview(raw)[0] == _NIL else read(raw, _)
             return lambda value, _: None if value is None else read(value, _)
-        read_first = self._class_reader(classes[0])
+        declared = [class_of(one) for one in classes]
         named = {class_of(one).__name__: self._class_reader(one) for one in classes}
         read_other = msgspec.msgpack.Decoder(Union[tuple(others)]).decode if others else None  # noqa: UP007
 
         def read_one(raw: msgspec.Raw, _: Any) -> Any:
             begin = memoryview(raw)[0]
             if 0x80 <= begin <= 0x8F or begin in _LONG_MAPS:
-                return read_first(raw)
+                cls = declared[0] if len(named) == 1 else self._untagged.resolve(declared, _unpack_map(raw).keys())
+                return named[cls.__name__](raw)
             if len(named) > 1 and begin == _PAIR:
                 name, fields = _unpack_choice(raw)
                 if name not in named:
@@ -219,6 +224,14 @@ def _by_name(hooks: dict[str, Any]) -> Any:
     return hooks
 
 
+def _is_hashable(kind: Kind) -> bool:
+    try:
+        hash(kind)
+    except TypeError:  # `Annotated` may hold any object.
+        return False
+    return True
+
+
 def _same(value: Any, _: Any) -> Any:
     return value
 
@@ -231,6 +244,7 @@ LONGEST_PROBLEM: Final = 300
 """Characters in the text of an error: a peer may have chosen them."""
 
 _unpack_choice: Final = msgspec.msgpack.Decoder(tuple[str, msgspec.Raw]).decode
+_unpack_map: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode
 _NIL: Final = 0xC0
 _PAIR: Final = 0x92
 _LONG_MAPS: Final = (0xDE, 0xDF)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, final
 
 import msgspec
@@ -9,9 +10,10 @@ import msgspec
 from ._errors import ClassNotAdded, ClassUnfit, ClassUnknown, MessageRefused, MessageUnfit
 from ._form import Form, make_form, pack
 from ._frame import LONGEST_NAME
-from ._hooks import Hooks, explain
+from ._hooks import explain
 from ._names import HEAD, head_of
 from ._shapes import Unfit, class_of
+from ._union_tags import UntaggedResolver
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,7 +42,7 @@ class Messages:
         if not 0 < longest <= MOST:
             raise ValueError(f"longest must be 1 to {MOST} bytes, not {longest}")
         self._longest = longest
-        self._hooks = Hooks()
+        self._untagged = UntaggedResolver()
         self._forms: dict[type[Any], Form] = {}
         self._named: dict[str, Form] = {}
         self._answers: dict[type[Any], Form] = {}
@@ -77,13 +79,14 @@ class Messages:
         if not 0 < len(name.encode()) <= LONGEST_NAME:
             raise ClassUnfit(name[:100], "", f"a name has 1 to {LONGEST_NAME} bytes")
         try:
-            form = make_form(name, message, self._hooks)
+            form = make_form(name, message, self._untagged)
         except Unfit as unfit:
             raise ClassUnfit(name, ".".join(unfit.path), unfit.problem) from unfit
         try:
-            answers = make_form(name, answer, self._hooks)
+            answers = make_form(name, answer, self._untagged)
         except Unfit as unfit:
             raise ClassUnfit(name, ".".join(("(answer)", *unfit.path)), unfit.problem) from unfit
+        self._untagged.register(message, answer)
         self._forms[message] = self._named[name] = form
         self._answers[message] = answers
         return message
@@ -99,6 +102,7 @@ class Messages:
             raise ClassNotAdded(message.__class__.__qualname__) from None
         head = names.heads.get(form.name) or names.head(form.name)
         try:
+            form.check(message)
             if form.packs:
                 fields, body = pack(message), b""
             else:
@@ -126,12 +130,13 @@ class Messages:
                 return form.unpack(fields)
             return form.read(fields, body)
         except Exception as error:
-            raise MessageRefused(form.name, explain(error)) from error
+            return _read_without_tags(form, fields, body, error)
 
     def write_answer(self, message: type[object], answer: object) -> tuple[bytes, bytes]:
         """Meta and body of the frame that answers a message of this class. Raises `ClassNotAdded`, `MessageUnfit`."""
         form = self._answers.get(message) or self._no_answer(message)
         try:
+            form.check(answer)
             packed, body = form.write(answer)
         except Exception as error:
             raise MessageUnfit(form.name, f"its answer: {explain(error)}") from error
@@ -147,7 +152,7 @@ class Messages:
         try:
             return form.read(meta, body)
         except Exception as error:
-            raise MessageRefused(form.name, f"its answer: {explain(error)}") from error
+            return _read_without_tags(form, meta, body, error, "its answer: ")
 
     def _no_answer(self, message: type[object]) -> NoReturn:
         raise ClassNotAdded(message.__qualname__)
@@ -172,6 +177,14 @@ class Messages:
 
     def _refused_as_too_long(self, form: Form, fields: bytes) -> MessageRefused:
         return MessageRefused(form.name, f"{len(fields)} bytes of packed fields, where {self._longest} are allowed")
+
+
+def _read_without_tags(form: Form, data: bytes, body: Buffer, error: Exception, prefix: str = "") -> object:
+    """Retry after `error`, in case the sender has widened a field to a union. Raises `MessageRefused` for `error`."""
+    with suppress(Exception):  # The first error describes the data as it was sent.
+        if b"\x92" in data and (untagged := form.untag(data)) != data:  # A tag is an array of two.
+            return form.read(untagged, body)
+    raise MessageRefused(form.name, prefix + explain(error)) from error
 
 
 MOST: Final = (1 << 20) - 2048

@@ -60,6 +60,13 @@ class NamesSent:
         self._numbers[name] = number
         return number
 
+    def mirror_(self) -> NamesReceived:
+        """Return the table that the peer builds from this one, for decoding frames that were never sent."""
+        mirror = NamesReceived(most=self._most)
+        for name, number in self._numbers.items():
+            mirror.learn(Frame(Operation.ATOM, target=number, body=name.encode()))
+        return mirror
+
     def known(self, name: str) -> int | str:
         """What has stood for the name, without giving it a number now."""
         return self._numbers.get(name, name)

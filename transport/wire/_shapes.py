@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import inspect
 import types
 import typing
 from datetime import date, datetime, time, timedelta
@@ -15,12 +14,15 @@ from uuid import UUID
 import attrs
 import msgspec
 
+from ._annotations import evaluate, own_annotations
+
 LEAVES: Final = frozenset(
     {types.NoneType, bool, int, float, str, bytes, datetime, date, time, timedelta, Decimal, UUID}
 )
 KEYS: Final = frozenset({int, str, bytes, datetime, date, UUID})
 """What a dict may have as its keys, beside enums and literals."""
 
+_MAX_GENERIC_NESTING: Final = 16
 _NO_DEFAULT: Final = (attrs.NOTHING, dataclasses.MISSING)
 
 Kind: TypeAlias = Any
@@ -53,17 +55,38 @@ def bare(kind: Kind) -> Kind:
             kind = arguments_of(kind)[0]
         elif isinstance(kind, typing.NewType):
             kind = kind.__supertype__
-        elif type(kind).__name__ == "TypeAliasType":
+        elif _is_alias(kind):
+            _check_alias(kind, ())
             kind = kind.__value__
         else:
             return types.NoneType if kind is None else kind
+
+
+def _is_alias(kind: Kind) -> bool:
+    return type(kind).__name__ == "TypeAliasType"  # From `typing` (3.12) or `typing_extensions`.
+
+
+def _check_alias(kind: Kind, enclosing: tuple[Kind, ...]) -> None:
+    """Raise `Unfit` for a type alias that cannot be evaluated, or contains itself without a class in between."""
+    if not _is_alias(kind):
+        for argument in arguments_of(kind):
+            _check_alias(argument, enclosing)
+        return
+    if kind in enclosing:
+        raise Unfit(f"the type alias {kind} is recursive; use a class that refers to itself")
+    try:
+        value = kind.__value__
+    except Exception as error:
+        raise Unfit(f"the type alias {kind} cannot be evaluated at run time ({error})") from error
+    _check_alias(value, (*enclosing, kind))
 
 
 def members(kind: Kind) -> list[Kind]:
     """The types that a union is of; any other type alone."""
     kind = bare(kind)
     if origin_of(kind) in (Union, types.UnionType):
-        return [one for member in arguments_of(kind) for one in members(member)]
+        found = [one for member in arguments_of(kind) for one in members(member)]
+        return [one for index, one in enumerate(found) if one not in found[:index]]
     return [kind]
 
 
@@ -78,8 +101,18 @@ def class_of(kind: Kind) -> Any:
 
 def field_kinds(kind: Kind) -> dict[str, Kind]:
     """The type of each field that is sent, by its name. Raises `Unfit` for one that cannot be told."""
-    hints = _hints(kind)
-    return {field.name: hints[field.name] for field in _fields(kind) if field.init}
+    hints = _hints(bare(kind))
+    for field in _fields(kind):
+        if field.init and field.name not in hints:
+            if field.type is None:
+                raise Unfit("the field has no type annotation", field.name)
+            hints[field.name] = _evaluate(field.name, field.type, class_of(kind))  # attr.ib(type=...)
+    return {name: hints[name] for name in sent_fields(kind)}
+
+
+def sent_fields(kind: Kind) -> list[str]:
+    """Return the names of the fields that are serialized."""
+    return [field.name for field in _fields(kind) if field.init]
 
 
 def required(kind: Kind) -> set[str]:
@@ -107,14 +140,14 @@ def _hints(kind: Kind) -> dict[str, Kind]:
     for base in reversed(cls.__dict__.get("__orig_bases__", cls.__bases__)):
         if origin_of(base) not in (typing.Generic, typing.Protocol):
             found |= _hints(_filled(base, filling))
-    own = inspect.get_annotations(cls)
+    return found | {name: _filled(_evaluate(name, hint, cls), filling) for name, hint in own_annotations(cls).items()}
+
+
+def _evaluate(name: str, annotation: object, cls: type[object]) -> Kind:
     try:
-        hints = typing.get_type_hints(cls, include_extras=True) if own else {}
-    except (NameError, TypeError, AttributeError, SyntaxError) as error:
-        raise Unfit(
-            f"its annotations cannot be read ({error}); what they name must be there when the program runs"
-        ) from error
-    return found | {name: _filled(hints[name], filling) for name in own}
+        return evaluate(annotation, cls)
+    except Exception as error:
+        raise Unfit(f"the annotation cannot be evaluated at run time ({error})", name) from error
 
 
 def _filled(hint: Any, filling: dict[Any, Kind]) -> Kind:
@@ -144,11 +177,13 @@ class Shapes:
         if len(kinds) > 1:
             return self._is_simple_union(kind, kinds)
         kind = kinds[0]
-        if kind in LEAVES:
+        if isinstance(kind, type) and kind in LEAVES:
             return True
         origin, arguments = origin_of(kind), arguments_of(kind)
         if class_of(kind) is not None:
             return self._is_simple_class(kind)
+        if origin in (list, set, frozenset, tuple, dict):
+            _check_arguments(kind)
         if origin is tuple:
             return min([self.is_simple(one) for one in arguments if one is not Ellipsis], default=True)
         if origin in (list, set, frozenset):
@@ -188,6 +223,8 @@ class Shapes:
             self.recursive.add(kind)
             return False
         if kind not in self._simple:
+            if sum(class_of(one) is class_of(kind) for one in self._open) > _MAX_GENERIC_NESTING:
+                raise Unfit("the generic class contains itself with ever larger type arguments")
             self._open.add(kind)
             try:
                 self._simple[kind] = self._look_at_class(kind)
@@ -197,8 +234,10 @@ class Shapes:
 
     def _look_at_class(self, kind: Kind) -> bool:
         cls = class_of(kind)
-        if any(isinstance(hint, dataclasses.InitVar) for hint in _hints(kind).values()):
-            raise Unfit("it has an InitVar, whose value is not kept")
+        hints = _hints(kind)
+        for name, hint in hints.items():
+            if hint is dataclasses.InitVar or isinstance(hint, dataclasses.InitVar):
+                raise Unfit("an InitVar is not stored, so it cannot be serialized", name)
         # msgspec writes whatever is in a __dict__, leaves out names with an underscore, and calls no __init__.
         simple = self._reading or bool(cls.__dictoffset__ == 0)
         for name, field in field_kinds(kind).items():
@@ -206,12 +245,15 @@ class Shapes:
                 simple &= self.is_simple(field)
             except Unfit as unfit:
                 raise Unfit(unfit.problem, name, *unfit.path) from unfit
+            except Exception as error:
+                raise Unfit(f"unsupported type ({error})", name) from error
+            simple &= name in hints  # msgspec does not see attr.ib(type=...).
         for field in _fields(kind):
             has_own_way = (
                 getattr(field, "converter", None) is not None or getattr(field, "alias", field.name) != field.name
             )
             simple &= field.init and not has_own_way and not field.name.startswith("_")
-        return simple and not _has_own_init(cls) and _is_known_to_msgspec(kind)
+        return simple and not _has_own_init(cls) and not _caches_hash(cls) and _is_known_to_msgspec(kind)
 
     def _check_hashable(self, kind: Kind) -> None:
         for one in members(kind):
@@ -229,7 +271,36 @@ class Shapes:
                 raise Unfit(
                     f"a dict with keys of {_text(one)}; keys are int, str, bytes, datetime, date, UUID or an enum"
                 )
-            self.is_simple(one)
+        self.is_simple(kind)
+
+
+def _check_arguments(kind: Kind) -> None:
+    """Raise `Unfit` unless a container type names its item types."""
+    origin, arguments = origin_of(kind), arguments_of(kind)
+    if not hasattr(kind, "__args__"):  # `typing.Tuple`, as opposed to `tuple[()]`.
+        raise Unfit(_why_not(origin))
+    if origin is not tuple:
+        valid = len(arguments) == (2 if origin is dict else 1)
+    else:
+        valid = Ellipsis not in arguments or (len(arguments) == 2 and arguments[0] is not Ellipsis)
+    if not valid or getattr(kind, "__unpacked__", False):
+        raise Unfit(f"unsupported type arguments in {kind}")
+
+
+def has_init_logic(cls: Any) -> bool:
+    """Return whether constructing `cls` runs user code that may change its fields."""
+    return (
+        _has_own_init(cls)
+        or hasattr(cls, "__attrs_post_init__")
+        or hasattr(cls, "__post_init__")
+        or any(getattr(field, "converter", None) is not None for field in _fields(cls))
+    )
+
+
+def _caches_hash(cls: Any) -> bool:
+    """Return whether `cls` uses `cache_hash`. Only `__init__` sets up the cache, and msgspec does not call it."""
+    decorated = [attrs.inspect(base) for base in cls.__mro__ if "__attrs_attrs__" in vars(base)]
+    return any(options.hashability.name == "HASHABLE_CACHED" for options in decorated)
 
 
 def _has_own_init(cls: Any) -> bool:
@@ -243,7 +314,7 @@ def _has_own_init(cls: Any) -> bool:
 def _is_known_to_msgspec(kind: Kind) -> bool:
     try:
         msgspec.msgpack.Decoder(kind)
-    except (TypeError, NotImplementedError):
+    except (TypeError, NameError, NotImplementedError):
         return False
     return True
 

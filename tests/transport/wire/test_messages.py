@@ -222,7 +222,7 @@ class Colour(enum.Enum):
         (Deposit(2**64), "ints"),
         (Deposit(5, "\ud800"), "surrogates"),
         (Deposit(object()), "object"),  # type: ignore[arg-type]
-        (Put("a", "text"), "'job' holds no bytes, but str"),  # type: ignore[arg-type]
+        (Put("a", "text"), "'job': this str value"),  # type: ignore[arg-type]
         (Deposit(5, "x" * LONGEST_META), "put large data into a field of bytes"),
     ],
 )
