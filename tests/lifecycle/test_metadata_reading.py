@@ -67,8 +67,8 @@ async def test_failed_load_is_remembered_until_overwriting_is_allowed(tmp_path: 
     one = writer(FileStore())
     with pytest.raises(EnvelopeCorrupt):
         await one.load("state", tmp_path / "state")
-        (blocked,) = one.snapshot().resources
-        assert one.allow_overwrite(blocked.resource)
+    (blocked,) = one.snapshot().resources
+    assert one.allow_overwrite(blocked.resource)
     assert one.targets.stats().retained == 0
     one.stop_admission()
     with pytest.raises(MetadataClosed):

@@ -74,7 +74,8 @@ async def test_a_run_that_fails_is_settled_once_and_the_schedule_goes_on(
         schedule.stop()
     logged = [record for record in caplog.records if "schedule job" in record.getMessage()]
     assert len(logged) == (2 if end in ("failed", "timed_out") else 0)
-    assert all(record.exc_info is not None and record.levelno == logging.ERROR for record in logged)
+    level = logging.ERROR if end == "failed" else logging.WARNING
+    assert all(bool(record.exc_info) == (end == "failed") and record.levelno == level for record in logged)
 
 
 @pytest.mark.row("runtime:R66")
