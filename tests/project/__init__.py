@@ -1,0 +1,1 @@
+"""Tests of the project as a whole: packaging, compatibility, documentation and tooling."""
