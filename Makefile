@@ -1,17 +1,19 @@
-# `make demo` and `make test` do all the set-up they need, in .venv.
+# Each target sets up what it needs inside the checkout: Python packages in .venv, servers in .servers.
 
-# Where Python is looked for; the first that is new enough and has venv is taken. `make PYTHON=python3.12 ...` names one.
+# Candidate interpreters; the first that is new enough and has venv is used. Override with `make PYTHON=python3.12 ...`.
 PYTHON ?= python3 python3.14 python3.13 python3.12 python3.11 /usr/bin/python3
 # Extra arguments of the program that the target runs: `make test ARGS="-k mailbox"`.
 ARGS ?=
 
-# Many tests wait for real servers: more workers than cores. `make test WORKERS=` has one, and prints as it goes. A test
-# that hangs takes its worker with it, and another one goes on: to end it alone would leave half of Trio behind. Its limit is
-# longer than Hypothesis may take to make a failure small, which is 300 s.
+# Many tests wait for real servers, so there are more workers than cores; `make test WORKERS=` runs serially. A timeout
+# kills the whole worker, because interrupting one test would leave Trio in an inconsistent state. The timeout exceeds the
+# 300 s that Hypothesis may spend shrinking a failure.
 WORKERS ?= -n 4 --dist worksteal --timeout-method=thread
 
 # Tests start hundreds of programs, and each would compile all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
+
+export PATH := $(PATH):$(CURDIR)/.servers/bin
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -19,30 +21,38 @@ BIN := $(VENV)/bin
 # await (124; a handler may be one), a list of the functions that take a task_status (114), what is about asyncio (300),
 # and what Ruff looks for too (100).
 FLAKE8 := $(BIN)/flake8 --isolated --select=ASYNC --disable=ASYNC9,ASYNC100,ASYNC114,ASYNC124,ASYNC300,ASYNC401
-PIP := $(BIN)/python -m pip --disable-pip-version-check -qq
+PIP := $(BIN)/python -m pip --disable-pip-version-check --no-cache-dir -qq
 # Where flake8-async can find something. It takes minutes for all of them, so it reads only what has changed since, and
 # leaves the tests, which are most of the lines, to Ruff.
 SOURCES := lifecycle leases transport actors examples benchmarks
 ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseException' $(SOURCES))
 
-.PHONY: help demo test check bench soak docs clean
+.PHONY: help demo servers test test-system test-all check bench soak docs clean
 .NOTPARALLEL:
 
 help:
-	@echo "make demo   run the demonstration"
-	@echo "make test   run the tests"
-	@echo "make check  run the linters, the type checkers and the import rules"
-	@echo "make bench  run the benchmarks"
-	@echo "make soak   keep leases, channels and tubes under random faults for ten minutes each"
-	@echo "make docs   make the documentation, in build/docs"
-	@echo "make clean  remove the environments, caches and builds"
+	@echo "make demo         run the demonstration"
+	@echo "make test         run the tests, with real etcd, Redis and beanstalkd"
+	@echo "make test-system  run the browser, network namespace and long real-time tests"
+	@echo "make test-all     run both sets of tests"
+	@echo "make check        run the linters, the type checkers and the import rules"
+	@echo "make bench        run the benchmarks"
+	@echo "make soak         inject random faults into leases, channels and tubes for ten minutes each"
+	@echo "make docs         build the documentation in build/docs"
+	@echo "make clean        remove the environments, servers, caches and builds"
 
 demo: $(VENV)/.core
 	@$(BIN)/tenure demo $(ARGS)
 
-test: $(VENV)/.test
-	@.ci/programs || true # without them some tests are skipped, and say why
-	$(BIN)/python -m pytest --timeout=400 $(WORKERS) $(ARGS)
+servers:
+	@.ci/servers || echo "Tests that need a missing server will be skipped." >&2
+
+test: SELECT := -m "not system"
+test-system: SELECT := -m system
+test test-system test-all: export XDG_CACHE_HOME := $(CURDIR)/build/cache
+test test-system test-all: export npm_config_cache := $(CURDIR)/build/cache/npm
+test test-system test-all: $(VENV)/.test servers
+	$(BIN)/python -m pytest --timeout=400 $(SELECT) $(WORKERS) $(ARGS)
 
 check: $(VENV)/.dev $(VENV)/.linted
 	$(BIN)/ruff check .
@@ -52,7 +62,7 @@ check: $(VENV)/.dev $(VENV)/.linted
 	$(BIN)/lint-imports
 	$(BIN)/python -m tests.conformance --check
 
-bench: $(VENV)/.test
+bench: $(VENV)/.test servers
 	$(BIN)/python -m benchmarks.actors $(ARGS)
 	$(BIN)/python -m benchmarks.lifecycle $(ARGS)
 	$(BIN)/python -m benchmarks.leases $(ARGS)
@@ -63,7 +73,7 @@ bench: $(VENV)/.test
 	$(BIN)/python -m benchmarks.metrics $(ARGS)
 	$(BIN)/python -m benchmarks.page $(ARGS)
 
-soak: $(VENV)/.test
+soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.soak $(ARGS)
 	$(BIN)/python -m tests.soak --channels $(ARGS)
 	$(BIN)/python -m tests.soak --tubes $(ARGS)
@@ -75,10 +85,10 @@ docs: $(VENV)/.test
 	@echo "open build/docs/index.html"
 
 clean:
-	rm -rf $(VENV) .bench build dist *.egg-info .hypothesis .mypy_cache .pytest_cache .ruff_cache .import_linter_cache
+	rm -rf $(VENV) .servers .bench build dist *.egg-info .hypothesis .mypy_cache .pytest_cache .ruff_cache .import_linter_cache
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
-# Stamps: each says what .venv holds, and is made anew when pyproject.toml changes.
+# Stamp files record what .venv contains. They are rebuilt when pyproject.toml changes.
 
 $(VENV)/.made:
 	@missing="python3 (3.11 or newer)"; \

@@ -31,7 +31,7 @@ _SYNCED: Final = ("-b", "{store}", "-f", "0")
 
 def beanstalkd() -> list[str]:
     """The C server, as the system has it."""
-    found = shutil.which("beanstalkd", path="/usr/bin:/usr/local/bin:/usr/sbin")
+    found = shutil.which("beanstalkd")
     if found is None:
         raise CaseFailed("there is none here: apt install beanstalkd")
     return [found, *_ADDRESS]

@@ -1,4 +1,4 @@
-"""What every test of Tenure gets: the `row` mark and the hypothesis profiles."""
+"""Shared configuration: markers, the selection of system tests, and Hypothesis profiles."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import hypothesis
 import pytest
 
-from tests.conformance import COMPLETE, MalformedRow, row_of, rows_of
+from tests.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -21,14 +21,60 @@ hypothesis.settings.register_profile("default", deadline=None)
 hypothesis.settings.register_profile("ci", deadline=None, derandomize=True, print_blob=True)
 hypothesis.settings.load_profile("ci" if os.environ.get("CI") else "default")
 
+# Servers that `make test` unpacked are also found when pytest is run directly.
+os.environ["PATH"] += f"{os.pathsep}{ROOT / '.servers' / 'bin'}"
+
+# `make test-system` runs the tests in these paths, those that use these fixtures, and those marked `slow` or `system`.
+SYSTEM_PATHS = (
+    # These need a browser, root, or downloads.
+    "tests/actors/page/test_browser.py",
+    "tests/actors/cluster/test_faults.py",
+    "tests/actors/tubes/suites",
+    # These wait in real time for leases to expire or processes to restart.
+    "tests/actors/cluster/test_fencing.py",
+    "tests/actors/mq/processes",
+    "tests/actors/tubes/server/test_processes.py",
+    "tests/examples/test_demo_interrupted.py",
+    "tests/examples/test_tutorial.py",
+    "tests/leases/test_claim_processes.py",
+    "tests/leases/test_etcd_hardships.py",
+    "tests/leases/test_hub_etcd.py",
+    # These run Sphinx, the type checkers or the benchmark commands.
+    "tests/examples/test_docs.py",
+    "tests/test_benchmarks.py",
+    "tests/typing",
+)
+SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})
+
+# Parameters that repeat a test on a second etcd version; see tests/leases/_etcd.py.
+ALTERNATE_ETCD = frozenset({"wheel", "etcd-wheel", "etcd_wheel"})
+
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", 'row("suite:ID"): the row of a conformance suite that the test proves')
-    config.addinivalue_line("markers", "slow: takes many seconds; leave it out with -m 'not slow'")
+    config.addinivalue_line("markers", "slow: takes many seconds; starts first, and implies `system`")
+    config.addinivalue_line("markers", "system: runs in `make test-system` instead of `make test`")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if (
+        item.nodeid.startswith(SYSTEM_PATHS)
+        or item.get_closest_marker("slow")
+        or SYSTEM_FIXTURES.intersection(getattr(item, "fixturenames", ()))
+    ):
+        item.add_marker("system")
+
+
+def _repeats_on_alternate_etcd(item: pytest.Item) -> bool:
+    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    return any(isinstance(value, str) and value in ALTERNATE_ETCD for value in parameters)
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if not os.environ.get("TENURE_TEST_ETCD_ALTERNATE"):
+        config.hook.pytest_deselected(items=list(filter(_repeats_on_alternate_etcd, items)))
+        items[:] = [item for item in items if not _repeats_on_alternate_etcd(item)]
     for item in items:
         for mark in item.iter_markers("row"):
             try:

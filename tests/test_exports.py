@@ -29,10 +29,13 @@ PACKAGES = (
     "leases",
     "leases.etcd",
     "leases.memory",
+    "leases.payload",
     "transport",
+    "transport.beanstalk",
     "transport.link",
     "transport.wire",
     "actors",
+    "actors.tubes",
     "actors.node",
     "actors.page",
     "actors.testing",
@@ -79,7 +82,7 @@ def documented_assignments(package: str) -> frozenset[str]:
     origin = inspect.getsourcefile(importlib.import_module(package))
     assert origin is not None
     found: set[str] = set()
-    for path in Path(origin).parent.glob("*.py"):
+    for path in Path(origin).parent.rglob("*.py"):
         body = ast.parse(path.read_text(encoding="utf-8")).body
         for assignment, text in pairwise(body):
             if (
@@ -127,6 +130,7 @@ def copy_cache(target: Path) -> Path:
     return target
 
 
+@pytest.mark.system
 def test_mypy_knows_the_type_of_every_exported_name(tmp_path: Path) -> None:
     pytest.importorskip("mypy", reason="mypy comes with the extra `test`")
     imports = [f"import {package}" for package in PACKAGES]
@@ -143,6 +147,7 @@ def test_mypy_knows_the_type_of_every_exported_name(tmp_path: Path) -> None:
     assert unknown == []
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("package", [name for name in PACKAGES if "." not in name])
 def test_the_types_of_the_public_interface_are_complete(tmp_path: Path, package: str) -> None:
     pytest.importorskip("basedpyright", reason="basedpyright comes with the extra `test`")

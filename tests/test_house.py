@@ -1,4 +1,4 @@
-"""The house: who may import whom, what the Makefile and the marks say when something is wrong."""
+"""The import rules, the Makefile, the CI scripts and the test markers."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.conformance import ROOT, MalformedRow, row_of
+from tests.conftest import SYSTEM_PATHS
 
 PACKAGES = ("lifecycle", "leases", "transport", "actors")
 APT = "apt install python3 python3-venv make"
@@ -59,6 +60,7 @@ def test_the_direction_of_imports_is_kept(tmp_path: Path) -> None:
         ("leases._planted", "actors"),
         ("actors._planted", "actors.testing"),
         ("actors._planted", "actors.mq._planted"),
+        ("actors._folder._planted", "actors.testing"),
         ("actors", "actors.cli"),
     ],
 )
@@ -120,8 +122,19 @@ def test_a_missing_prerequisite_is_named_with_the_apt_line(tmp_path: Path, pytho
     assert not (tmp_path / ".venv").exists()
 
 
-def test_the_script_of_ci_is_executable_and_parses() -> None:
-    script = ROOT / ".ci" / "run"
+def test_system_test_paths_exist() -> None:
+    assert [path for path in SYSTEM_PATHS if not (ROOT / path).exists()] == []
+
+
+@pytest.mark.parametrize(("mark", "is_system"), [("slow", True), ("system", True), ("row('runtime:R1')", False)])
+def test_markers_select_system_tests(tmp_path: Path, mark: str, is_system: bool) -> None:
+    result = run(sys.executable, "-m", "pytest", "-m", "system", "tests", cwd=with_test(tmp_path, mark))
+    assert ("2 passed" if is_system else "2 deselected") in result.stdout
+
+
+@pytest.mark.parametrize("name", ["run", "programs", "servers", "smoke"])
+def test_ci_script_is_executable_and_parses(name: str) -> None:
+    script = ROOT / ".ci" / name
     assert os.access(script, os.X_OK)
     assert run("bash", "-n", script, cwd=ROOT).stderr == ""
 

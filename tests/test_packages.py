@@ -89,7 +89,7 @@ def test_the_sdist_makes_the_same_wheel(built: Path, wheel: zipfile.ZipFile, tmp
 
 
 @pytest.fixture(scope="module")
-def alone(built: Path) -> Path:
+def installed_wheel(built: Path) -> Path:
     """The programs of an environment in which there is nothing but the wheel and what it needs."""
     (path,) = built.glob("tenure-*.whl")
     place = built / "venv"
@@ -104,9 +104,9 @@ def alone(built: Path) -> Path:
     return place / "bin"
 
 
-def test_the_wheel_works_without_extras(alone: Path, tmp_path: Path) -> None:
+def test_the_wheel_works_without_extras(installed_wheel: Path, tmp_path: Path) -> None:
     def tenure(*arguments: str) -> tuple[int, str, str]:
-        done = run(alone / "tenure", *arguments, cwd=tmp_path)
+        done = run(installed_wheel / "tenure", *arguments, cwd=tmp_path)
         return done.returncode, done.stdout, done.stderr
 
     assert tenure("--version")[:2] == (0, f"tenure {_version()}\n")
@@ -118,13 +118,13 @@ def test_the_wheel_works_without_extras(alone: Path, tmp_path: Path) -> None:
     assert (status, "1 files counted" in output) == (0, True), errors
 
     program = f"import sys, {', '.join(PACKAGES)}; print({{'cyclopts', 'rich', 'pytest'}} & {{*sys.modules}})"
-    done = run(alone / "python", "-c", program, cwd=tmp_path)
+    done = run(installed_wheel / "python", "-c", program, cwd=tmp_path)
     assert (done.stdout, done.stderr) == ("set()\n", "")
 
 
-async def test_the_tube_server_of_the_wheel_answers(alone: Path, tmp_path: Path) -> None:
+async def test_the_tube_server_of_the_wheel_answers(installed_wheel: Path, tmp_path: Path) -> None:
     place = tmp_path / "socket"
-    async with running([str(alone / "tenure"), "tubes", "-l", f"unix:{place}"]) as server:
+    async with running([str(installed_wheel / "tenure"), "tubes", "-l", f"unix:{place}"]) as server:
         while not place.exists():
             assert server.poll() is None
             await trio.sleep(0.01)

@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="session")
 def etcd_debian() -> Iterator[EtcdServer]:
-    """Debian's etcd, started when the first test needs it. A test that breaks it starts one of its own."""
+    """The default etcd, started when the first test needs it. A test that breaks it starts one of its own."""
     with EtcdServer("debian", name="debian") as server:
         yield server
 
 
 @pytest.fixture(scope="session")
 def etcd_wheel() -> Iterator[EtcdServer]:
-    """The etcd of the wheel."""
+    """A second server, on the alternate etcd binary if one is configured."""
     with EtcdServer("wheel", name="wheel") as server:
         yield server
 

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import gc
-import time
-
 import trio
 
 from actors import System
 from actors.page._archive import EVERY, KEPT, Archive
 from actors.page._index import Index
-from actors.page._sampler import Sampler
+from actors.page._sampler import PIECE, Sampler
 
 from .._systems import Doer, Note, Recorder
 from .._trees import settled, spawns
@@ -119,26 +116,23 @@ async def test_an_archive_forgets_who_has_gone_and_gives_the_seat_to_another(act
     assert len(archive.samples(b.box_.cell)) == KEPT - 1
 
 
-async def test_a_look_at_10000_actors_holds_nobody_up(actor_system: System) -> None:
-    """By the CPU time of the thread, so that other programs do not count. The aim is 5 ms; a busy machine is slower."""
-    await plant(actor_system, *[1250] * 8)
-    sampler, gaps = Sampler(actor_system), [0.0]
+async def test_sampling_yields_whenever_its_time_slice_has_expired(actor_system: System, monkeypatch) -> None:
+    monkeypatch.setattr("actors.page._index.SLICE", -1.0)  # Always expired, so no timing is involved.
+    await plant(actor_system, *[PIECE] * 8)
+    sampler, turns = Sampler(actor_system), 0
+
+    async def count_turns() -> None:
+        nonlocal turns
+        while True:
+            turns += 1
+            await trio.lowlevel.checkpoint()
+
     async with trio.open_nursery() as nursery:
-
-        async def others() -> None:
-            while True:
-                before = time.thread_time()
-                await trio.lowlevel.checkpoint()
-                gaps.append(time.thread_time() - before)
-
-        gc.collect()
-        gc.disable()  # it holds everybody up whenever it likes
-        nursery.start_soon(others)
-        try:
-            for _ in range(5):
-                await sampler.look()
-        finally:
-            gc.enable()
+        nursery.start_soon(count_turns)
+        await sampler.look()  # Indexes the tree, and may yield after each actor.
+        assert len(sampler.last.tree) == 8 * PIECE + 8
+        assert turns >= 8 * PIECE
+        turns = 0
+        await sampler.look()  # Reuses the index, and may yield after each batch.
+        assert turns >= 8
         nursery.cancel_scope.cancel()
-    assert len(sampler.last.tree) == 10_008
-    assert max(gaps) < 0.015

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 import subprocess
 import time
 from pathlib import Path
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from typing import Self
 
-BEANSTALKD = Path("/usr/bin/beanstalkd")
 READY = 30.0  # seconds; the bound of each wait
 
 # ---------------------------------------------------------------- the reference server
@@ -26,12 +26,13 @@ READY = 30.0  # seconds; the bound of each wait
 
 def require_beanstalkd() -> Path:
     """The program; skips the test where there is none, and fails it with CI=true."""
-    if not os.access(BEANSTALKD, os.X_OK):
-        reason = f"there is no {BEANSTALKD}: apt install beanstalkd"
+    found = shutil.which("beanstalkd")
+    if found is None:
+        reason = "beanstalkd was not found on PATH: run `make servers`"
         if os.environ.get("CI"):
             pytest.fail(reason)
         pytest.skip(reason)
-    return BEANSTALKD
+    return Path(found)
 
 
 class Beanstalkd:
