@@ -29,8 +29,8 @@ EPILOG = """\
 SIGTERM and Ctrl-C end it at once: what clients were told is durable. SIGUSR1 lets it refuse new jobs from then on. With
 LISTEN_FDS it takes the sockets that a service manager has opened.
 
-Exit status: 0 it was told to end; 1 it failed; 2 the arguments, or the data directory, cannot be used; 111 the address
-cannot be listened on."""
+Exit status: 0 clean shutdown; 1 failure; 2 invalid arguments or data directory; 70 shutdown timeout; 111 cannot listen
+on the address."""
 
 OFFLINE = {
     "show": "Show where tubes are: their hash, partition and slot.",

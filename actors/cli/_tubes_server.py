@@ -14,6 +14,7 @@ from actors import StartFailed, open_system
 from actors.tubes import Drain, TubesError, TubeServer
 from actors.tubes._listen import BACKLOG, close, name_of
 from lifecycle import leaves
+from lifecycle._watchdog import DeadlineWatchdog
 
 from ._help import fail
 
@@ -74,7 +75,10 @@ def _fail(error: BaseException, status: int) -> int:
 async def _main(
     settings: TubeSettings, make: Make, listeners: Sequence[socket.socket], claim: tuple[str, int] | None
 ) -> int:
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGUSR1) as signals:
+    with (
+        trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGUSR1) as signals,
+        DeadlineWatchdog("tenure tubes", SHUTDOWN_WITHIN),
+    ):
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
         if claim is None:
             return await _run(partial(make, settings), listeners, signals)
@@ -122,4 +126,6 @@ async def _run(
         for listener in listeners:
             close(listener)
         system.stop()
+    if system.report is not None and not system.report.is_healthy():
+        return fail("tubes", f"unclean shutdown; recent jobs may not be on disk\n{system.report.render()}", 1)
     return 0

@@ -1,7 +1,7 @@
 """Tubes: a work-queue server that any beanstalkd client can use, built from actors.
 
 `TubeServer` is the actor: give it to a supervisor, or run `tenure tubes`. `TubeClient` is a client on Trio, of this
-server or any beanstalkd.
+server or any beanstalkd. `TubeWorker` runs a handler for each job of a tube.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ __all__ = [
     "TubeSettings",
     "TubeSettingsInvalid",
     "TubeTimedOut",
+    "TubeWorker",
     "TubesError",
     "claim_slots",
 ]
@@ -80,6 +81,7 @@ if TYPE_CHECKING:
     from ._metrics import TubeMetrics
     from ._server import Drain, GetAddresses, TubeServer
     from ._settings import TubeSettings
+    from ._worker import TubeWorker
 else:
     from lifecycle._lazy import lazily
 
@@ -99,6 +101,7 @@ else:
         "_metrics": "TubeMetrics",
         "_server": "Drain GetAddresses TubeServer",
         "_settings": "TubeSettings",
+        "_worker": "TubeWorker",
     }
 
     __getattr__, __dir__ = lazily(globals(), _PLACES)

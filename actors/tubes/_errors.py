@@ -21,12 +21,12 @@ class TubesError(Exception):
 
 @attrs.define(eq=False)
 class TubeSettingsInvalid(TubesError, ValueError):
-    """Settings of a tube server were refused. `mistakes` holds every one of them, each a sentence naming its field."""
+    """Invalid settings for a tube server or worker. `mistakes` has one message per invalid field."""
 
     mistakes: tuple[str, ...]
 
     def __str__(self) -> str:
-        return f"the settings of the tube server have {len(self.mistakes)} mistake(s): " + "; ".join(self.mistakes)
+        return "Invalid tube settings: " + "; ".join(self.mistakes)
 
 
 @attrs.define(eq=False)

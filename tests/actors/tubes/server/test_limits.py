@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import gc
 import select
 import socket
 from contextlib import ExitStack
@@ -22,6 +23,7 @@ from actors.tubes import (
     TubeSettings,
     TubeSettingsInvalid,
 )
+from actors.tubes._session import Session
 from lifecycle import LocalFiles
 
 from ._programs import running
@@ -159,3 +161,14 @@ async def test_disconnects_are_detected_without_epoll(actor_system, monkeypatch)
                 await eventually(lambda: waiting(1), within=30)
             await eventually(lambda: waiting(0), within=30)
             assert (await client.stats_job(await client.put(b"")))["reserves"] == 0
+
+
+async def test_closed_connections_are_not_retained(served):
+    client = await served.connect()
+    await client.put(b"", ttr=3600)
+    for _ in range(30):
+        async with await served.connect() as worker:
+            await worker.reserve()
+    await trio.sleep(1)
+    gc.collect()
+    assert sum(type(found) is Session and found._lobby is served.lobby for found in gc.get_objects()) == 1

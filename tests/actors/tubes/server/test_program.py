@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from actors.cli._tubes import _settings, parser
+from actors.cli._tubes_server import _run
 from actors.testing import eventually
-from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig
+from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig, TubeServer, TubeSettings
 
 from ._programs import running
 from ._servers import outcome, waiting
@@ -155,3 +156,20 @@ def test_the_last_fsync_flag_wins(flags: str, sync: object) -> None:
 async def test_an_unknown_user_is_refused() -> None:
     async with running("-u", "no-such-user") as program:
         assert await program.ended() == (2, "tenure tubes: cannot run as user 'no-such-user': no such user\n")
+
+
+async def test_a_failed_final_fsync_is_reported(tmp_path, monkeypatch, capsys):
+    def broken(_):
+        raise OSError("injected")
+
+    async def put_then_stop():
+        async with await TubeClient.connect("{}:{}".format(*listener.getsockname())) as client:
+            await client.put(b"")
+        monkeypatch.setattr("actors.tubes._log.sync_file", broken)
+        yield SIGTERM
+
+    settings, signals = TubeSettings(directory=tmp_path, sync="never"), put_then_stop()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        assert await _run(lambda: TubeServer(settings, listeners=[listener]), [listener], signals) == 1
+    await signals.aclose()
+    assert "unclean shutdown" in capsys.readouterr().err
