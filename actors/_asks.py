@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, final
 
+from ._deadlock import check_wait
 from ._errors import AskCycle
 
 if TYPE_CHECKING:
@@ -31,10 +32,8 @@ class PendingAsks:
         target = ask.cell
         if target is asker:
             raise AskCycle((asker.path, asker.path))
-        if target.box.waiter is None:
-            path = cycle(asker, target)
-            if path is not None:
-                raise AskCycle(path)
+        if target.box.waiter is None and (target.asks or target.linked is not None):
+            check_wait(asker, [(target,)])
         self.add(ask)
 
     def add(self, ask: Ask) -> None:
@@ -48,28 +47,6 @@ class PendingAsks:
     def targets(self) -> list[Cell]:
         """The actors that must answer before the body goes on. One that has deferred its answer is free itself."""
         return [ask.cell for ask in self._asks if not (ask.done or ask.deferred)]
-
-
-def cycle(asker: Cell, target: Cell) -> tuple[str, ...] | None:
-    """The path of an ask from `asker` to `target` that would come back to the asker; None if it would not."""
-    came_from: dict[Cell, Cell] = {target: asker}
-    todo = [target]
-    while todo:
-        cell = todo.pop()
-        for further in cell.asks.targets() if cell.asks is not None else ():
-            if further is asker:
-                return _path(asker, cell, came_from)
-            if further not in came_from:
-                came_from[further] = cell
-                todo.append(further)
-    return None
-
-
-def _path(asker: Cell, last: Cell, came_from: dict[Cell, Cell]) -> tuple[str, ...]:
-    cells = [asker, last]
-    while cells[-1] is not asker:
-        cells.append(came_from[cells[-1]])
-    return tuple(cell.path for cell in reversed(cells))
 
 
 @final

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any, final, get_args, get_origin, get_type_hints
 
 from ._actor import Actor, is_actor
@@ -15,6 +16,7 @@ from ._message import is_shielded
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from contextlib import AbstractContextManager
 
     from lifecycle import StopMode, TaskGroup
 
@@ -87,14 +89,18 @@ class FunctionBody(Body):
 
     async def run(self, cell: Cell, fresh: bool) -> None:
         cell.accepts = cell.system.accepted_by(self.factory)
-        tracer = cell.system.tracer
-        if tracer is None:
-            await self.factory(Inbox(cell), *self.args)
-            return
-        from ._traced import TracedInbox
-
-        with TracedInbox(tracer, cell, Inbox(cell)) as inbox:
+        with _open_inbox(cell, fresh=True) as inbox:
             await self.factory(inbox, *self.args)
+
+
+def _open_inbox(cell: Cell, fresh: bool) -> AbstractContextManager[Any]:
+    inbox: Inbox[Any] = Inbox(cell, fresh)
+    tracer = cell.system.tracer
+    if tracer is None:
+        return nullcontext(inbox)
+    from ._traced import TracedInbox
+
+    return TracedInbox(tracer, cell, inbox)
 
 
 class ClassBody(Body):
@@ -142,7 +148,8 @@ class ClassBody(Body):
         target = cell.target
         assert target is not None
         if "__call__" in target.hooks_:
-            await target(Inbox(cell, fresh))
+            with _open_inbox(cell, fresh) as inbox:
+                await target(inbox)
             return
         if fresh and "started" in target.hooks_:
             await target.started()

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias, final
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
+from ._deadlock import Wait
 from ._errors import ActorStopped, MailboxFull, MessageDropped, WrongThread
 from ._mailbox import Coalesce, DropStale
 
@@ -24,10 +25,12 @@ if TYPE_CHECKING:
     from lifecycle import Permit
 
     from ._cell import Cell
+    from ._deadlock import Edge
     from ._mailbox import Mailbox
     from ._message import DeadReason
     from ._reply import Ask
     from ._slice import Slice
+    from ._timers import Timer
     from ._tracing import TracedMessage
 
 Item: TypeAlias = "tuple[object, Cell | None, Ask | None]"
@@ -61,6 +64,13 @@ class Told(tuple[object, "Cell | None", "Ask | None"]):
 
 
 @final
+class TimerEnvelope(tuple[object, "Cell | None", "Ask | None"]):
+    """A message that a timer sent."""
+
+    timer: Timer
+
+
+@final
 class Charged(tuple[object, "Cell | None", "Ask | None"]):
     """An item of a mailbox with a budget, and the permit that covers it."""
 
@@ -69,6 +79,18 @@ class Charged(tuple[object, "Cell | None", "Ask | None"]):
     """Whether it is stashed: it is charged on when its turn has ended."""
     trace: TracedMessage | None = None
     """As that of `Told`."""
+    timer: Timer | None = None
+
+
+def timer_of(item: Item) -> Timer | None:
+    """Return the timer that sent this message, if any."""
+    return getattr(item, "timer", None)
+
+
+def is_abandoned(item: Item) -> bool:
+    """Return whether this is an ask whose caller has stopped waiting."""
+    _, _, ask = item
+    return ask is not None and ask.abandoned
 
 
 def uncharge(item: Item) -> None:
@@ -81,7 +103,7 @@ def uncharge(item: Item) -> None:
 class Parked:
     """A message that waits for room, and the sender's task (None for an ask, which waits for its answer)."""
 
-    __slots__ = ("box", "error", "gone", "item", "taken", "task")
+    __slots__ = ("box", "error", "gone", "item", "notify_on_close", "taken", "task")
 
     def __init__(self, box: Box, item: Item) -> None:
         self.box: Box = box
@@ -91,6 +113,8 @@ class Parked:
         self.gone: bool = False
         self.taken: Callable[[], None] | None = None
         """Called when there is room, for one that came from another process and has no task here."""
+        self.notify_on_close: bool = False
+        """Whether `taken` is also called when the mailbox closes."""
 
     @property
     def given_up(self) -> bool:
@@ -150,6 +174,22 @@ class Box:
         """Messages queued, those that wait for room left out."""
         return len(self.data) + len(self.control)
 
+    @property
+    def has_space(self) -> bool:
+        """Whether the mailbox is open and its data lane is below the limit. Ignores the budget."""
+        return not self.closed and self.depth - len(self.control) < self.spec.limit
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the actor is processing messages, as opposed to starting, restarting or stopping."""
+        cell = self.cell
+        return cell.state == "running" and not self.closed and not cell.failures and cell.fault is None
+
+    @property
+    def is_available(self) -> bool:
+        """Whether a router should choose this mailbox."""
+        return self.has_space and self.is_running
+
     # -- waking the loop
 
     def wake(self) -> None:
@@ -189,8 +229,7 @@ class Box:
             self._refuse_closed(item)
             return True
         if self.is_control[type(item[0])]:
-            if len(self.control) >= self.spec.control_limit:
-                raise MailboxFull(self.cell.path, self.spec.control_limit, len(self.control))
+            self._check_control_limit()
             self._put_control(item)
             return True
         if self.data is _NO_ITEMS:
@@ -227,6 +266,31 @@ class Box:
             return False
         return self.dropped == dropped or self.spec.policy != "drop_newest"
 
+    def offer_tick(self, item: Item) -> bool:
+        """Offer a timer's message. Return False if it must wait for space, which it may under every policy."""
+        if self.spec.policy == "drop_newest" and not self.closed and self.free() <= 0:
+            message, _, _ = item
+            if not self.is_control[type(message)]:
+                return False
+        try:
+            return self.offer(item)
+        except MailboxFull:
+            self.open()
+            return False
+
+    def _check_control_limit(self) -> None:
+        control, limit = self.control, self.spec.control_limit
+        if len(control) < limit:
+            return
+        for _ in range(len(control)):
+            item = control.popleft()
+            if is_abandoned(item):
+                self.cell.skip(item)
+            else:
+                control.append(item)
+        if len(control) >= limit:
+            raise MailboxFull(self.cell.path, limit, len(control))
+
     def free(self) -> int:
         """Room in the data lane."""
         if isinstance(self.spec.policy, DropStale) and self.times:
@@ -248,12 +312,26 @@ class Box:
         if not self.offer(item):
             if item[1] is self.cell and self.cell.must_await(current_task()):
                 raise self.full()  # it would wait for itself
+            await self._send_when_space(item)
+
+    async def _send_when_space(self, item: Item) -> None:
+        parked: Parked | None = None
+
+        def edges() -> list[Edge]:
+            is_over = parked is not None and parked.task is None
+            return [(self.cell,)] if not is_over and self._needs_receiver(item) else []
+
+        with Wait(edges):
             parked = self.wait_for_room(item)
             if self.waiting and self.waiting[-1] is parked:
                 parked.task = current_task()
                 await wait_task_rescheduled(parked.abort)
-            if parked.error is not None:
-                raise parked.error
+        if parked.error is not None:
+            raise parked.error
+
+    def _needs_receiver(self, item: Item) -> bool:
+        """Return whether only the receiver can make space for `item`."""
+        return len(self.data) >= self.spec.limit
 
     def open(self) -> None:
         """Make the data lane, if that is not done."""
@@ -329,6 +407,8 @@ class Box:
         while self.times and now - self.times[0] > policy.age:
             self.times.popleft()
             self._displace(self.data.popleft(), "stale")
+        if self.waiting:
+            self.admit()
 
     # -- taking out
 
@@ -414,8 +494,26 @@ class Box:
             ask = parked.item[2]
             if ask is not None:
                 ask.parked = False
-            self.data.append(parked.item)
+            self._enqueue(parked.item)
             parked.wake()
+
+    def _enqueue(self, item: Item) -> None:
+        """Append a message that has waited for space to the data lane."""
+        policy = self.spec.policy
+        if isinstance(policy, Coalesce):
+            message, _, _ = item
+            self._put_keyed(key_of(policy, message), item)
+            return
+        self.data.append(item)
+        if self.times is not None:
+            self.times.append(trio.current_time())
+        self.wake()
+
+    def watch_space(self, notify: Callable[[], None]) -> None:
+        """Call `notify` once, when there may be space, the actor has restarted or the mailbox closes."""
+        # An already withdrawn send: it reserves nothing, and costs the message loop no additional check.
+        parked = Box.wait_for_room(self, (None, None, None), notify)
+        parked.gone = parked.notify_on_close = True
 
     def forget_parked(self) -> None:
         """Somebody that waited for room has gone. Now and then, remove those from the queue."""
@@ -483,6 +581,8 @@ class Box:
                 parked.wake()
             elif not parked.gone:
                 self.cell.dead(parked.item[0], parked.item[1], "stopped")
+            if parked.notify_on_close:
+                parked.wake()
 
     def reopen(self) -> None:
         """Take messages again."""
@@ -508,6 +608,13 @@ class Box:
         uncharge(item)
         if ask is not None and ask.abandoned:
             self.cell.abandoned += 1
+            return
+        if (
+            timer_of(item) is not None
+            and not isinstance(self.spec.policy, Coalesce)
+            and len(self.control) < self.spec.control_limit // 2  # the other half stays free for control messages
+        ):
+            self._put_control(item)  # sustained load would otherwise shed every tick
             return
         self.dropped += 1
         if ask is not None:

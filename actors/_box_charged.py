@@ -14,7 +14,7 @@ import trio
 
 from lifecycle import BudgetClosed, BudgetExhausted, Permit
 
-from ._box import Box, Charged, Told, key_of, uncharge
+from ._box import Box, Charged, TimerEnvelope, Told, key_of, uncharge
 from ._box_traced import Telling
 from ._errors import MailboxFull, WrongThread
 from ._mailbox import Coalesce, DropStale
@@ -69,8 +69,7 @@ class ChargedBox(Box):
             self._refuse_closed(item)
             return True
         if self.is_control[type(item[0])]:
-            if len(self.control) >= self.spec.control_limit:
-                raise MailboxFull(self.cell.path, self.spec.control_limit, len(self.control))
+            self._check_control_limit()
             self._put_control(self._charge(item, control=True))
             return True
         self.open()
@@ -214,6 +213,23 @@ class ChargedBox(Box):
 
     # -- waiting for room
 
+    def _needs_receiver(self, item: Item) -> bool:
+        if super()._needs_receiver(item):
+            return True
+        # Other holders may release their permits, so count only those of the receiver and the blocked sender.
+        _, sender, _ = item
+        holders = {cell for cell in (self.cell, sender) if cell is not None and cell.box.spec.budget is self._budget}
+        permits = [
+            held.permit
+            for cell in holders
+            for held in (cell.in_hand, *cell.box.data)
+            if isinstance(held, Charged) and not held.permit.control_
+        ]
+        nbytes = self._bytes(item) + sum(permit.bytes_ for permit in permits)
+        return any(
+            len(permits) >= node.data_count_limit or nbytes > node.data_bytes_limit for node in self._budget.chain_
+        )
+
     def wait_for_room(self, item: Item, taken: Callable[[], None] | None = None) -> Parked:
         parked = super().wait_for_room(item, taken)
         self.admit()
@@ -249,7 +265,7 @@ class ChargedBox(Box):
         ask = parked.item[2]
         if ask is not None:
             ask.parked = False
-        self._put(_charged(parked.item, permit))
+        self._enqueue(_charged(parked.item, permit))
         parked.wake()
         self.admit()
 
@@ -317,6 +333,8 @@ def _charged(item: Item, permit: Permit) -> Charged:
     charged.permit = permit
     if isinstance(item, Told):
         charged.trace = item.trace
+    elif isinstance(item, TimerEnvelope):
+        charged.timer = item.timer
     return charged
 
 

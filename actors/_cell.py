@@ -6,6 +6,9 @@ The ref, the mailbox and the place in the tree belong to the cell and stay. What
 
 from __future__ import annotations
 
+import logging
+from itertools import chain
+from threading import get_ident
 from typing import TYPE_CHECKING, Any, Literal
 
 import trio
@@ -14,13 +17,14 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 from lifecycle import TaskRecord
 
 from ._asks import PendingAsks
-from ._box import INLINE, NO_HANDLERS, NONE_INLINE, Box, Notice, uncharge
-from ._errors import ActorCrashed, ActorStopped, MessageRefused
+from ._box import INLINE, NO_HANDLERS, NONE_INLINE, Box, Notice, is_abandoned, timer_of, uncharge
+from ._errors import ActorCrashed, ActorStopped, MessageRefused, WrongThread
 from ._message import Exit
 from ._ref import Ref
 
 if TYPE_CHECKING:
     import contextvars
+    from collections.abc import Iterable
 
     from lifecycle import StopMode, TaskGroup, TaskKind
 
@@ -50,10 +54,49 @@ class Cell(TaskRecord):
     """An actor, as the framework sees it. Application code has its `Ref` and its `ActorContext`."""
 
     __slots__ = (
-        "_context", "_links", "_waiters", "abandoned", "accepts", "asks", "attention", "awaited", "awaiting", "begun",
-        "body", "box", "cause", "early", "ending", "exit", "explicit", "failures", "fault", "generation", "halting",
-        "handled", "in_hand", "interrupted", "is_ready", "judged", "leave", "node", "outer", "own", "plain", "ref",
-        "scope", "since", "state", "supervisor", "system", "target", "truncated", "vars", "verdict",
+        "_context",
+        "_links",
+        "_waiters",
+        "abandoned",
+        "accepts",
+        "asks",
+        "attention",
+        "awaited",
+        "awaiting",
+        "begun",
+        "body",
+        "box",
+        "cause",
+        "early",
+        "ending",
+        "exit",
+        "explicit",
+        "failures",
+        "fault",
+        "generation",
+        "halting",
+        "handled",
+        "in_hand",
+        "inbox_ended",
+        "incomplete",
+        "interrupted",
+        "is_ready",
+        "judged",
+        "leave",
+        "node",
+        "outer",
+        "own",
+        "plain",
+        "ref",
+        "scope",
+        "since",
+        "state",
+        "supervisor",
+        "system",
+        "target",
+        "truncated",
+        "vars",
+        "verdict",
         "wants_scope",
     )  # fmt: skip
 
@@ -106,6 +149,10 @@ class Cell(TaskRecord):
         self.ending: StopMode | None = None
         self.explicit: bool = False
         self.halting: bool = False
+        self.inbox_ended: bool = False
+        """Whether the body has read its inbox to the end."""
+        self.incomplete: bool = False
+        """Whether a drain left accepted messages unprocessed."""
         self.truncated: bool = False
         """Whether a hook ran out of time."""
         self.failures: list[Exception] | None = None
@@ -194,6 +241,26 @@ class Cell(TaskRecord):
         """Whether somebody will be told of the end: a watcher, or a task that waits for it."""
         return bool(self.awaited or self._waiters) or (self._links is not None and bool(self._links.watchers))
 
+    @property
+    def is_draining(self) -> bool:
+        """Whether a drain was requested from outside. The actor then carries out its own restarts."""
+        return self.explicit and self.ending == "drain"
+
+    def unread(self) -> Iterable[Item]:
+        """Iterate over the messages in the mailbox and the stash."""
+        return chain(self.box.control, self.box.data, () if self._links is None else self._links.stashed)
+
+    def backlog(self) -> int:
+        """Count the unread messages that a drain must process: all but notices, timer ticks and abandoned asks."""
+        if self._links is None and not self.box.depth:
+            return 0
+        return sum(not (isinstance(item, Notice) or timer_of(item) or is_abandoned(item)) for item in self.unread())
+
+    def check_thread(self) -> None:
+        """Raise `WrongThread` unless the caller runs in the thread of the actor's system."""
+        if self.box.slice.thread != get_ident():
+            raise WrongThread(self.path)
+
     def owns_task(self, task: trio.lowlevel.Task) -> bool:
         """Whether `task` runs the actor's body, or belongs to a nursery that the body has open."""
         above: trio.lowlevel.Task | None = task
@@ -212,7 +279,11 @@ class Cell(TaskRecord):
             if nursery is None:
                 return False
             above = nursery.parent_task
-        return nursery is None or nursery not in above.child_nurseries[: self.outer]
+        if nursery is None:
+            return True
+        if self.state == "starting" and (self.target is None or "__call__" in self.target.hooks_):
+            return False  # the body has not reached its loop, so this nursery may be around it
+        return nursery not in above.child_nurseries[: self.outer]
 
     def is_below(self, other: Cell) -> bool:
         """Whether this actor is a descendant of `other`."""
@@ -245,12 +316,17 @@ class Cell(TaskRecord):
 
     async def wait_halted(self) -> None:
         """Wait until no life runs and the last one is cleared away, or the actor has ended."""
-        while self.exit is None and not self.waits:
+        while self.exit is None and not self.waits and not self.is_draining:
             await self.wait_change()
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether a start or restart is in progress that the supervisor waits for."""
+        return self.state in ("starting", "restarting") and not self.waits and not self.is_draining
 
     async def wait_restarted(self) -> bool:
         """Wait for the outcome of a restart. False when it has failed, and waits for the supervisor again."""
-        while self.state == "starting" or (self.state == "restarting" and self.verdict is not None):
+        while self.is_starting:
             await self.wait_change()
         return not self.waits
 
@@ -321,7 +397,11 @@ class Cell(TaskRecord):
         """The body has started: it takes messages from now on."""
         self.is_ready = self.begun = True
         self.state = "running"
+        if self.box.waiting:
+            self.box.admit()  # wakes the routers that skipped this actor
         if self.supervisor is not None:
+            if not self.halting:
+                self.cause = None  # its traceback refers to the crashed instance
             self.supervisor.child_ready(self)
         self.changed()
 
@@ -372,6 +452,21 @@ class Cell(TaskRecord):
         if fault is not None:
             raise fault
 
+    def task_failed(self, exc: Exception) -> None:
+        """Crash the actor because one of its background tasks or timers has raised `exc`."""
+        self.system.count_crash(self, exc)
+        self.child_failed([exc])
+
+    def cleanup_timed_out(self, name: str) -> None:
+        """Record that the hook or cleanup block `name` was cancelled by its deadline."""
+        self.truncated = True
+        self.system.note_cut(self, name)
+
+    def drain_failed(self, unprocessed: int) -> None:
+        """Record that a drain gives up accepted messages, which makes the shutdown report unhealthy."""
+        self.incomplete = True
+        self.system.log_(self, logging.ERROR, "did not finish draining (unprocessed messages: %d)", unprocessed)
+
     def child_failed(self, causes: list[Exception]) -> None:
         """A child without a supervisor has failed: so does this actor, as a Trio task would in its nursery."""
         self.failures = [*(self.failures or ()), *causes]
@@ -398,6 +493,8 @@ class Cell(TaskRecord):
             self._links.passed_on[ask]()
         elif item is None or item[2] is not ask:
             self.box.forget(ask)
+            if self._links is not None:
+                self._links.ask_abandoned()
         elif self.scope is not None and self.body.may_interrupt(self, ask.message):
             self.interrupted = self.attention = True
             self.system.interrupts.cancel(self.scope)
@@ -492,12 +589,13 @@ class Cell(TaskRecord):
             self.close_box()
             if mode != "drain":
                 self.box.flush("killed" if mode == "kill" else "stopped")
-            if self.scope is not None and (mode == "kill" or self.body.interrupt_on_stop):
+            if self.scope is not None and (mode == "kill" or self.body.interrupt_on_stop or self.state == "restarting"):
                 self.attention = True
                 self.interrupted = False
                 self.scope.cancel()
         if self.explicit:
             self.decide("end")
+            self.changed()
         self.box.wake()
         if mode == "kill":
             return self.own
@@ -515,7 +613,8 @@ class Cell(TaskRecord):
         """The word to an actor that waits between two lives; `cause` is why it is restarted."""
         if self.waits:
             self.verdict = verdict
-            self.cause = cause
+            if cause is not None:
+                self.cause = cause
             self.changed()
 
     def halt(self, cause: Exception) -> None:

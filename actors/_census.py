@@ -28,13 +28,16 @@ class ClassCounts:
     """The sums of one class. The first ones only grow; those from `alive` on are how it is now."""
 
     __slots__ = (
-        "abandoned", "alive", "asks", "busy", "crashes", "dead", "handled", "queued", "restarts", "started",
+        "abandoned", "alive", "asks", "busy", "crashes", "dead", "handled", "interrupted_errors", "late_replies",
+        "queued", "restarts", "started",
     )  # fmt: skip
 
     def __init__(self) -> None:
         self.started: int = 0
         self.restarts: int = 0
         self.crashes: int = 0
+        self.interrupted_errors: int = 0
+        self.late_replies: int = 0
         self.handled: int = 0
         self.abandoned: int = 0
         self.dead: int = 0
@@ -141,6 +144,14 @@ class Census:
     def crashed(self, cell: Cell) -> None:
         """An exception has left a handler or a hook."""
         self._of(cell).crashes += 1
+
+    def interrupted_error(self, cell: Cell) -> None:
+        """Count an exception that a cancellation replaced."""
+        self._of(cell).interrupted_errors += 1
+
+    def late_reply(self, cell: Cell) -> None:
+        """Count a reply that came after the caller stopped waiting."""
+        self._of(cell).late_replies += 1
 
     def dead_letter(self, recipient: Cell) -> None:
         """A message was not handled."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from math import inf
 from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, final, overload
 
@@ -14,7 +15,7 @@ from ._current import CURRENT
 from ._spawning import Spawner
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Generator
     from contextlib import AbstractContextManager
 
     from lifecycle import TaskHandle
@@ -113,10 +114,12 @@ class ActorContext(Spawner, Generic[M_contra]):
 
         To a supervisor this is a normal end: a permanent child is started again, others are not.
         """
+        self.cell_.check_thread()
         self.cell_.end("stop", explicit=False)
 
     def drain(self) -> None:
         """Ask for the end of this actor when its mailbox is empty; it takes nothing more from now on. Sync."""
+        self.cell_.check_thread()
         self.cell_.end("drain", explicit=False)
 
     def later(self, msg: Request[R], /) -> Later[R]:
@@ -124,24 +127,34 @@ class ActorContext(Spawner, Generic[M_contra]):
 
         Raises `NotInHand` if it is not in hand. A handler returns what this returns.
         """
+        self.cell_.check_thread()
         return self.cell_.links.later(msg)
 
     def stash(self) -> None:
         """Put the message in hand aside until `unstash_all`; an ask for it goes on waiting. Sync. Raises `StashFull`
         when as many messages as the mailbox may hold are aside already."""
+        self.cell_.check_thread()
         self.cell_.links.stash()
 
     def unstash_all(self) -> int:
         """Put the messages that were set aside back ahead of all that is queued, in their order. Sync; returns how
         many."""
+        self.cell_.check_thread()
         return self.cell_.links.unstash_all()
 
-    def become(self, behaviour: Actor[M_contra], /) -> None:
-        """Let the handlers of another object take the messages from the next one on. Sync. For class actors."""
-        self.cell_.links.become(behaviour)
+    def become(self, behaviour: Actor[M_contra], /, *, replace: bool = False) -> None:
+        """Handle messages with the handlers of `behaviour`, starting with the next message. Sync.
+
+        By default the current behavior is pushed on a stack for `unbecome`. With `replace=True` it is discarded, so a
+        state machine can switch indefinitely in constant memory. Either way, `stopping` and `restarting` are called on
+        the object that the factory created. Raises `InvalidSetting` in a function actor.
+        """
+        self.cell_.check_thread()
+        self.cell_.links.become(behaviour, replace)
 
     def unbecome(self) -> bool:
-        """Back to the behaviour before the last `become`. Sync; False if there is none."""
+        """Restore the behavior that `become` last pushed on the stack. Sync; returns False if the stack is empty."""
+        self.cell_.check_thread()
         return self.cell_.links.unbecome()
 
     @overload
@@ -154,10 +167,12 @@ class ActorContext(Spawner, Generic[M_contra]):
         Exactly once, also if it has ended already; a restart is not an end. Watching twice changes nothing. Raises
         `HandlerMissing` if this actor has no handler for the message. Ends with this life of the actor.
         """
+        self.cell_.check_thread()
         self.cell_.links.watch(ref.box_.cell, as_)
 
     def unwatch(self, ref: AnyRef, /) -> None:
         """Not be told any more, not even of an end that has not been read yet. Sync."""
+        self.cell_.check_thread()
         self.cell_.links.unwatch(ref.box_.cell)
 
     @overload
@@ -167,7 +182,8 @@ class ActorContext(Spawner, Generic[M_contra]):
     def send_after(self, delay: float, msg: object, /, to: AnyRef | None = None) -> Timer:
         """Send `msg` in `delay` seconds, to this actor or to `to`. Sync. Ends with this life of the actor.
 
-        Raises `TimerInvalid` for a delay below 0, `TooManyTimers`.
+        If the mailbox is full, the message waits for space. Raises `TimerInvalid` for a negative delay, and
+        `TooManyTimers`.
         """
         cell = self.cell_
         return cell.system.timers.start(cell, cell if to is None else to.box_.cell, msg, delay)
@@ -218,7 +234,15 @@ class ActorContext(Spawner, Generic[M_contra]):
     def cleanup(self, within: float | None = None) -> AbstractContextManager[trio.CancelScope]:
         """A shielded scope for clean-up that must await, in the `finally` of a function actor. It ends by itself: after
         `within` seconds (default: the system's `shutdown_within`), and never later than the shutdown deadline."""
-        return self.cell_.system.cleanup(within)
+        return _cleanup(self.cell_, within)
+
+
+@contextmanager
+def _cleanup(cell: Cell, within: float | None) -> Generator[trio.CancelScope]:
+    with cell.system.cleanup(within) as scope:
+        yield scope
+    if scope.cancelled_caught and within is None:  # with `within`, the caller expects a timeout
+        cell.cleanup_timed_out("cleanup")
 
 
 async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
@@ -226,11 +250,15 @@ async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[
     try:
         await fn(*args)
     except Exception as exc:
-        cell.child_failed([exc])
+        cell.task_failed(exc)
+    except trio.Cancelled as cancelled:
+        cell.system.count_interrupted_(cell, cancelled)
+        raise
     except BaseExceptionGroup as group:
+        cell.system.count_interrupted_(cell, group)
         failures, rest = group.split(Exception)
         if failures is not None:
-            cell.child_failed([failures])
+            cell.task_failed(failures)
         assert rest is not None, "a group without anything else is an Exception"
         raise rest from None
 

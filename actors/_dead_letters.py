@@ -50,35 +50,41 @@ class DeadLetters:
 
     def subscribe(self, ref: Ref[DeadLetter], /) -> None:
         """Tell `ref` every dead letter from now on, as far as its mailbox takes them, but for its own. Ends with it."""
-        self._subscribers[ref] = None
+        if ref.alive and ref not in self._subscribers:
+            self._subscribers[ref] = None
+            ref.box_.cell.links.endings.append(self._remove)
 
     def unsubscribe(self, ref: Ref[DeadLetter], /) -> None:
         """Tell `ref` no more."""
-        self._subscribers.pop(ref, None)
+        if ref in self._subscribers:
+            del self._subscribers[ref]
+            ref.box_.cell.links.endings.remove(self._remove)
 
-    def add(self, recipient: Cell, message: object, sender: Cell | None, reason: DeadReason) -> None:
-        """Count a message. Never raises."""
+    def _remove(self, cell: Cell) -> None:
+        self._subscribers.pop(cell.ref, None)
+
+    def add(self, recipient: Cell | str, message: object, sender: Cell | None, reason: DeadReason) -> None:
+        """Record a dead letter. `recipient` is a path if the actor no longer exists. Never raises."""
+        path = recipient if isinstance(recipient, str) else recipient.path
         self._by_reason[reason] += 1
-        letter = DeadLetter(message, sender.ref if sender is not None else None, recipient.path, reason)
+        letter = DeadLetter(message, sender.ref if sender is not None else None, path, reason)
         self._recent.append(letter)
-        _log.debug("dead letter (%s): %s to %s", reason, type(message).__qualname__, recipient.path)
+        _log.debug("dead letter (%s): %s to %s", reason, type(message).__qualname__, path)
         if reason == "refused":
-            self._warn(recipient, type(message))
+            self._warn(path, type(message))
         if isinstance(message, DeadLetter):
             return  # a dead letter about a dead letter would never end
         for ref in tuple(self._subscribers):
-            if not ref.alive:
-                del self._subscribers[ref]
-            elif ref is not recipient.ref:
+            if ref.box_.cell is not recipient:
                 ref.box_.offer_quietly((letter, None, None))
 
-    def _warn(self, recipient: Cell, message_type: type[object]) -> None:
+    def _warn(self, path: str, message_type: type[object]) -> None:
         """A message that its recipient does not take is a mistake in the program: say so, once for each class."""
         if message_type in self._refused or len(self._refused) == RECENT:
             return
         self._refused.add(message_type)
         _log.warning(
             "%s does not take %s: add a handler for it, or send it to an actor that takes it (said once per class)",
-            recipient.path,
+            path,
             message_type.__qualname__,
         )

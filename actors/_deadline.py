@@ -1,5 +1,8 @@
-"""Until when a task waits, of all scopes around it. What Trio has for that calls itself for each, and actors have a
-dozen: this takes a seventh of the time. The only module that knows Trio's scopes from inside.
+"""Read the effective deadline of a suspended task. The actor model uses private Trio attributes only here.
+
+Trio's public API reports the deadline of the running task only, and calling it for every ask is slow. So the deadline
+is read from the asker's cancel scopes on demand. Each system checks at startup that this works with the installed Trio.
+If it does not, an asker records its deadline before it suspends, and later changes to its scopes are not seen.
 """
 
 # pyright: reportPrivateUsage=false
@@ -7,14 +10,36 @@ dozen: this takes a seventh of the time. The only module that knows Trio's scope
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    import trio
+import trio
 
 
 def deadline_of(task: trio.lowlevel.Task) -> float:
-    """The earliest deadline, on Trio's clock, that can interrupt the task; `-inf` if it is cancelled already."""
+    """Return the earliest deadline, on Trio's clock, that can cancel `task`; `-inf` if it is already cancelled."""
+    recorded: object = task.custom_sleep_data
+    if isinstance(recorded, float):
+        return recorded
+    try:
+        return _read_cancel_scopes(task)
+    except (AttributeError, TypeError):
+        return trio.current_effective_deadline() if task is trio.lowlevel.current_task() else inf
+
+
+def record_deadline(task: trio.lowlevel.Task) -> None:
+    """Save the deadline of the running task, which is about to suspend. Trio clears it when the task wakes up."""
+    task.custom_sleep_data = float(trio.current_effective_deadline())
+
+
+def can_read_deadlines() -> bool:
+    """Return whether the private attributes exist and agree with Trio's public API."""
+    with trio.CancelScope(deadline=trio.current_time() + 60, shield=True), trio.CancelScope():  # noqa: ASYNC100
+        try:
+            return _read_cancel_scopes(trio.lowlevel.current_task()) == trio.current_effective_deadline()
+        except (AttributeError, TypeError):
+            return False
+
+
+def _read_cancel_scopes(task: trio.lowlevel.Task) -> float:
     status = task._cancel_status
     if status.effectively_cancelled:
         return -inf

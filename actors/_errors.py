@@ -178,28 +178,34 @@ class WrongThread(ActorError):
 
 @attrs.define(eq=False)
 class AskCycle(ActorError):
-    """The ask would wait for itself. `path` leads from the asker through the asks in hand back to the asker."""
+    """An `ask` or `send` would deadlock. `path` lists the actors that wait for each other, from the caller back to it.
+
+    The message was not accepted.
+    """
 
     path: tuple[str, ...]
 
     def __str__(self) -> str:
         return (
-            f"the ask would wait for itself for ever ({' -> '.join(self.path)}): use tell() for one of the steps, or "
-            "answer with context.later() so that the request is no longer in hand"
+            f"Deadlock: these actors would wait for each other ({' -> '.join(self.path)}). Use tell() or "
+            "context.start_soon() for one of the steps, or reply with context.later()."
         )
 
 
 @attrs.define(eq=False)
 class WouldDeadlock(ActorError):
-    """The actor would wait for its own end. `operation` is the call that was made."""
+    """Waiting for the actor at `path` to stop would deadlock, because it waits for the caller or contains it.
+
+    `operation` is the call that was made.
+    """
 
     path: str
     operation: str
 
     def __str__(self) -> str:
         return (
-            f"{self.operation} within {self.path} would wait for its own end: call context.stop() or context.drain(), "
-            "which only ask for it"
+            f"Deadlock in {self.operation}: {self.path} cannot stop while the caller waits. Use context.stop() or "
+            "context.drain() to stop the current actor, or wait in a task started with context.start_soon()."
         )
 
 

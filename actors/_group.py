@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 
 from ._errors import NoMembers
+from ._group_backpressure import GroupBackpressure
 from ._routes import HashBy, LeastLoaded, RandomChoice, RoundRobin
 
 if TYPE_CHECKING:
@@ -30,6 +31,7 @@ class Group(Generic[M]):
         self.name = name
         self._joined: dict[Ref[M], None] = {}
         self._members: tuple[Ref[M], ...] | None = None
+        self.backpressure_: GroupBackpressure = GroupBackpressure(self)
 
     def __repr__(self) -> str:
         return f"<Group {self.name}, {len(self.members)} members>"
@@ -40,6 +42,7 @@ class Group(Generic[M]):
             self._joined[ref] = None
             self._members = None
             ref.box_.cell.links.groups.append(self.left_)
+            self.backpressure_.wake()
 
     def leave(self, ref: Ref[M], /) -> bool:
         """Let `ref` go. Sync; False if it was no member."""
@@ -52,6 +55,7 @@ class Group(Generic[M]):
     def left_(self, ref: Ref[Any]) -> None:
         self._joined.pop(ref, None)
         self._members = None
+        self.backpressure_.wake()
 
     @property
     def members(self) -> tuple[Ref[M], ...]:
@@ -87,11 +91,16 @@ class Group(Generic[M]):
 
 @final
 class Router(Generic[M]):
-    """Sends each message to one member of a group. Used like a ref. Raises `NoMembers` when the group is empty."""
+    """Sends each message to one member of a group. Used like a ref. Raises `NoMembers` when the group is empty.
+
+    All routers but `hash_by` skip members that are full or restarting. If every member is, `send` and `ask` wait for
+    the first one that becomes available. If none is running, the message is queued for a member that is restarting.
+    """
 
     def __init__(self, group: Group[M], route: Route[Any, Ref[M]]) -> None:
         self.group = group
         self._route = route
+        self._may_skip = isinstance(route, RoundRobin | LeastLoaded | RandomChoice)
 
     def __repr__(self) -> str:
         return f"<Router {type(self._route).__name__} over {self.group!r}>"
@@ -102,6 +111,16 @@ class Router(Generic[M]):
         if not members:
             raise NoMembers(self.group.name)
         ref = self._route.pick(msg, members)
+        if self._may_skip and not ref.box_.is_available:
+            others = tuple(member for member in members if member.box_.is_available) or tuple(
+                member for member in members if member.box_.has_space
+            )
+            if others and isinstance(self._route, RoundRobin):
+                usable = set(others)
+                while ref not in usable:  # rotate over all members, or the turns would become uneven
+                    ref = self._route.pick(msg, members)
+            elif others:
+                ref = self._route.pick(msg, others)
         if ref.box_.closed:  # it has stopped itself, and is about to be started again
             others = tuple(member for member in members if not member.box_.closed)
             if others:
@@ -114,11 +133,26 @@ class Router(Generic[M]):
 
     async def send(self, msg: M, /) -> None:
         """See `Ref.send`."""
-        await self.pick(msg).send(msg)
+        ref = self.pick(msg)
+        if self._should_wait(ref, msg):
+            ref = await self.group.backpressure_.wait_for_member() or ref
+        await ref.send(msg)
 
     async def ask(self, msg: Asked[M, R], /) -> R:
         """See `Ref.ask`."""
-        return await self.pick(msg).ask(msg)
+        ref = self.pick(msg)
+        if self._should_wait(ref, msg):
+            ref = await self.group.backpressure_.wait_for_member() or ref
+        return await ref.ask(msg)
+
+    def _should_wait(self, picked: Ref[M], msg: object) -> bool:
+        box = picked.box_
+        if not self._may_skip or box.is_available or box.spec.policy != "wait" or box.is_control[type(msg)]:
+            return False
+        box.cell.check_thread()
+        if box.has_space or box.closed:
+            return any(member.box_.is_running for member in self.group.members)
+        return True
 
 
 def _load(ref: Ref[Any]) -> int:

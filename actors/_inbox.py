@@ -70,6 +70,7 @@ class Inbox(Generic[M_co]):
                 if box.data or box.control:
                     await checkpoint()
                 elif cell.ending is not None:
+                    cell.inbox_ended = True
                     raise StopAsyncIteration
                 else:
                     await box.park()
@@ -134,6 +135,7 @@ class Inbox(Generic[M_co]):
             raise AlreadyReplied(self._cell.path, msg)
         self._answered = True
         if ask is not None:
+            ask.count_if_late()
             ask.fail(error)
 
     def refuse(self, msg: object, /) -> None:

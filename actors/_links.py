@@ -14,7 +14,7 @@ import trio
 from trio.lowlevel import current_task
 
 from ._actor import Actor
-from ._box import INLINE, Charged, Notice, uncharge
+from ._box import INLINE, Charged, Notice, is_abandoned, uncharge
 from ._cell import STRENGTH
 from ._current import CURRENT
 from ._errors import (
@@ -31,15 +31,16 @@ from ._errors import (
 )
 from ._message import Terminated
 from ._node import Node
-from ._reply import Ask, Later
+from ._reply import Ask, Later, ToldRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from lifecycle import StopMode
 
     from ._box import Item
     from ._cell import Cell
+    from ._deadlock import Wait
     from ._message import Exit
     from ._ref import Ref
     from ._timers import Timer
@@ -59,8 +60,9 @@ class Links:
     """The rarely used half of a cell."""
 
     __slots__ = (
-        "_behaviours", "_cell", "_inline_ask", "_postponed", "_share_runs", "_stash", "crash", "dependents", "endings",
-        "groups", "laters", "needs", "node", "passed_on", "timers", "watchers", "watching",
+        "_abandoned", "_behaviours", "_cell", "_inline_ask", "_original", "_postponed", "_share_runs", "_stash",
+        "crash", "dependents", "endings", "groups", "laters", "needs", "node", "passed_on", "restart_at",
+        "restart_waiters", "timers", "waits", "watchers", "watching",
     )  # fmt: skip
 
     def __init__(self, cell: Cell) -> None:
@@ -79,6 +81,15 @@ class Links:
         self.endings: list[Callable[[Cell], None]] = []
         """Called once when the actor has ended, before its watchers are told."""
         self.needs: tuple[Cell, ...] = ()
+        self.waits: dict[Wait, None] = {}
+        """The waits other than asks that block this actor, for deadlock detection."""
+        self.restart_at: float = -inf
+        """The end of the latest restart backoff, on Trio's clock."""
+        self.restart_waiters: int = 0
+        """The number of draining siblings that cannot restart before this actor has."""
+        self._abandoned = 0
+        """An upper bound for the number of abandoned asks in the stash."""
+        self._original: Actor[Any] | None = None
         self._behaviours: list[Actor[Any]] = []
         self._stash: deque[Item] = deque()
         self._inline_ask: Ask | None = None
@@ -91,7 +102,7 @@ class Links:
 
     def made(self) -> Actor[Any] | None:
         """The object that the factory made, whatever behaviours have taken over since: the hooks are its."""
-        return self._behaviours[0] if self._behaviours else self._cell.target
+        return self._cell.target if self._original is None else self._original
 
     def own_node(self) -> Node:
         """The node below which this actor's children are spawned."""
@@ -136,7 +147,7 @@ class Links:
         if sender is INLINE:
             ask = self._inline_ask = Ask(message, self.sender_of(item), self._cell)
         elif ask is None:
-            ask = Ask(message, sender, self._cell)
+            ask = ToldRequest(message, sender, self._cell)
             ask.abandoned = True  # it was told: nobody waits
         return ask
 
@@ -147,6 +158,8 @@ class Links:
         cell = self._cell
         limit = cell.box.spec.limit
         if len(self._stash) >= limit:
+            self._purge_stash()
+        if len(self._stash) >= limit:
             raise StashFull(cell.path, limit)
         item = self._take_in_hand(None)
         if item[1] is INLINE:
@@ -155,6 +168,29 @@ class Links:
         elif isinstance(item, Charged):
             item.aside = True
         self._stash.append(item)
+
+    @property
+    def stashed(self) -> Iterable[Item]:
+        """The stashed messages, oldest first."""
+        return self._stash
+
+    def ask_abandoned(self) -> None:
+        """Purge the stash when half of it may be abandoned asks, which takes amortized constant time."""
+        if self._stash:
+            self._abandoned += 1
+            if 2 * self._abandoned > len(self._stash):
+                self._purge_stash()
+
+    def _purge_stash(self) -> None:
+        self._abandoned = 0
+        for _ in range(len(self._stash)):
+            item = self._stash.popleft()
+            if not is_abandoned(item):
+                self._stash.append(item)
+                continue
+            if isinstance(item, Charged):
+                item.aside = False
+            self._cell.skip(item)
 
     def unstash_all(self) -> int:
         """Put everything that was set aside back, ahead of what is queued."""
@@ -182,14 +218,16 @@ class Links:
 
     # -- behaviours
 
-    def become(self, behaviour: Actor[Any]) -> None:
-        """Let another object handle the messages, until `unbecome`."""
+    def become(self, behaviour: Actor[Any], replace: bool) -> None:
+        """See `ActorContext.become`."""
         cell = self._cell
         if cell.target is None:
             raise InvalidSetting(
                 f"become() is for class actors: {cell.path} is a function, which can simply go on otherwise"
             )
-        self._behaviours.append(cell.target)
+        self._original = self.made()
+        if not replace:
+            self._behaviours.append(cell.target)
         cell.bind(behaviour)
 
     def unbecome(self) -> bool:
@@ -279,6 +317,7 @@ class Links:
         self.end_timers()
         self._watch_nobody()
         self._behaviours.clear()
+        self._original = None
         self.unstash_all()
         self._cell.box.take_notices()
 
@@ -313,7 +352,9 @@ class Links:
         self.leave()
         for needed in self.needs:
             needed.links._dependent_ended(cell)
+        self.needs = ()
         self._behaviours.clear()
+        self._original = None
 
 
 def _notice(ended: Cell, message: object) -> object:

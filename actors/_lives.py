@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Any
 import trio
 from trio.lowlevel import current_task
 
-from ._box import uncharge
+from ._box import NO_HANDLERS, uncharge
 from ._current import CURRENT
 from ._errors import EndedBeforeReady, NoReply
 from ._message import Exit
+from ._tracing import clear_trace_context
 
 if TYPE_CHECKING:
     from lifecycle import Outcome, StopMode
@@ -33,6 +34,7 @@ async def run(cell: Cell) -> None:
     cell.task = task = current_task()
     cell.vars = task.context
     CURRENT.set(cell)
+    clear_trace_context()
     exit_ = EXITS["kill"]
     cut = True
     try:
@@ -59,6 +61,7 @@ async def _lives(cell: Cell) -> Exit:
         if verdict == "end":
             return exit_
         fresh = verdict == "restart"
+        del exit_  # its traceback refers to the crashed instance
 
 
 def begin(cell: Cell) -> None:
@@ -70,7 +73,7 @@ def begin(cell: Cell) -> None:
 
 async def _life(cell: Cell, fresh: bool) -> Exit:
     """Run the body until it ends. Returns how; raises only what must leave the task."""
-    cell.judged = False
+    cell.judged = cell.inbox_ended = False
     early, cell.early = cell.early, False
     if not early:
         cell.state = "starting"
@@ -94,8 +97,13 @@ async def _life(cell: Cell, fresh: bool) -> Exit:
                 continue
             with trio.CancelScope() as cell.scope:
                 if cell.ending != "kill" and not cell.failures:
-                    await cell.body.run(cell, fresh)
+                    try:
+                        await cell.body.run(cell, fresh)
+                    except (trio.Cancelled, BaseExceptionGroup) as raised:
+                        cell.system.count_interrupted_(cell, raised)
+                        raise
                     return _returned(cell)
+            cell.raise_fault()
             if cell.failures:
                 return cell.fell()
             if cell.ending == "kill" or not cell.interrupted:  # told to end, or halted by force
@@ -115,6 +123,9 @@ async def _life(cell: Cell, fresh: bool) -> Exit:
         raise rest from None
     finally:
         cell.scope = None
+        if cell.fault is not None:  # an inline handler raised, and the loop was cancelled before it saw that
+            fault, cell.fault = cell.fault, None
+            cell.crashed(fault)
 
 
 def _returned(cell: Cell) -> Exit:
@@ -142,7 +153,7 @@ async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Ver
         exit_ = await _end_old_children(cell, exit_)
     supervisor_knows = cell.halting
     reported = 0
-    while not cell.explicit:
+    while not cell.explicit and not supervisor.is_draining_:
         reported = len(cell.failures or ())
         verdict = _halted(cell)
         if verdict is None:
@@ -154,7 +165,7 @@ async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Ver
             verdict = await cell.wait_verdict()
         if verdict == "forget":
             return "end", exit_
-        if cell.explicit:
+        if verdict == "end" or (cell.explicit and not cell.is_draining):
             break
         if verdict == "resume":
             cell.failures = (cell.failures or [])[reported:]
@@ -164,6 +175,8 @@ async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Ver
             break
         if verdict == "restart" and not cell.halting:
             return "restart", exit_
+    if await _must_restart_to_drain(cell, exit_):
+        return await _restart_to_drain(cell, supervisor, exit_)
     if cell.ending is None or not cell.judged:
         return "end", exit_  # a failure that nobody has decided about stays what it is
     cell.failures = (cell.failures or [])[reported:]
@@ -182,15 +195,77 @@ def _halted(cell: Cell) -> Verdict | None:
 
 
 async def _while_draining(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
-    """A life is over that was told to end. After a failure, one that drains goes on with the rest of its mailbox."""
-    verdict: Verdict = "end"
-    if cell.ending == "drain" and exit_.failed:
+    """Decide what follows an incarnation that ended after a request to stop."""
+    if not cell.is_draining or (cell.inbox_ended and not cell.backlog()):
+        return "end", exit_  # a restart could only hide a failure of the final cleanup
+    if exit_.failed or (cell.halting and cell.backlog()):
+        _detach(cell, exit_)
+        return await _restart_to_drain(cell, supervisor, exit_)
+    return "end", exit_
+
+
+def _detach(cell: Cell, exit_: Exit) -> None:
+    """Stop waiting for the supervisor, which processes no messages during a shutdown."""
+    cell.state = "restarting"
+    cell.verdict = "end"
+    cell.box.inline = NO_HANDLERS
+    if cell.halting:
+        cell.halting = False
+        cell.judged = cell.judged or not exit_.failed
+    cell.changed()
+
+
+async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
+    """Return whether an actor that is down has work left. Waits as long as draining siblings may still send some."""
+    _detach(cell, exit_)
+    while not cell.explicit or cell.is_draining:
+        if cell.backlog() or cell.links.restart_waiters or (cell.box.waiting and not cell.box.has_space):
+            return True
+        if cell.explicit:
+            break
+        await cell.box.park()
+    return False
+
+
+async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
+    """Restart or resume the actor without its siblings, if the strategy and the shutdown deadline allow it."""
+    if not cell.judged:
         verdict = supervisor.while_draining(cell, exit_)
-    if verdict == "restart":
+        if verdict == "resume":
+            cell.failures = None
+        if verdict != "restart":
+            return verdict, exit_
+    exit_ = await _end_old_children(cell, exit_)
+    while not _drain_overruled(cell):
+        if cell.links.restart_at >= cell.group.deadline.work:
+            return "end", exit_
+        with trio.CancelScope() as cell.scope:  # cancelled by every new request to stop
+            await supervisor.wait_to_restart_(cell)
+            break
+    cell.scope = None
+    if not _drain_overruled(cell):
         exit_ = await _clear(cell, exit_)
-        if cell.ending is not None and cell.ending != "drain":
-            return "end", EXITS[cell.ending]
-    return verdict, exit_
+    if cell.ending is not None and _drain_overruled(cell):
+        cell.failures = None
+        return "end", EXITS[cell.ending]
+    return "restart", exit_
+
+
+def _drain_overruled(cell: Cell) -> bool:
+    return cell.explicit and cell.ending != "drain"
+
+
+def _check_drained(cell: Cell, exit_: Exit) -> Exit:
+    """Report the messages that a drain is about to discard. Return the exit, which is then not *drained*."""
+    draining = cell.ending == "drain" or (
+        cell.ending is None and cell.supervisor is not None and cell.supervisor.is_draining_
+    )
+    if draining and cell.is_ready and not cell.body.interrupt_on_stop and (unprocessed := cell.backlog()):
+        if exit_.kind != "killed":
+            cell.drain_failed(unprocessed)
+        if exit_.kind == "drained":
+            return EXITS["stop"]
+    return exit_
 
 
 async def _end_old_children(cell: Cell, exit_: Exit) -> Exit:
@@ -221,6 +296,7 @@ async def _clear(cell: Cell, exit_: Exit) -> Exit:
 async def _finish(cell: Cell, exit_: Exit) -> Exit:
     """What follows the last life, also when the task is being cancelled: children, then the actor's own clean-up."""
     cell.state = "stopping"
+    exit_ = _check_drained(cell, exit_)
     cell.close_box()
     cell.drop_in_hand()
     cell.box.flush("stopped")
@@ -238,6 +314,7 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
             failure = await _hook(cell, made, "stopping", exit_)  # noqa: ASYNC102 (shielded in there)
             if failure is not None:
                 cell.failures = [*(cell.failures or ()), failure]
+                cell.judged = False  # the supervisor has only decided about an earlier failure
     return exit_
 
 
@@ -261,13 +338,16 @@ async def _hook(cell: Cell, made: Actor[Any], name: str, argument: object) -> Ex
         return None
     try:
         with cell.system.cleanup() as scope:
-            await getattr(made, name)(argument)
+            try:
+                await getattr(made, name)(argument)
+            except (trio.Cancelled, BaseExceptionGroup) as raised:
+                cell.system.count_interrupted_(cell, raised)
+                raise
     except Exception as exc:
         cell.system.count_crash(cell, exc)
         return exc
     if scope.cancelled_caught:
-        cell.truncated = True
-        cell.system.note_cut(cell, name)
+        cell.cleanup_timed_out(name)
     return None
 
 
@@ -278,7 +358,7 @@ def _ended(cell: Cell, exit_: Exit, cut: bool) -> None:
         cell.system.failed_unseen(cell, exit_)
     cell.exit = exit_
     cell.state = "ended"
-    cell.target = None
+    cell.target = cell.cause = None
     cell.node.forget(cell)
     if cell.system.census is not None:
         cell.system.census.ended(cell)
@@ -290,6 +370,8 @@ def _ended(cell: Cell, exit_: Exit, cut: bool) -> None:
         cell.node.child_failed(cell.failures)
     cancelled = cut or cell.truncated or exit_.kind == "killed"
     late = cancelled and cell.group.deadline.is_past_work(trio.current_time())
+    if not late and cell.system.group.stop_requested:
+        late = trio.current_time() > cell.system.deadline.end  # a blocking call delays the cancellation too
     outcome = _outcome(cell, exit_, late)
     cell.group.settle(cell, outcome, timed_out=late and outcome == "aborted", own=cell.own, end=exit_.kind)
     cell.changed()
@@ -301,7 +383,9 @@ def _outcome(cell: Cell, exit_: Exit, late: bool) -> Outcome:
             # Below an actor it is this that has failed, and its supervisor, if it has one, that decides.
             return "panicked" if cell.node.cell is None else "completed"
         # Nobody decides about a failure at the end.
-        return "completed" if cell.judged else "failed"
+        return "completed" if cell.judged and not cell.incomplete else "failed"
+    if cell.incomplete:
+        return "failed"
     if late or cell.truncated:
         return "aborted"
     return "cancelled" if exit_.kind == "killed" else "completed"

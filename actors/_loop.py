@@ -33,6 +33,7 @@ async def serve(cell: Cell) -> None:
         if box.data or box.control:
             await checkpoint()
         elif cell.ending is not None:
+            cell.inbox_ended = True
             return
         else:
             box.waiter = task

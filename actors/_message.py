@@ -15,7 +15,9 @@ R_co = TypeVar("R_co", covariant=True)
 M_co = TypeVar("M_co", covariant=True)
 
 ExitKind = Literal["finished", "stopped", "drained", "killed", "failed", "lost"]
-DeadReason = Literal["stopped", "refused", "crashed", "killed", "displaced", "stale", "full"]
+DeadReason = Literal[
+    "stopped", "refused", "crashed", "killed", "displaced", "stale", "full", "undecodable", "disconnected"
+]
 
 
 class Request(Generic[R]):

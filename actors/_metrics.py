@@ -30,7 +30,9 @@ _CLASS: Final = {**_COMPONENT, "actor": NAMES}
 METRICS: Final = (
     Metric("tenure_actors_started", "counter", "Actors that were started, restarts left out.", _CLASS),
     Metric("tenure_actors_restarts", "counter", "Lives that followed an earlier one of the same actor.", _CLASS),
-    Metric("tenure_actors_crashes", "counter", "Exceptions that left a handler or a hook.", _CLASS),
+    Metric("tenure_actors_crashes", "counter", "Unhandled exceptions in handlers, hooks and background tasks.", _CLASS),
+    Metric("tenure_actors_interrupted_errors", "counter", "Exceptions whose handling was cancelled.", _CLASS),
+    Metric("tenure_actors_late_replies", "counter", "Replies that came after the caller stopped waiting.", _CLASS),
     Metric("tenure_actors_messages", "counter", "What became of messages.", {**_CLASS, "event": EVENTS}),
     Metric("tenure_actors_alive", "gauge", "Actors that have not ended.", _CLASS),
     Metric("tenure_actors_busy", "gauge", "Those that have a message in hand.", _CLASS),
@@ -81,6 +83,8 @@ class ActorMetrics(Collector):
             yield "tenure_actors_started", labels, sums.started
             yield "tenure_actors_restarts", labels, sums.restarts
             yield "tenure_actors_crashes", labels, sums.crashes
+            yield "tenure_actors_interrupted_errors", labels, sums.interrupted_errors
+            yield "tenure_actors_late_replies", labels, sums.late_replies
             for event in EVENTS:
                 yield "tenure_actors_messages", (*labels, event), getattr(sums, event)
             yield "tenure_actors_alive", labels, sums.alive

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from threading import get_ident
 from typing import TYPE_CHECKING, final
 
 from lifecycle import GroupClosed, GroupPoisoned
 
-from ._errors import ActorStopped, NameInvalid, NameTaken, SystemStopped
+from ._errors import ActorStopped, NameInvalid, NameTaken, SystemStopped, WrongThread
 
 if TYPE_CHECKING:
     from lifecycle import TaskGroup
@@ -83,6 +84,8 @@ class Node:
     def group(self) -> TaskGroup:
         """The task group of the children, made at the first spawn. `SystemStopped` or `ActorStopped` when it is
         closed."""
+        if self.system.slice.thread != get_ident():
+            raise WrongThread(self.path)
         cell = self.cell
         try:
             if cell is None:

@@ -9,7 +9,8 @@ from trio.lowlevel import checkpoint, checkpoint_if_cancelled, current_task, res
 
 from ._box import INLINE
 from ._current import current_cell
-from ._errors import ActorStopped, WouldDeadlock, WrongThread
+from ._deadlock import Wait, stop_edges
+from ._errors import ActorStopped, AskCycle, WouldDeadlock, WrongThread
 from ._reply import Ask
 
 if TYPE_CHECKING:
@@ -65,15 +66,13 @@ class Ref(Generic[M_contra]):
         """Send without waiting. Sync: it never blocks and never runs the actor's code.
 
         Raises `MailboxFull` where the mailbox is full and its policy is `wait` or `reject`. To an actor that has ended
-        or is ending, the message becomes a dead letter.
+        or is ending, the message becomes a dead letter. Raises `WrongThread` outside the thread of the system.
         """
         box = self.box_
         data = box.data
-        if len(data) < box.room and not box.is_control[type(msg)]:
+        if len(data) < box.room and not box.is_control[type(msg)] and box.slice.thread == get_ident():
             waiter = box.waiter
             if waiter is not None:
-                if box.slice.thread != get_ident():
-                    raise WrongThread(self.path)
                 reschedule(waiter)
                 box.waiter = None
             data.append((msg, current_cell(), None))
@@ -88,7 +87,8 @@ class Ref(Generic[M_contra]):
         """Send, and wait for room first where the mailbox is full and its policy is `wait`.
 
         Always a cancel point, before the message is accepted and never after; it suspends only to wait for room. Raises
-        `ActorStopped` if the actor has ended, is ending, or ends while the message waits; `MailboxFull` under `reject`.
+        `ActorStopped` if the actor has ended, is ending, or ends while the message waits; `MailboxFull` under `reject`;
+        `AskCycle` if the mailbox is full and the receiver is waiting for the sender.
         """
         await self.box_.send((msg, current_cell(), None))
 
@@ -184,7 +184,8 @@ class Ref(Generic[M_contra]):
 
         A supervised actor that is stopped so is not restarted. It does not wait for those that need it (see
         `spawn(needs=...)`): they are for the order of a shutdown. A checkpoint; cancelling it cancels only the wait.
-        Raises `WouldDeadlock` within the actor itself or one below it.
+        Raises `WouldDeadlock` within the actor itself or one below it. It is also raised if the actor is waiting for
+        the caller; the stop request then remains in effect.
         """
         return await self._end("stop")
 
@@ -198,19 +199,28 @@ class Ref(Generic[M_contra]):
 
     async def wait_stopped(self) -> Exit:
         """Wait until the actor has ended and return how. A checkpoint; cancelling it cancels only the wait."""
-        cell = self.box_.cell
         self._refuse_deadlock("wait_stopped()")
-        return await cell.wait_ended()
+        return await self._wait_ended("wait_stopped()")
+
+    async def _wait_ended(self, operation: str) -> Exit:
+        cell = self.box_.cell
+        try:
+            with Wait(lambda: stop_edges(cell)):
+                return await cell.wait_ended()
+        except AskCycle as cycle:
+            raise WouldDeadlock(self.path, operation) from cycle
 
     async def _end(self, mode: Any) -> Exit:
         self._refuse_deadlock(f"{mode}()")
         cell = self.box_.cell
         cell.end(mode)
-        exit_ = await cell.wait_ended()
+        exit_ = await self._wait_ended(f"{mode}()")
         self.box_.slice.renew()
         return exit_
 
     def _refuse_deadlock(self, operation: str) -> None:
+        if self.alive:
+            self.box_.cell.check_thread()
         here: Cell | None = current_cell()
         if here is None or not here.owns_task(current_task()):
             return

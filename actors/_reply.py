@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from math import inf
-from threading import get_ident
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from ._deadline import deadline_of
-from ._errors import AlreadyReplied, WrongThread
+from ._deadline import deadline_of, record_deadline
+from ._errors import AlreadyReplied
 
 if TYPE_CHECKING:
     import trio
@@ -51,8 +50,15 @@ class Ask:
         if task is not None:
             reschedule(task)  # first: outside Trio it raises, and then nothing has been done
             self.task = None
+        else:
+            self.count_if_late()
         self.done = True
         self.value = value
+
+    def count_if_late(self) -> None:
+        """Count the reply that is being given, if the caller has stopped waiting."""
+        if self.abandoned:
+            self.cell.system.count_late_reply_(self.cell)
 
     def fail(self, error: BaseException) -> None:
         """Answer with an exception, unless there is an answer already."""
@@ -78,6 +84,8 @@ class Ask:
         """Wait for the answer and return or raise it. Cancelling the wait abandons the request."""
         if not self.done:
             self.task = current_task()
+            if not self.cell.system.can_read_deadlines_:
+                record_deadline(self.task)
             await wait_task_rescheduled(self._abort)
         error = self.error
         if error is not None:
@@ -87,6 +95,16 @@ class Ask:
             finally:
                 del error  # the frame and the error would keep each other alive
         return self.value
+
+
+@final
+class ToldRequest(Ask):
+    """The reply slot of a request that was sent with `tell` or `send`, so that no caller waits for it."""
+
+    __slots__ = ()
+
+    def count_if_late(self) -> None:
+        pass
 
 
 @final
@@ -114,22 +132,18 @@ class Later(Generic[R]):
 
     def set(self, value: R, /) -> None:
         """Answer. Sync; raises `AlreadyReplied` the second time. Does nothing if the asker has gone."""
-        self._check_thread()
+        self._ask.cell.check_thread()
         self._ask.settle(value)
         self._ask.cell.forget_later(self._ask)
 
     def fail(self, error: BaseException, /) -> None:
         """Let the ask raise `error`. Sync; raises `AlreadyReplied` if there is an answer already."""
-        self._check_thread()
+        self._ask.cell.check_thread()
         if self._ask.done:
             raise AlreadyReplied(self._ask.cell.path, self._ask.message)
+        self._ask.count_if_late()
         self._ask.fail(error)
         self._ask.cell.forget_later(self._ask)
-
-    def _check_thread(self) -> None:
-        cell = self._ask.cell
-        if cell.box.slice.thread != get_ident():
-            raise WrongThread(cell.path)
 
     def __del__(self) -> None:
         ask = self._ask

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any
 
@@ -10,6 +11,7 @@ import trio
 from ._body import body_of, mailbox_of
 from ._cell import Cell
 from ._current import CURRENT
+from ._deadlock import Wait
 from ._errors import ActorStopped, StartFailed, SystemStopped
 from ._links import declare_needs
 from ._lives import begin, run
@@ -57,6 +59,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
     try:
         begin(cell)
     except Exception as exc:
+        cell.system.count_crash(cell, exc)
         raise StartFailed(cell.path, exc) from exc
     cell.early = True
     _enter_tree(cell, needs, group)
@@ -76,8 +79,13 @@ def _enter_tree(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
 async def await_ready(cell: Cell) -> None:
     """Wait until the cell is ready. A failed start raises `StartFailed`; a cancelled one leaves nothing behind."""
     try:
-        await cell.wait_ready()
+        with Wait(lambda: [] if cell.is_ready else [(cell,)]):
+            await cell.wait_ready()
     except BaseException:
+        if cell.exit is None:
+            cell.links.endings.append(_log_failed_start)
+        else:
+            _log_failed_start(cell)
         cell.end("kill")
         with cell.system.cleanup():
             await cell.wait_ended()  # noqa: ASYNC102 (shielded by cleanup(), which ends)
@@ -92,6 +100,12 @@ async def await_ready(cell: Cell) -> None:
                 raise SystemStopped(cell.system.name)
             cause = ActorStopped(cell.path, cell.exit)
         raise StartFailed(cell.path, cause) from cause
+
+
+def _log_failed_start(cell: Cell) -> None:
+    """Log a failure that cannot be raised as `StartFailed`, because the spawner was cancelled."""
+    if not cell.is_ready and cell.exit is not None and cell.exit.failed:
+        cell.system.log_(cell, logging.ERROR, "failed to start: %r", cell.exit.cause, error=cell.exit.cause)
 
 
 async def spawn(node: Node, what: Any, args: tuple[Any, ...], **options: Any) -> Ref[Any]:

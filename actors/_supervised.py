@@ -68,6 +68,13 @@ class Supervision:
         """End the children in reverse start order, then the supervisor. A checkpoint."""
         return await self._cell.ref.stop()
 
+    def before_stop_(self, hook: Callable[[], Awaitable[None]], /) -> None:
+        """Make the supervisor await `hook()` before it stops or drains its children. A kill skips the hook."""
+        supervisor = self._supervisor
+        if supervisor is not None:
+            supervisor.before_stop_ = hook
+            supervisor.outlasts_ = 1
+
     @property
     def _supervisor(self) -> Supervisor | None:
         target = self._cell.target

@@ -186,6 +186,9 @@ class SupervisionPolicy:
         """The keys, in start order."""
         return tuple(self._children)
 
+    def __contains__(self, key: str) -> bool:
+        return key in self._children
+
     def add(self, key: str, restart: RestartKind) -> None:
         """A child that is to be started after all others. ValueError if the key is there or the kind unknown."""
         if key in self._children:
@@ -201,7 +204,7 @@ class SupervisionPolicy:
 
     def started(self, key: str, now: float) -> None:
         """The child is ready, for the first time or again."""
-        self._expire(now)
+        self.expire(now)
         child = self._children[key]
         child.running = True
         if self._group is None:
@@ -217,9 +220,9 @@ class SupervisionPolicy:
         """The child ended by itself: by a failure, or normally (None). What the supervisor does about it.
 
         A failed start cannot be resumed, nor what is not `resumable`: it is restarted instead. One that is `alone` is
-        restarted without its group and without a delay; that counts like any restart.
+        restarted without its group and backs off only after a failed start; that counts like any restart.
         """
-        self._expire(now)
+        self.expire(now)
         child = self._children[key]
         directive = "restart" if failure is None else self.strategy.directive(failure)
         if failure is not None and directive == "escalate":
@@ -235,8 +238,9 @@ class SupervisionPolicy:
             return GiveUp((*(earlier for _, earlier in self._restarts), cause))
         self._restarts.append((now, cause))
         if alone:
+            delay = 0.0 if child.running else self._next_delay(child.streak)
             child.running = False
-            return Restart((), (key,), 0.0)
+            return Restart((), (key,), delay)
         return self._restart(key, child, now)
 
     def _restart(self, key: str, child: _Child, now: float) -> Restart:
@@ -268,7 +272,13 @@ class SupervisionPolicy:
         keys = list(self._children)
         return keys if self.strategy.kind == "one_for_all" else keys[keys.index(key) :]
 
-    def _expire(self, now: float) -> None:
+    @property
+    def next_expiry(self) -> float:
+        """The time at which the oldest recorded restart leaves the window; `inf` if there is none."""
+        return self._restarts[0][0] + self.strategy.within if self._restarts else math.inf
+
+    def expire(self, now: float) -> None:
+        """Release the restarts that have left the window, and their exceptions."""
         while self._restarts and now - self._restarts[0][0] >= self.strategy.within:
             self._restarts.popleft()
 

@@ -6,7 +6,8 @@ mailbox, and a supervisor that is busy with one group of children delays others 
 
 from __future__ import annotations
 
-from collections import deque
+import weakref
+from collections import OrderedDict
 from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar, final
 
@@ -15,19 +16,26 @@ import trio
 
 from ._actor import Actor
 from ._body import mailbox_of
+from ._deadlock import Wait
 from ._errors import ChildEnded, RestartLimitExceeded, RestartOrdered
 from ._handlers import handles
 from ._spawn import await_ready, start_cell
 from ._supervision import Escalate, Forget, GiveUp, Restart, Resume, SupervisionPolicy
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from lifecycle import StopMode
 
     from ._cell import Cell, Verdict
     from ._child import AnyChild
     from ._message import Exit
     from ._ref import Ref
-    from ._supervision import RestartKind, Strategy
+    from ._supervision import Decision, RestartKind, Strategy
+    from ._timer_queue import TimerEntry
+
+EXPIRY_SLACK = 0.001
+"""Seconds added to the end of the restart window, so that rounding cannot make the expiry timer fire early."""
 
 SHUTDOWN = 5.0
 """Seconds that a child may take to end where no deadline and no `shutdown` says otherwise."""
@@ -42,22 +50,15 @@ class ChildDown:
     exit: Exit
 
 
-@attrs.frozen(eq=False)
+@attrs.define(eq=False)
 class RestartDue:
-    """A child's back-off is over."""
+    """A scheduled restart, posted when its backoff is over."""
 
-    cell: Cell
-    generation: int
+    cells: dict[Cell, None]
+    """In start order. A child is removed when it stops or a later restart includes it."""
     cause: Exception
-
-
-@attrs.frozen(eq=False)
-class GroupDue:
-    """The back-off of a group is over. `number` counts the restarts of groups."""
-
-    number: int
-    cells: list[Cell]
-    cause: Exception
+    is_group: bool
+    timer: TimerEntry[Callable[[], None]] | None = None
 
 
 @attrs.frozen(eq=False)
@@ -68,7 +69,7 @@ class RestartWanted:
 
 
 @final
-class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
+class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     """Starts its children in order, restarts them by its strategy, ends them in reverse order, a rank at a time.
 
     Made by `supervise`, or nested: `Child(Supervisor, one_for_all(), Child(...), Child(...), name="db")`. It fails with
@@ -81,10 +82,15 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
         self.strategy = strategy
         self._specs = children
         self._children: dict[Cell, AnyChild] = {}
-        # Of a group that is being restarted: who is still to be started, and why; who has just failed to start.
-        self._number = 0
-        self._rest: deque[Cell] = deque()
-        self._cause: Exception | None = None
+        self.before_stop_: Callable[[], Awaitable[None]] | None = None
+        self.outlasts_ = 0
+        """Its rank for `others_end`."""
+        self.is_draining_ = False
+        """Whether the supervisor is draining its children, which then carry out their own restarts."""
+        self._scheduled: dict[Cell, RestartDue] = {}
+        self._expiry_scheduled = False
+        # In a group restart: the children still to be started, with the cause, and the one that failed to start.
+        self._rest: OrderedDict[Cell, Exception] = OrderedDict()
         self._stuck: Cell | None = None
         # While the children end: the wait for the present rank.
         self._rank: trio.CancelScope | None = None
@@ -120,7 +126,8 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
 
     def child_ready(self, cell: Cell) -> None:
         """A child's life has begun."""
-        if cell in self._children:
+        self._unschedule(cell)
+        if cell in self._children and _key(cell) in self._policy:
             self._policy.started(_key(cell), trio.current_time())
 
     def child_down(self, cell: Cell, exit_: Exit) -> None:
@@ -129,11 +136,11 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
 
     def child_gone(self, cell: Cell) -> None:
         """A child has ended."""
-        if self._children.pop(cell, None) is not None:
-            try:
-                self._policy.remove(_key(cell))
-            except KeyError:  # the policy itself has forgotten it
-                pass
+        self._unschedule(cell)
+        if self._stuck is cell:
+            self._stuck = None
+        if self._children.pop(cell, None) is not None and _key(cell) in self._policy:
+            self._policy.remove(_key(cell))
 
     def may_resume(self, cell: Cell, exit_: Exit) -> bool:
         """Whether the child whose life has ended may be told to go on with it."""
@@ -148,14 +155,15 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
         )
 
     def while_draining(self, cell: Cell, exit_: Exit) -> Verdict:
-        """A child's life has ended while it drains. After a failure it goes on with the rest of its mailbox, alone and
-        at once, as often as the strategy allows restarts."""
-        failure = exit_.cause
-        if cell not in self._children or not isinstance(failure, Exception):
+        """Decide about a child that went down during a drain. It restarts alone, within the restart limit."""
+        if cell not in self._children or _key(cell) not in self._policy:
             return "end"
-        resumable = cell.body.can_resume(cell)
-        match self._policy.ended(_key(cell), failure, trio.current_time(), resumable=resumable, alone=True):
-            case Restart():
+        match self._consult_policy(cell, exit_, alone=True):
+            case Restart(delay=delay):
+                restart_at = trio.current_time() + delay
+                # If the backoff does not fit, an immediate retry is the last chance for the mailbox.
+                cell.links.restart_at = restart_at if restart_at < cell.group.deadline.work else -inf
+                cell.cause = ChildEnded(cell.name)  # used only if the exit has no cause
                 return "restart"
             case Resume():
                 return "resume"
@@ -165,7 +173,45 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
             case Escalate() | GiveUp():
                 return "end"
 
+    async def wait_to_restart_(self, cell: Cell) -> None:
+        """Wait out the backoff of a draining child and, in a group strategy, the restart of earlier siblings."""
+        await trio.sleep_until(cell.links.restart_at)
+        if self.strategy.kind == "one_for_one":
+            return
+        for earlier in list(self._children):
+            if earlier is cell:
+                return
+            while earlier.state in ("starting", "restarting"):
+                earlier.links.restart_waiters += 1
+                earlier.box.wake()
+                try:
+                    await earlier.wait_change()
+                finally:
+                    earlier.links.restart_waiters -= 1
+
     # -- decisions
+
+    def _consult_policy(self, cell: Cell, exit_: Exit, *, alone: bool = False) -> Decision:
+        failure = exit_.cause if isinstance(exit_.cause, Exception) else None
+        resumable = cell.body.can_resume(cell)
+        decision = self._policy.ended(_key(cell), failure, trio.current_time(), resumable=resumable, alone=alone)
+        self._schedule_expiry()
+        return decision
+
+    def _schedule_expiry(self) -> None:
+        """Release old failures even if no new one follows: their tracebacks refer to the crashed instances."""
+        if self._expiry_scheduled or self._policy.next_expiry == inf:
+            return
+        self._expiry_scheduled = True
+        weak = weakref.ref(self)  # the timer may outlive the supervisor
+
+        def expire() -> None:
+            if (supervisor := weak()) is not None:
+                supervisor._expiry_scheduled = False
+                supervisor._policy.expire(trio.current_time())
+                supervisor._schedule_expiry()
+
+        self.context.system.timers.add(self._policy.next_expiry + EXPIRY_SLACK, expire)
 
     @handles(ChildDown)
     async def on_child_down(self, msg: ChildDown) -> None:
@@ -177,23 +223,17 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
         await self._start_rest()
 
     async def _decide(self, cell: Cell, exit_: Exit) -> None:
-        failure = exit_.cause if isinstance(exit_.cause, Exception) else None
-        resumable = cell.body.can_resume(cell)
-        decision = self._policy.ended(_key(cell), failure, trio.current_time(), resumable=resumable)
+        decision = self._consult_policy(cell, exit_)
         cell.judged = True
-        cause = ChildEnded(cell.name) if failure is None else failure
+        cause = exit_.cause if isinstance(exit_.cause, Exception) else ChildEnded(cell.name)
         match decision:
-            case Restart(halt=(), delay=0):
-                cell.decide("restart", cause)
             case Restart(halt=(), delay=delay):
-                self._post_after(delay, RestartDue(cell, cell.generation, cause))
+                self._schedule(RestartDue({cell: None}, cause, is_group=False), delay)
             case Restart(halt=halt, start=start, delay=delay):
+                group = self._cells(start)  # before halting: meanwhile a name may pass to a new child
                 await self._halt([cell, *self._cells(halt)], set(start), cause)
-                due = GroupDue(self._number, self._cells(start), cause)
-                if delay > 0:
-                    self._post_after(delay, due)
-                else:
-                    self._begin_group(due)
+                halted = dict.fromkeys(member for member in group if member.waits)
+                self._schedule(RestartDue(halted, cause, is_group=True), delay)
             case Resume():
                 cell.decide("resume")
             case Forget():
@@ -209,17 +249,10 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
                 ) from causes[-1]
 
     @handles(RestartDue)
-    def on_restart_due(self, msg: RestartDue) -> None:
-        """Start a child again after its back-off."""
-        if msg.cell.generation == msg.generation:
-            msg.cell.decide("restart", msg.cause)
-
-    @handles(GroupDue)
-    async def on_group_due(self, msg: GroupDue) -> None:
-        """Start a group again after its back-off, unless another restart has taken over since."""
-        if msg.number == self._number:
-            self._begin_group(msg)
-            await self._start_rest()
+    async def on_restart_due(self, msg: RestartDue) -> None:
+        """Restart the children whose backoff is over."""
+        self._begin_restart(msg)
+        await self._start_rest()
 
     @handles(RestartWanted)
     async def on_restart_wanted(self, msg: RestartWanted) -> None:
@@ -240,44 +273,68 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
         """Whether a child could be restarted now: it runs, and is not *temporary*."""
         return self.restart_of(cell) not in (None, "temporary") and cell.state == "running" and cell.ending is None
 
-    def _post_after(self, delay: float, due: RestartDue | GroupDue) -> None:
-        cell = self.context.cell_
-        cell.system.timers.call_after(delay, lambda: cell.box.post(due))
+    def _schedule(self, due: RestartDue, delay: float) -> None:
+        restart_at = trio.current_time() + delay
+        for cell in due.cells:
+            self._unschedule(cell)
+            self._scheduled[cell] = due
+            cell.links.restart_at = restart_at
+            cell.cause = due.cause
+        if delay > 0:
+            box = self.context.cell_.box
+            due.timer = self.context.system.timers.add(restart_at, lambda: box.post(due))
+        else:
+            self._begin_restart(due)
+
+    def _unschedule(self, cell: Cell) -> None:
+        """Cancel the pending restart of this child only. The rest of its group stays scheduled."""
+        self._rest.pop(cell, None)
+        due = self._scheduled.pop(cell, None)
+        if due is not None:
+            del due.cells[cell]
+            if not due.cells and due.timer is not None:
+                self.context.system.timers.cancel(due.timer)
+                due.timer = None
 
     async def _halt(self, cells: list[Cell], restarted: set[str], cause: Exception) -> None:
         """End the present lives of these children, one after the other, and the temporary ones for good."""
-        self._number += 1
-        self._rest.clear()
         for cell in cells:
+            self._unschedule(cell)
+            if cell.is_draining:
+                continue  # halting it would lose its mailbox
             if _key(cell) in restarted:
                 await self._halt_child(cell, cause)
             else:
                 cell.end("stop")
-                with trio.move_on_after(self._share(cell, 1)):
+                with trio.move_on_after(self._share(cell, 1, trio.current_time())):
                     await cell.wait_ended()
                 cell.end("kill")
                 await cell.wait_ended()
 
     async def _halt_child(self, cell: Cell, cause: Exception) -> None:
         cell.halt(cause)
-        with trio.move_on_after(self._share(cell, 1)):
+        with trio.move_on_after(self._share(cell, 1, trio.current_time())):
             await cell.wait_halted()
         cell.halt_now()
         await cell.wait_halted()
-        cell.judged = True
+        if cell.waits:
+            cell.judged = True
 
-    def _begin_group(self, due: GroupDue) -> None:
-        self._rest.extend(due.cells)
-        self._cause = due.cause
-        self._stuck = None
+    def _begin_restart(self, due: RestartDue) -> None:
+        for cell in list(due.cells):
+            self._unschedule(cell)
+            if due.is_group:
+                self._rest[cell] = due.cause
+            else:
+                cell.decide("restart", due.cause)
 
     async def _start_rest(self) -> None:
         """Start what is left of a group, each child when the one before runs."""
         while self._rest and (self._stuck is None or self._stuck.judged or not self._stuck.waits):
-            cell = self._rest.popleft()
-            cell.decide("restart", self._cause)
+            cell, cause = self._rest.popitem(last=False)
+            cell.decide("restart", cause)
             # One that fails again says so in a message of its own; the others go on after the decision about that.
-            self._stuck = None if await cell.wait_restarted() else cell
+            self._stuck = None if await _wait_restarted(cell) else cell
 
     def _cells(self, keys: tuple[str, ...]) -> list[Cell]:
         by_key = {_key(cell): cell for cell in self._children}
@@ -289,15 +346,32 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
         """End the children in reverse start order. A rank that uses up its share keeps running; the next one is
         told."""
         told: list[Cell] = []
+        if self._mode == "drain":
+            self.is_draining_ = True
+            for cell in self._children:
+                cell.decide("end")
+        if self.before_stop_ is not None:
+            await self.before_stop_()
         waiting = list(self._children)
         while waiting:
             cell = waiting.pop()
             cell.end(self._mode, in_turn=True)
             told.append(cell)
-            await self._wait_rank(cell, trio.current_time() + self._share(cell, len(waiting) + 1), told)
+            await self._wait_rank(cell, self._rank_deadline(cell, len(waiting) + 1), told)
         if self.context.cell_.group.deadline.work < inf:
             for cell in told:
                 await self._wait_rank(cell, inf, told)  # the work deadline ends them
+        elif self._mode == "drain":
+            for cell in told:  # those still running are killed next
+                if cell.exit is None and (unprocessed := cell.backlog() + (cell.in_hand is not None)):
+                    cell.drain_failed(unprocessed)
+
+    def _rank_deadline(self, cell: Cell, ranks: int) -> float:
+        """Return when to move on to the next child. A draining child's share of the time starts after its backoff."""
+        start = trio.current_time()
+        if cell.is_draining and cell.linked is not None and cell.linked.restart_at < cell.group.deadline.work:
+            start = max(start, cell.linked.restart_at)
+        return start + self._share(cell, ranks, start)
 
     async def _wait_rank(self, cell: Cell, until: float, told: list[Cell]) -> None:
         mode = self._mode
@@ -318,12 +392,17 @@ class Supervisor(Actor[ChildDown | RestartDue | GroupDue | RestartWanted]):
         if self._rank is not None:
             self._rank.cancel()
 
-    def _share(self, cell: Cell, ranks: int) -> float:
+    def _share(self, cell: Cell, ranks: int, start: float) -> float:
         spec = self._children.get(cell)
         if spec is not None and spec.shutdown is not None:
             return spec.shutdown
         work = self.context.cell_.group.deadline.work
-        return (work - trio.current_time()) / ranks if work < inf else SHUTDOWN
+        return (work - start) / ranks if work < inf else SHUTDOWN
+
+
+async def _wait_restarted(cell: Cell) -> bool:
+    with Wait(lambda: [(cell,)] if cell.state == "starting" and cell.is_starting else []):
+        return await cell.wait_restarted()
 
 
 def _key(cell: Cell) -> str:

@@ -5,18 +5,22 @@ from __future__ import annotations
 import logging
 import random
 from collections import deque
+from threading import get_ident
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, final
+from weakref import WeakKeyDictionary
 
 import trio
 
 from lifecycle import leaves, scope_until
+from lifecycle._exceptions import interrupted_error
 
 from ._asks import Interrupts
 from ._body import accepted_types
 from ._cell import STRENGTH
 from ._current import current_cell
 from ._dead_letters import DeadLetters
-from ._errors import RestartLimitExceeded, SystemStopped, WouldDeadlock
+from ._deadline import can_read_deadlines
+from ._errors import RestartLimitExceeded, SystemStopped, WouldDeadlock, WrongThread
 from ._message import ControlTypes
 from ._node import Node
 from ._slice import Slice
@@ -39,7 +43,6 @@ T = TypeVar("T")
 
 _log = logging.getLogger("tenure.actors")
 
-ACCEPTED_KEPT = 1024
 UNSEEN_KEPT = 100
 
 
@@ -65,7 +68,12 @@ class System(Spawner):
         self.root: Node = Node(self, None)
         self.interrupts: Interrupts = Interrupts()
         self.crashes: int = 0
-        """How often an exception has left a handler or a hook, whatever came of it."""
+        """The number of unhandled exceptions in constructors, handlers, hooks and background tasks."""
+        self.interrupted_errors: int = 0
+        """The number of exceptions whose `finally` or `except` block was cancelled. Each is logged as a warning."""
+        self.late_replies: int = 0
+        """The number of replies that were discarded because the caller had timed out or was cancelled."""
+        self.can_read_deadlines_: bool = can_read_deadlines()
         self.unseen_failures: deque[tuple[str, BaseException]] = deque(maxlen=UNSEEN_KEPT)
         """Supervised actors that have failed for good while nobody watched them or waited for their end: path and cause
         of the last hundred. What is not supervised leaves the block instead."""
@@ -81,7 +89,7 @@ class System(Spawner):
         """Seconds that an end may take where nothing says otherwise."""
         self._owns_runtime = owns_runtime
         self._token = trio.lowlevel.current_trio_token()
-        self._accepted: dict[Any, tuple[type[object], ...] | None] = {}
+        self._accepted: WeakKeyDictionary[Any, tuple[type[object], ...] | None] = WeakKeyDictionary()
         self._failures: list[Exception] = []
         self._body_scope = trio.CancelScope()
         self._asked = trio.Event()
@@ -138,6 +146,8 @@ class System(Spawner):
         self._end("kill", "kill")
 
     def _end(self, mode: StopMode, reason: str) -> None:
+        if self.slice.thread != get_ident():
+            raise WrongThread(f"system {self.name!r}")
         if not self._asked.is_set():
             self._reason = reason
         if STRENGTH[mode] > STRENGTH[self._mode]:
@@ -169,13 +179,38 @@ class System(Spawner):
         return self.group.tree.cleanup(self.group, self.within_ if within is None else within)
 
     def count_crash(self, cell: Cell, exc: Exception) -> None:
-        """An exception has left a handler or a hook."""
+        """Count and log an unhandled exception. Every exception from the code of an actor is reported here."""
         self.crashes += 1
         if self.census is not None:
             self.census.crashed(cell)
-        if cell.is_ready:  # a start that fails is told to the one who spawned it
-            path = cell.path
-            _log.error("actor %s crashed: %r", path, exc, exc_info=exc, extra={"actor": path, "system": self.name})
+        if cell.is_ready:  # a failed start raises StartFailed in the spawner instead
+            self.log_(cell, logging.ERROR, "crashed: %r", exc, error=exc)
+
+    def count_interrupted_(self, cell: Cell, raised: BaseException) -> None:
+        """Count and log the exceptions that the cancellation `raised` has replaced.
+
+        They are not crashes: the code may have caught them, as in a retry loop that sleeps in its `except` block.
+        """
+        for cancelled in leaves(raised):
+            error = interrupted_error(cancelled)
+            if error is None:
+                continue
+            cancelled.__context__ = None  # or the task group would report it again
+            self.interrupted_errors += 1
+            if self.census is not None:
+                self.census.interrupted_error(cell)
+            self.log_(cell, logging.WARNING, "was cancelled while handling %r", error, error=error)
+
+    def count_late_reply_(self, cell: Cell) -> None:
+        """Count a reply from `cell` that arrived after the caller stopped waiting."""
+        self.late_replies += 1
+        if self.census is not None:
+            self.census.late_reply(cell)
+
+    def log_(self, cell: Cell, level: int, text: str, *args: object, error: BaseException | None = None) -> None:
+        """Log a record that is attributed to an actor."""
+        path, template = cell.path, f"actor %s {text}"
+        _log.log(level, template, path, *args, exc_info=error, extra={"actor": path, "system": self.name})
 
     def failed_unseen(self, cell: Cell, exit_: Exit) -> None:
         """A supervised actor has failed for good, and nobody but the supervisor is told."""
@@ -189,13 +224,12 @@ class System(Spawner):
 
     def accepted_by(self, body: Any) -> tuple[type[object], ...] | None:
         """The message classes that a function actor's annotation names."""
+        body = getattr(body, "__func__", body)  # a bound method is a new object each time
         try:
             if body not in self._accepted:
-                if len(self._accepted) >= ACCEPTED_KEPT:
-                    self._accepted.clear()
                 self._accepted[body] = accepted_types(body)
             return self._accepted[body]
-        except TypeError:  # a body that cannot be hashed
+        except TypeError:  # not hashable, or no weak references
             return accepted_types(body)
 
     def call_soon(self, fn: Callable[[T], object], argument: T) -> None:

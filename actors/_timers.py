@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, Any, Literal, final
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
+from ._box import TimerEnvelope, timer_of
 from ._errors import ActorStopped, TimerInvalid, TooManyTimers
 from ._timer_queue import TimerQueue, check_delay, check_period, fixed_rate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from ._box import Parked
     from ._cell import Cell
     from ._timer_queue import TimerEntry
 
@@ -27,7 +30,9 @@ Mode = Literal["fixed_delay", "fixed_rate"]
 class Timer:
     """A message that an actor will be sent, once or again and again. It ends with its actor, or by `cancel`."""
 
-    __slots__ = ("_cell", "_entry", "_first", "_message", "_mode", "_number", "_period", "_timers", "_to", "missed")
+    __slots__ = (
+        "_blocked", "_cell", "_entry", "_first", "_message", "_mode", "_number", "_period", "_timers", "_to", "missed",
+    )  # fmt: skip
 
     def __init__(self, timers: Timers, cell: Cell, to: Cell, message: Any, period: float | None, mode: Mode) -> None:
         self._timers = timers
@@ -39,6 +44,8 @@ class Timer:
         self._first = 0.0
         self._entry: TimerEntry[Callable[[], None]] | None = None
         self._to = to
+        self._blocked: Parked | None = None
+        """The tick that waits for mailbox space."""
         self.missed: int = 0
         """Ticks of a periodic timer that were left out: the one before was still unread, or time had run past them."""
 
@@ -48,13 +55,20 @@ class Timer:
     @property
     def active(self) -> bool:
         """Whether it will fire (again)."""
-        return self._entry is not None
+        return self._entry is not None or self._blocked is not None
 
     def cancel(self) -> bool:
         """End the timer. True if it was active. Sync. A message that is already in a mailbox stays there."""
+        self._cell.check_thread()
+        was_active = self.active
         entry, self._entry = self._entry, None
+        blocked, self._blocked = self._blocked, None
         self._cell.links.timers.discard(self)
-        return entry is not None and self._timers.cancel(entry)
+        if entry is not None:
+            self._timers.cancel(entry)
+        if blocked is not None:
+            blocked.abort(None)
+        return was_active
 
     def begin_(self, delay: float) -> None:
         self._first = trio.current_time() + delay
@@ -67,7 +81,6 @@ class Timer:
             return  # cancelled by another that was due at the same time
         if period is None or self._to.exit is not None:
             self._entry = None
-            self._cell.links.timers.discard(self)
             self._send()
             return
         if self._is_unread():
@@ -85,13 +98,32 @@ class Timer:
         self._entry = self._timers.add(due, self.fire_)
 
     def _is_unread(self) -> bool:
-        box = self._to.box
-        return any(item[0] is self._message for lane in (box.data, box.control) for item in lane)
+        if self._blocked is not None:
+            return True
+        waiting = (parked.item for parked in self._to.box.waiting or ())  # a disconnected remote ref buffers here
+        return any(timer_of(item) is self for item in chain(self._to.unread(), waiting))
 
     def _send(self) -> None:
-        to = self._to
-        if not to.box.offer_quietly((self._message, self._cell, None)):
-            to.dead(self._message, self._cell, "stopped" if to.box.closed else "full")
+        box = self._to.box
+        tick = TimerEnvelope((self._message, self._cell, None))
+        tick.timer = self
+        try:
+            if not box.offer_tick(tick):
+                blocked = box.wait_for_room(tick, self._sent)
+                blocked.notify_on_close = True
+                box.admit()
+                if box.waiting and box.waiting[-1] is blocked:
+                    self._blocked = blocked
+                    return
+        except Exception as error:  # such as an unserializable message; it must not stop the shared timer task
+            self._cell.task_failed(error)
+        self._sent()
+
+    def _sent(self) -> None:
+        # A one-shot timer counts toward LIMIT until now, which bounds the number of blocked ticks.
+        self._blocked = None
+        if self._entry is None:
+            self._cell.links.timers.discard(self)
 
 
 @final
@@ -126,6 +158,8 @@ class Timers:
         self, cell: Cell, to: Cell, message: Any, delay: float, period: float | None = None, mode: Mode = "fixed_delay"
     ) -> Timer:
         """A new timer of `cell`'s. Raises `TimerInvalid`, `TooManyTimers`, `ActorStopped`."""
+        cell.check_thread()
+        to.check_thread()
         if cell.exit is not None:
             raise ActorStopped(cell.path, cell.exit)
         check_delay(delay)
@@ -144,13 +178,17 @@ class Timers:
     async def run(self) -> None:
         """Fire what is due, for ever."""
         while True:
-            for entry in self._queue.pop_due(trio.current_time()):
-                entry.payload()
+            self._fire_due()
             self._until = self._queue.next_due()
             with trio.CancelScope(deadline=self._until):
                 self._sleeper = current_task()
                 await wait_task_rescheduled(self._wake)
             self._sleeper = None
+
+    def _fire_due(self) -> None:
+        # A separate frame, so that the last entry is not retained while `run` sleeps.
+        for entry in self._queue.pop_due(trio.current_time()):
+            entry.payload()
 
     def _wake(self, _: object) -> Abort:
         self._sleeper = None

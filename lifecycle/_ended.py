@@ -13,7 +13,7 @@ MAX_NOTES = 256
 
 @final
 class Ended:
-    """The accounts of one group. While it is open only totals are kept, no history."""
+    """The accounts of one group. While it is open, only totals and a bounded number of failures are kept."""
 
     __slots__ = ("counts", "notes", "omitted")
 
@@ -30,10 +30,13 @@ class Ended:
         return outcomes
 
     def absorb(self, other: Ended) -> None:
-        """Take over the totals of a group that has ended, and nothing else."""
+        """Take over the totals of a group that has ended, and the lines that name its failures."""
         self.counts.merge(other.counts)
         for note in other.notes:
-            self.counts.merge(note.totals())
+            if note.is_healthy() or len(self.notes) >= MAX_NOTES:
+                self.counts.merge(note.totals())
+            else:
+                self.notes.append(note)
 
     def note_report(self, report: ShutdownReport) -> None:
         """Keep the report of a process that has ended as a child of its own."""
@@ -44,7 +47,7 @@ class Ended:
             self.counts.merge(report.totals())
 
     def note_task(self, name: str, outcome: Outcome, timed_out: bool, own: Ended | None, end: str, took: float) -> None:
-        """Keep a line for a task that ended after the gate was closed. `own` are the accounts of the group it had."""
+        """Keep a line for a task that failed or ended during shutdown. `own` are the accounts of the group it had."""
         counts = own.counts if own is not None else OutcomeCounts()
         counts.add(outcome, timed_out)
         self._note(name, counts, own, end, took)
@@ -55,7 +58,8 @@ class Ended:
 
     def _note(self, name: str, counts: OutcomeCounts, ended: Ended | None, end: str, took: float) -> None:
         # Beyond the bound only the totals are kept; what is wrong finds room for longer.
-        room = MAX_NOTES if counts.is_healthy() else MAX_NOTES + MAX_REMAINING
+        healthy = counts.is_healthy() and (ended is None or all(note.is_healthy() for note in ended.notes))
+        room = MAX_NOTES if healthy else MAX_NOTES + MAX_REMAINING
         if len(self.notes) >= room:
             self.omitted += 1
             self.counts.merge(counts)

@@ -276,7 +276,7 @@ class TaskGroup:
     ) -> None:
         """Count how a task ended, once, and forget it. `own` is the group that the task itself had."""
         del self._members[record]
-        if self.state == "open":
+        if self.state == "open" and not (record.kind == "actor" and (timed_out or outcome == "failed")):
             self.ended.counts.add(outcome, timed_out)
             if own is not None:
                 self.ended.absorb(own.ended)
@@ -401,7 +401,7 @@ class TaskGroup:
         return max(0.0, trio.current_time() - self._closing_at)
 
     def absorb(self, other: TaskGroup) -> None:
-        """Take over the totals of a group that has ended, and nothing else: no history is kept."""
+        """Take over the totals of a group that has ended, and the lines that name its failures."""
         self.ended.absorb(other.ended)
 
     # -- failure

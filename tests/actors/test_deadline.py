@@ -11,6 +11,9 @@ from hypothesis import strategies as st
 
 from actors._deadline import deadline_of
 
+from ._systems import Doer
+from ._trees import calls, small_system, virtual
+
 scopes = st.lists(st.tuples(st.sampled_from([inf, 5.0, 50.0, 500.0]), st.booleans(), st.booleans()), max_size=5)
 
 
@@ -26,3 +29,14 @@ def test_it_is_the_one_that_trio_says(scopes: list[tuple[float, bool, bool]]) ->
             assert deadline_of(trio.lowlevel.current_task()) == trio.current_effective_deadline()
 
     trio.run(look)
+
+
+@virtual
+async def test_deadline_falls_back_to_the_public_trio_api(monkeypatch) -> None:
+    monkeypatch.setattr("actors._deadline._read_cancel_scopes", lambda task: task.renamed_in_a_later_trio)
+    async with small_system(inline=False) as system:
+        ref = await system.spawn(Doer)
+        with trio.fail_after(7):
+            assert await ref.ask(calls(lambda actor: actor.context.deadline)) == 7
+            assert deadline_of(trio.lowlevel.current_task()) == 7
+        assert await ref.ask(calls(lambda actor: actor.context.deadline)) == inf

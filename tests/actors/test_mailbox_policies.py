@@ -139,6 +139,7 @@ async def test_coalesce_holds_after_unstash(system: System) -> None:
     until.set()
     await wait_all_tasks_blocked()
     assert log[2:] == [("a", 9), ("b", 7), ("x", 6), ("y", 8)]
+    await board.stop()  # one price is still stashed
 
 
 async def test_a_message_without_a_key_coalesces_with_nothing(system: System) -> None:

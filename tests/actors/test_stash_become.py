@@ -115,6 +115,7 @@ async def test_nothing_but_the_message_in_hand_is_stashed(system: System) -> Non
     await wait_all_tasks_blocked()
     assert len(errors) == 1
     await target.ask(DoNow(lambda actor: setattr(actor, "is_open", True)))
+    await target.stop()  # the message is still stashed
 
 
 async def test_stashed_messages_outlive_a_restart(system: System) -> None:
@@ -137,6 +138,7 @@ async def test_stashed_messages_outlive_a_restart(system: System) -> None:
 
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])
+@pytest.mark.actor_system(unhealthy=True)
 async def test_stashed_messages_are_given_up_at_the_end(system: System, mode: str) -> None:
     target = await system.spawn(Putter, [], name="target")
     target.tell(Note(1))

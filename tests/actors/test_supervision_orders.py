@@ -130,6 +130,8 @@ async def test_failures_at_once_leave_all_children_running_and_all_asks_answered
 @explored(schedules=16, unhealthy=True, unread_failures=True)
 async def test_an_end_in_the_middle_of_a_restart_leaves_nothing(system: System, strategy: str, end: str) -> None:
     make, together = STRATEGIES[strategy]
+    if end == "drain":
+        together = ""  # during a drain a child restarts alone, since later siblings may still need it
     lives = Lives()
     children = [Child(Worker, lives, together, name=name) for name in NAMES]
     supervision = await system.supervise(make(max_restarts=10), *children)

@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from actors import Actor, ActorStopped, Mailbox, Ref, System, Timer, TimerInvalid, TooManyTimers, handles
+from actors import Actor, ActorStopped, Ref, System, Timer, TimerInvalid, TooManyTimers, handles
 
 from ._systems import Do, Doer, DoNow, Hold, Note, Recorder, cell_of, outcome_of, supervised
 from ._trees import calls, crash, settled, small_system, virtual
@@ -163,21 +163,6 @@ async def test_a_tick_that_is_queued_outlives_its_timer(actor_system: System) ->
     free.set()
     await settled()
     assert log == [1]
-
-
-async def test_a_tick_that_finds_no_room_is_a_dead_letter(actor_system: System) -> None:
-    ref = await actor_system.spawn(Recorder, [], name="full", mailbox=Mailbox(limit=1))
-    doer = await actor_system.spawn(Doer, name="owner")
-    free = trio.Event()
-    ref.tell(Hold(free))
-    await settled()
-    ref.tell(Note(0))
-    await doer.ask(calls(lambda actor: actor.context.send_after(1, Note(1), to=ref) and None))
-    await settled(2)
-    (letter,) = actor_system.dead_letters.recent
-    assert (letter.message, letter.recipient, letter.reason) == (Note(1), "/full", "full")
-    assert letter.sender is doer
-    free.set()
 
 
 async def test_a_timer_to_an_actor_that_has_ended_ends(actor_system: System) -> None:
