@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Any
 
 import attrs
 
+from lifecycle import LocalFiles, PersistFailed, persist
+
 from ._counts import Counts
 from ._errors import CheckpointRefused, CheckpointUnwritable
 from ._files import File, reason_of
@@ -62,29 +64,11 @@ def save(path: Path, checkpoint: Checkpoint) -> None:
     body = json.dumps(_to_data(checkpoint), separators=(",", ":")).encode() + b"\n"
     head = json.dumps({"name": _NAME, "format": FORMAT, "length": len(body), "crc32": zlib.crc32(body)}).encode()
     try:
-        _replace(path, head + b"\n" + body)
-    except OSError as error:
-        raise CheckpointUnwritable(path, reason_of(error)) from error
-
-
-def _replace(path: Path, data: bytes) -> None:
-    # With the process's number in its name: another run must not write into the same file.
-    temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")
-    try:
-        with open(temporary, "wb") as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(temporary, path)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise
-    # The new name is safe only when the directory is on disk too.
-    directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+        os.stat(path.parent)  # persist() would create a missing directory and hide a mistyped --checkpoint
+        persist(LocalFiles(), path, head + b"\n" + body)
+    except (PersistFailed, OSError) as error:
+        cause = error.__cause__ or error
+        raise CheckpointUnwritable(path, reason_of(cause) if isinstance(cause, OSError) else str(error)) from error
 
 
 def _read(path: Path) -> Checkpoint | None:

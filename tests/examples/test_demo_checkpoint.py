@@ -48,7 +48,7 @@ def test_every_damage_is_found(tmp_path: Path) -> None:
                 load(file)
 
 
-@pytest.mark.parametrize("step", ["open", "fsync", "replace"])
+@pytest.mark.parametrize("step", ["open", "fsync", "rename"])
 def test_a_save_that_fails_leaves_the_old_one_and_nothing_else(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
 ) -> None:
@@ -58,7 +58,7 @@ def test_a_save_that_fails_leaves_the_old_one_and_nothing_else(
     file = tmp_path / "c"
     save(file, CHECKPOINT)
     with monkeypatch.context() as patch:
-        patch.setattr("builtins.open" if step == "open" else f"os.{step}", fail)
+        patch.setattr(f"os.{step}", fail)
         with pytest.raises(CheckpointUnwritable, match=r"No space left on device.*make room"):
             save(file, Checkpoint("/elsewhere"))
     assert load(file) == CHECKPOINT
@@ -67,7 +67,7 @@ def test_a_save_that_fails_leaves_the_old_one_and_nothing_else(
 
 def test_file_and_directory_are_synced_around_the_replacement(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     steps: list[str] = []
-    fsync, replace = os.fsync, os.replace
+    fsync, replace = os.fsync, os.rename
 
     def note_fsync(fd: int) -> None:
         steps.append("directory" if os.path.isdir(f"/proc/self/fd/{fd}") else "file")
@@ -78,7 +78,7 @@ def test_file_and_directory_are_synced_around_the_replacement(tmp_path: Path, mo
         replace(old, new)
 
     monkeypatch.setattr(os, "fsync", note_fsync)
-    monkeypatch.setattr(os, "replace", note_replace)
+    monkeypatch.setattr(os, "rename", note_replace)
     save(tmp_path / "c", CHECKPOINT)
     assert steps == ["file", "replace", "directory"]
 
