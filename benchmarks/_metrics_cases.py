@@ -88,7 +88,7 @@ async def _pause(watch: Watch, n: int, *, actors: int) -> None:
             with watch:
                 for number in range(n):
                     refs[number % actors].tell(number)
-                    page()
+                    await page.render_async_()  # as the HTTP server does
                     await trio.sleep(10 * TICK)
             await felt.wait()
             nursery.cancel_scope.cancel()

@@ -42,10 +42,6 @@ class Metric:
         """What Prometheus calls it."""
         return f"{self.name}_total" if self.kind == "counter" else self.name
 
-    def heading(self) -> str:
-        """What stands above its samples on a page."""
-        return f"# HELP {self.shown} {self.text}\n# TYPE {self.shown} {self.kind}\n"
-
     def family(self) -> Family:
         """The same for prometheus-client, without samples."""
         from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
@@ -56,18 +52,3 @@ class Metric:
         if self.kind == "gauge":
             return GaugeMetricFamily(self.name, self.text, labels=labels)
         return HistogramMetricFamily(self.name, self.text, labels=labels)
-
-
-def label_text(names: tuple[str, ...], values: tuple[str, ...]) -> str:
-    """Labels as they stand behind the name of a metric."""
-    if not names:
-        return ""
-    return (
-        "{" + ",".join([f'{name}="{_escaped(value)}"' for name, value in sorted(zip(names, values, strict=True))]) + "}"
-    )
-
-
-def _escaped(value: str) -> str:
-    if "\\" in value or "\n" in value or '"' in value:
-        return value.replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")
-    return value

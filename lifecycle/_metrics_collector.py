@@ -1,8 +1,4 @@
-"""What all collectors of metrics have in common: a vocabulary, the samples of a moment, and two ways to give them out.
-
-A registry of prometheus-client takes them as its own objects. A page is written here, from the samples, in a fifth of
-the time: whoever reads it holds up the loop that serves it.
-"""
+"""The base class of metric collectors, which converts samples to prometheus-client metric families."""
 
 from __future__ import annotations
 
@@ -12,7 +8,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 import trio
 
 from ._diagnostics_errors import MetricsUnavailable
-from ._metric import label_text
+from ._metrics_page import MetricsPage
 from ._schedule_snapshot import Histogram
 
 if TYPE_CHECKING:
@@ -47,8 +43,6 @@ class Collector:
         self._counters = {name for name, metric in self._vocabulary.items() if metric.kind == "counter"}
         self._token = trio.lowlevel.current_trio_token()
         self._counts: dict[tuple[str, ...], tuple[float, float]] = {}
-        self._heads = {name: (metric.shown, tuple(metric.labels)) for name, metric in self._vocabulary.items()}
-        self._texts: dict[tuple[tuple[str, ...], tuple[str, ...]], str] = {}
 
     def samples_(self) -> Iterable[Sample]:
         """The numbers as they stand, each series once."""
@@ -64,17 +58,16 @@ class Collector:
 
     def render(self) -> tuple[str, bytes]:
         """The content type and the text of the metrics, as Prometheus reads them."""
-        from ._metrics_page import render
+        _, content_type, body = MetricsPage((self,))()
+        return content_type, body
 
-        return render((self,))
+    @property
+    def page(self) -> Callable[[], tuple[int, str, bytes]]:
+        """A function that returns the metrics as status, content type and body, for `pages` of `transport.HttpSurface`.
 
-    def page(self) -> tuple[int, str, bytes]:
-        """`render` as an HTTP answer. For `pages` of `transport.HttpSurface`; `metrics_page` joins several."""
-        return 200, *self.render()
-
-    def sections_(self) -> dict[str, list[str]]:
-        """The lines of the page, by the heading that they stand below."""
-        return self._in_run(self._sections, {})
+        Use `metrics_page` to serve several collectors together.
+        """
+        return MetricsPage((self,))
 
     # -- in the thread of the program
 
@@ -97,35 +90,6 @@ class Collector:
             else:
                 cast("GaugeMetricFamily", families[name]).add_metric(labels, float(value))
         return list(families.values())
-
-    def _sections(self) -> dict[str, list[str]]:
-        sections: dict[str, list[str]] = {name: [] for name in self._vocabulary}
-        for name, labels, value in self.samples_():
-            shown, label_names = self._heads[name]
-            text = self._texts.get((label_names, labels))
-            if text is None:  # written once: the values of labels are few, and stay
-                text = self._texts[label_names, labels] = label_text(label_names, labels)
-            if isinstance(value, Histogram):
-                sections[name] += self._histogram(name, label_names, labels, value)
-            else:
-                if name in self._counters:
-                    value = self._grown((name, *labels), value)
-                sections[name].append(f"{shown}{text} {float(value)!r}\n")
-        return {self._vocabulary[name].heading(): lines for name, lines in sections.items()}
-
-    def _histogram(
-        self, name: str, label_names: tuple[str, ...], labels: tuple[str, ...], histogram: Histogram
-    ) -> list[str]:
-        buckets, total = self._cumulative((name, *labels), histogram)
-        text = label_text(label_names, labels)
-        return [
-            *(
-                f"{name}_bucket{label_text((*label_names, 'le'), (*labels, bound))} {below!r}\n"
-                for bound, below in buckets
-            ),
-            f"{name}_count{text} {buckets[-1][1]!r}\n",
-            f"{name}_sum{text} {total!r}\n",
-        ]
 
     def _cumulative(self, key: tuple[str, ...], histogram: Histogram) -> tuple[list[tuple[str, float]], float]:
         """The buckets as Prometheus has them, each with all that is below it, and the sum."""

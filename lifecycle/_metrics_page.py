@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from copy import copy
 from typing import TYPE_CHECKING, Protocol
 
-from ._metrics_collector import Collector
+import attrs
+import trio
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Iterator
 
     from prometheus_client.metrics_core import Metric as Exported
+
+SAMPLES_PER_STEP = 100
+"""The event loop runs again after this many samples are formatted. A metric family is never split."""
 
 
 class Collecting(Protocol):
@@ -27,24 +32,62 @@ def metrics_page(*collectors: Collecting) -> Callable[[], tuple[int, str, bytes]
     `prometheus_client.REGISTRY`, which has those of the process. Several of one class are told apart by the names of
     what they are about: give systems, nodes and managers different ones.
     """
-
-    def page() -> tuple[int, str, bytes]:
-        return 200, *render(collectors)
-
-    return page
+    return MetricsPage(collectors)
 
 
-def render(collectors: Iterable[Collecting]) -> tuple[str, bytes]:
-    """The content type and the text of their metrics, as Prometheus reads them: each metric in one place."""
-    from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
+@attrs.frozen
+class _Families:
+    """Collected metric families, in the form that `generate_latest` accepts."""
 
-    sections: dict[str, list[str]] = {}
-    others: list[bytes] = []
-    for collector in collectors:
-        if isinstance(collector, Collector):
-            for heading, lines in collector.sections_().items():
-                sections.setdefault(heading, []).extend(lines)
-        else:
-            others.append(generate_latest(collector))
-    own = "".join([part for heading, lines in sections.items() for part in (heading, *lines)])
-    return CONTENT_TYPE_LATEST, b"".join([own.encode(), *others])
+    families: list[Exported]
+
+    def collect(self) -> Iterable[Exported]:
+        return self.families
+
+
+@attrs.frozen(eq=False)
+class MetricsPage:
+    """An HTTP page in the Prometheus text format, written by prometheus-client."""
+
+    collectors: tuple[Collecting, ...]
+
+    def __call__(self) -> tuple[int, str, bytes]:
+        return _response(self._steps())
+
+    async def render_async_(self) -> tuple[int, str, bytes]:
+        """Render the page with a checkpoint after each step. The HTTP server prefers this to a plain call."""
+        parts: list[bytes] = []
+        for part in self._steps():
+            parts.append(part)
+            await trio.lowlevel.checkpoint()
+        return _response(parts)
+
+    def _steps(self) -> Iterator[bytes]:
+        from prometheus_client import generate_latest
+
+        # The format allows each family only once, but collectors of one class report the same families.
+        merged: dict[tuple[str, str], Exported] = {}
+        for collector in self.collectors:
+            for family in collector.collect():
+                key = (family.name, family.type)
+                if key in merged:
+                    combined = merged[key] = copy(merged[key])  # a collector may reuse its objects
+                    combined.samples = [*combined.samples, *family.samples]
+                else:
+                    merged[key] = family
+            yield b""
+        batch: list[Exported] = []
+        samples = 0
+        for family in merged.values():
+            batch.append(family)
+            samples += len(family.samples)
+            if samples >= SAMPLES_PER_STEP:
+                yield generate_latest(_Families(batch))
+                batch, samples = [], 0
+        yield generate_latest(_Families(batch))
+
+
+def _response(parts: Iterable[bytes]) -> tuple[int, str, bytes]:
+    from prometheus_client import CONTENT_TYPE_LATEST
+
+    return 200, CONTENT_TYPE_LATEST, b"".join(parts)

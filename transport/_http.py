@@ -195,7 +195,7 @@ class HttpSurface:
             if self._site is not None and self._site.has(request.path):
                 answer = await self._site.answer(request, self._token)
             else:
-                answer = self._routes.answer(request, self._token)
+                answer = await self._routes.answer(request, self._token)
         except HttpGone:
             return
         except HttpRefused as exc:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Protocol, final, runtime_checkable
 
 from ._http_request import HttpAnswer, HttpRequest, refusal
 
@@ -18,6 +18,13 @@ HttpPage = Callable[[], tuple[int, str, bytes]]
 _log = logging.getLogger("tenure.transport")
 
 
+@runtime_checkable
+class _IncrementalPage(Protocol):
+    """A large page that lets other tasks run while it is rendered."""
+
+    async def render_async_(self) -> tuple[int, str, bytes]: ...
+
+
 @final
 class HttpRoutes:
     """Pages are read by GET and HEAD, actions are done by POST."""
@@ -26,13 +33,13 @@ class HttpRoutes:
         self._pages = dict(pages)
         self._actions = dict(actions)
 
-    def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer:
-        """The answer. Never raises. Without a token nothing can be done by POST."""
+    async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer:
+        """The answer. Raises only `Cancelled`. Without a token nothing can be done by POST."""
         page, action = self._pages.get(request.path), self._actions.get(request.path)
         if page is None and action is None:
             return refusal(404)
         if page is not None and request.method in ("GET", "HEAD"):
-            return self._made_by(page, request.path)
+            return await self._made_by(page, request.path)
         if action is None or request.method != "POST":
             allowed = [*(("GET", "HEAD") if page is not None else ()), *(("POST",) if action is not None else ())]
             return refusal(405, (("Allow", ", ".join(allowed)),))
@@ -40,12 +47,12 @@ class HttpRoutes:
             return refusal(403)
         if not token.admits(request.header(b"authorization")):
             return refusal(401, (("WWW-Authenticate", "Bearer"),))
-        return self._made_by(action, request.path)
+        return await self._made_by(action, request.path)
 
     @staticmethod
-    def _made_by(page: HttpPage, path: str) -> HttpAnswer:
+    async def _made_by(page: HttpPage, path: str) -> HttpAnswer:
         try:
-            status, content_type, body = page()
+            status, content_type, body = await page.render_async_() if isinstance(page, _IncrementalPage) else page()
             return HttpAnswer(status, content_type, body)
         except Exception:
             _log.exception("the page %s failed", path)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from lifecycle import DiagnosticsSampler, RuntimeMetrics, ServiceLifecycle, open_runtime
+import trio
+from prometheus_client import CollectorRegistry, Gauge, generate_latest
+
+from lifecycle import DiagnosticsSampler, RuntimeMetrics, ServiceLifecycle, metrics_page, open_runtime
 from tests.transport._client import ask
 from transport import HttpSurface
 
@@ -21,3 +24,27 @@ async def test_metrics_and_diagnostics_are_read_over_http() -> None:
         found = (await ask(surface, "GET", "/diagnostics")).json
         assert found["redacted"] is True
         assert (await ask(surface, "POST", "/diagnostics")).status == 405
+
+
+async def test_other_tasks_run_during_a_scrape(nursery):
+    async def count_turns():
+        while True:
+            turns.inc()
+            await trio.lowlevel.checkpoint()
+
+    registry = CollectorRegistry()
+    turns = Gauge("turns", "Scheduler turns.", registry=registry)
+    surface = HttpSurface(pages={"/metrics": metrics_page(*[registry] * 5)})
+    await surface.bind()
+    nursery.start_soon(surface.serve)
+    nursery.start_soon(count_turns)
+    lines = (await ask(surface, "GET", "/metrics")).body.splitlines()
+    assert len(lines) == 2 + 5  # one HELP and one TYPE line
+    assert lines[2] != lines[-1]
+
+
+async def test_page_matches_the_output_of_prometheus_client():
+    async with open_runtime() as context:
+        snapshot = context.diagnostics()
+        metrics = RuntimeMetrics(lambda: snapshot)
+        assert metrics.page()[2] == generate_latest(metrics)
