@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from math import isfinite
-
 import attrs
 
 from ._budget_errors import BudgetInvalid, BudgetRule, Dimension
+from ._util._validation import is_integer, is_number
 
 
 @attrs.frozen
@@ -68,7 +67,7 @@ def check_limits(path: str, own: BudgetLimits, parent: BudgetLimits | None) -> N
     _check_rate(path, own.rate, reserve.rate, None if parent is None else parent.rate)
     age = own.max_age
     if age is not None:
-        if not _is_number(age):
+        if not is_number(age):
             raise BudgetInvalid(path, "not_a_number")
         if age <= 0:
             raise BudgetInvalid(path, "max_age_zero")
@@ -80,7 +79,7 @@ def _check_amount(path: str, what: Dimension, own: int | None, reserve: int, abo
     def refuse(rule: BudgetRule) -> BudgetInvalid:
         return BudgetInvalid(path, rule, what)
 
-    if not _is_whole(reserve) or reserve < 0 or (own is not None and not _is_whole(own)):
+    if not is_integer(reserve) or reserve < 0 or (own is not None and not is_integer(own)):
         raise refuse("not_a_number")
     if own is None:
         if reserve:
@@ -98,7 +97,7 @@ def _check_rate(path: str, own: Rate | None, reserve: Rate | None, above: Rate |
     for rate in (own, reserve):
         if rate is None:
             continue
-        if not _is_number(rate.per_second) or not _is_whole(rate.burst):
+        if not is_number(rate.per_second) or not is_integer(rate.burst):
             raise BudgetInvalid(path, "not_a_number", "rate")
         if rate.per_second <= 0 or rate.burst <= 0:
             raise BudgetInvalid(path, "rate_zero", "rate")
@@ -114,11 +113,3 @@ def _check_rate(path: str, own: Rate | None, reserve: Rate | None, above: Rate |
 
 def _exceeds(rate: Rate, other: Rate) -> bool:
     return rate.per_second > other.per_second or rate.burst > other.burst
-
-
-def _is_whole(value: object) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool)
-
-
-def _is_number(value: object) -> bool:
-    return isinstance(value, (int, float)) and not isinstance(value, bool) and isfinite(value)

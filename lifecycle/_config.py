@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from math import isfinite
 from typing import TYPE_CHECKING, Literal
 
 import attrs
@@ -14,6 +13,7 @@ from ._lane_policy import LaneSettings
 from ._memory import MemoryLimit, MemoryPolicy
 from ._memory_detection import detect_memory_limit
 from ._report import ShutdownReport
+from ._util._validation import describe_number, is_integer, is_number
 
 if TYPE_CHECKING:
     import trio
@@ -165,21 +165,19 @@ def _memory_mistakes(limit: object, policy: object, detect: object) -> Iterator[
 
 
 def _count_mistakes(field: str, count: object, least: int) -> Iterator[str]:
-    if isinstance(count, bool) or not isinstance(count, int):
+    if not is_integer(count):
         yield f"{field} must be a whole number, not {_kind(count)}"
     elif count < least:
         yield f"{field} must be at least {least}, not {count}"
 
 
 def _seconds_mistakes(field: str, seconds: object) -> Iterator[str]:
-    if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
-        yield f"{field} must be a number of seconds, not {_kind(seconds)}"
-    elif not isfinite(seconds) or seconds < 0:
-        yield f"{field} must be a finite number of seconds, at least 0, not {seconds}"
+    if not is_number(seconds, 0):
+        yield f"{field} must be a finite number of seconds, at least 0, not {describe_number(seconds)}"
 
 
 def _overrun_status_mistakes(status: object) -> Iterator[str]:
-    if isinstance(status, bool) or not isinstance(status, int):
+    if not is_integer(status):
         yield f"overrun_status must be a whole number, not {_kind(status)}"
     elif not 1 <= status <= 255:
         yield f"overrun_status must be from 1 to 255, not {status} (0 would tell the system that all went well)"

@@ -16,7 +16,8 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import attrs
 
 from ._schedule_errors import CronUnavailable, InvalidSchedule
-from ._trigger import Last, Look, Now, Tick, is_seconds, offset
+from ._trigger import Last, Look, Now, Tick, offset
+from ._util._validation import is_number
 
 RECHECK = 30.0
 """Seconds of Trio's clock after which the wall clock is looked at again, at the latest: it may have been set."""
@@ -66,7 +67,7 @@ class Cron:
     on_grid: ClassVar[bool] = True
 
     def __attrs_post_init__(self) -> None:
-        if not is_seconds(self.jitter, 0):
+        if not is_number(self.jitter, 0):
             raise InvalidSchedule("Cron", "jitter must be a finite number of seconds, at least 0")
         object.__setattr__(self, "_tz", _zone(self.zone))
         if next(_matches(self.expression, datetime(2000, 1, 1)), None) is None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from math import isfinite
 from typing import TYPE_CHECKING
 
 import attrs
@@ -27,6 +26,7 @@ from ._diagnostics_shared import budgets_section, lanes_section, memory_section,
 from ._diagnostics_sources import DiagnosticsSources
 from ._diagnostics_tasks import count_tasks, look_at_tasks
 from ._diagnostics_work import metadata_section, schedules_section
+from ._util._validation import is_integer, is_number
 
 if TYPE_CHECKING:
     from ._context import ServiceContext
@@ -70,10 +70,11 @@ class DiagnosticsOptions:
             if name == "names":
                 if not isinstance(value, bool):
                     yield "names must be True or False"
-            elif isinstance(value, bool) or not isinstance(value, (int, float) if name == "long_running" else int):
-                yield f"{name} must be a {'number of seconds' if name == 'long_running' else 'whole number'}"
-            elif not isfinite(value) or value < 0:
-                yield f"{name} must be finite and at least 0"
+            elif name == "long_running":
+                if not is_number(value, 0):
+                    yield f"{name} must be a finite number of seconds, at least 0"
+            elif not is_integer(value, 0):
+                yield f"{name} must be an integer, at least 0"
 
 
 @attrs.frozen

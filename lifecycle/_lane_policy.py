@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from math import isfinite
 from typing import Literal
 
 import attrs
 
 from ._lane_errors import LaneSettingsInvalid
+from ._util._validation import is_integer, is_number
 
 LaneName = Literal["storage_io", "metadata_io", "cpu"]
 """The lanes that all contexts of a runtime share."""
@@ -116,7 +116,7 @@ def refuse(mistakes: tuple[str, ...]) -> None:
 def _settings_mistakes(settings: LaneSettings) -> Iterator[str]:
     # The types are checked too: settings often come from a file. Hence `object`.
     capacity: object = settings.capacity
-    if not _is_count(capacity, LEAST_CAPACITY, MOST_CAPACITY):
+    if not is_integer(capacity, LEAST_CAPACITY, MOST_CAPACITY):
         yield f"capacity must be a whole number from {LEAST_CAPACITY} to {MOST_CAPACITY}"
     for name in LANES:
         policy = settings.policy(name)
@@ -124,40 +124,31 @@ def _settings_mistakes(settings: LaneSettings) -> Iterator[str]:
             yield f"{name} must be a LanePolicy"
             continue
         yield from policy.mistakes(name)
-        if _is_count(capacity) and _is_count(policy.max_concurrency) and policy.max_concurrency > settings.capacity:
+        if (
+            is_integer(capacity, 1)
+            and is_integer(policy.max_concurrency, 1)
+            and policy.max_concurrency > settings.capacity
+        ):
             yield f"{name}.max_concurrency must not be above the capacity of all lanes"
     reserved: list[object] = [getattr(settings.policy(name), "reserved", None) for name in LANES]
     amounts = [amount for amount in reserved if isinstance(amount, int)]
-    if _is_count(capacity) and sum(amounts) > settings.capacity:
+    if is_integer(capacity, 1) and sum(amounts) > settings.capacity:
         yield "the lanes together must not reserve more than the capacity"
-    if settings.headroom is not None and not _is_count(settings.headroom):
+    if settings.headroom is not None and not is_integer(settings.headroom, 1):
         yield "headroom must be None or a whole number, at least 1"
-    if not _is_count(settings.dedicated_threads, 0):
+    if not is_integer(settings.dedicated_threads, 0):
         yield "dedicated_threads must be a whole number, at least 0"
 
 
 def _policy_mistakes(name: str, policy: LanePolicy) -> Iterator[str]:
-    if not _is_count(policy.max_concurrency, 1, MOST_CAPACITY):
+    if not is_integer(policy.max_concurrency, 1, MOST_CAPACITY):
         yield f"{name}.max_concurrency must be a whole number from 1 to {MOST_CAPACITY}"
-    if not _is_count(policy.max_queue, 1, MOST_QUEUE):
+    if not is_integer(policy.max_queue, 1, MOST_QUEUE):
         yield f"{name}.max_queue must be a whole number from 1 to {MOST_QUEUE}"
     for field in ("queue_timeout", "task_timeout", "warn_after"):
-        if not _is_time(getattr(policy, field)):
+        if not is_number(seconds := getattr(policy, field), 0, MOST_SECONDS) or seconds == 0:
             yield f"{name}.{field} must be a finite number of seconds above 0"
-    if not _is_count(policy.reserved, 0):
+    if not is_integer(policy.reserved, 0):
         yield f"{name}.reserved must be a whole number, at least 0"
-    elif _is_count(policy.max_concurrency) and policy.reserved > policy.max_concurrency:
+    elif is_integer(policy.max_concurrency, 1) and policy.reserved > policy.max_concurrency:
         yield f"{name}.reserved must not be above its max_concurrency"
-
-
-def _is_count(value: object, least: int = 1, most: int = 1 << 62) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool) and least <= value <= most
-
-
-def _is_time(value: object) -> bool:
-    return (
-        isinstance(value, (int, float))
-        and not isinstance(value, bool)
-        and isfinite(value)
-        and 0 < value <= MOST_SECONDS
-    )

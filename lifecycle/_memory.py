@@ -8,6 +8,7 @@ from typing import Literal, get_args
 import attrs
 
 from ._memory_errors import MemoryInvalid, MemoryTooSmall
+from ._util._validation import is_integer
 
 MemorySource = Literal["configured", "environment", "cgroup_v2", "cgroup_v1", "physical"]
 """Who said it: the program, the environment, a control group of version 2 or 1, or the size of the machine."""
@@ -95,15 +96,14 @@ class MemoryPolicy:
 
 def _whole(value: object, name: str, least: int) -> Iterator[str]:
     # The types are checked too: limits often come from a file. Hence `object`.
-    if isinstance(value, bool) or not isinstance(value, int):
+    if not is_integer(value):
         yield f"{name} must be a whole number of bytes, not {type(value).__name__}"
     elif value < least:
         yield f"{name} must be at least {least}"
 
 
 def _share(numerator: object, denominator: object) -> Iterator[str]:
-    whole = [isinstance(part, int) and not isinstance(part, bool) for part in (numerator, denominator)]
-    if not all(whole):
+    if not (is_integer(numerator) and is_integer(denominator)):
         yield "a fraction must be given as two whole numbers, numerator and denominator"
-    elif not 0 < numerator <= denominator:  # type: ignore[operator]
+    elif not 0 < numerator <= denominator:
         yield "a fraction must be more than 0 and at most 1"

@@ -9,6 +9,7 @@ from typing import Final, Literal, TypeAlias
 import attrs
 
 from ._errors import ConfigInvalid
+from ._util._validation import is_integer
 
 LAST_GENERATION: Final = 2**64 - 1
 """The largest generation. There is none after it."""
@@ -67,12 +68,12 @@ def _mistakes(settings: MetadataSettings) -> Iterator[str]:
         value = values[name]
         if name == "max_waiters" and value is None:
             continue
-        if isinstance(value, bool) or not isinstance(value, int):
+        if not is_integer(value):
             yield f"{name} must be a whole number, not {type(value).__name__}"
         elif value < 1:
             yield f"{name} must be at least 1, not {value}"
     mode = values["file_mode"]
-    if mode is not None and (isinstance(mode, bool) or not isinstance(mode, int) or not 0 <= mode <= 0o777):
+    if mode is not None and not is_integer(mode, 0, 0o777):
         yield "file_mode must be None or permission bits from 0 to 0o777"
 
 

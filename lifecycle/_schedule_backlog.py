@@ -8,6 +8,7 @@ from typing import Literal, TypeAlias, final
 import attrs
 
 from ._schedule_errors import InvalidSchedule
+from ._util._validation import is_integer
 
 MOST_PENDING = 10_000
 """Runs that a catch-up policy may keep waiting, at most."""
@@ -20,7 +21,7 @@ class BoundedCatchUp:
     runs: int
 
     def __attrs_post_init__(self) -> None:
-        if not _is_count(self.runs, MOST_PENDING):
+        if not is_integer(self.runs, 1, MOST_PENDING):
             raise InvalidSchedule("bounded_catch_up", f"runs must be a whole number from 1 to {MOST_PENDING}")
 
 
@@ -133,7 +134,7 @@ class Backlog:
 
 def check_limits(slots: object, missed: object) -> None:
     """Raise `InvalidSchedule` unless a `Backlog` can be made of these."""
-    if not _is_count(slots, MOST_PENDING):
+    if not is_integer(slots, 1, MOST_PENDING):
         raise InvalidSchedule("schedule", f"max_active must be a whole number from 1 to {MOST_PENDING}")
     if not isinstance(missed, BoundedCatchUp) and missed not in ("skip", "coalesce_latest"):
         raise InvalidSchedule("schedule", "missed must be 'skip', 'coalesce_latest' or bounded_catch_up(n)")
@@ -143,7 +144,3 @@ def _limit(missed: MissedTicks) -> int:
     if isinstance(missed, BoundedCatchUp):
         return missed.runs
     return 1 if missed == "coalesce_latest" else 0
-
-
-def _is_count(value: object, most: int) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool) and 1 <= value <= most

@@ -9,7 +9,8 @@ import attrs
 from ._cron import Cron
 from ._schedule_backlog import MissedTicks, check_limits
 from ._schedule_errors import InvalidSchedule
-from ._trigger import FixedDelay, FixedRate, is_seconds
+from ._trigger import FixedDelay, FixedRate
+from ._util._validation import is_number
 
 Trigger: TypeAlias = FixedDelay | FixedRate | Cron
 """When a schedule is due."""
@@ -46,7 +47,7 @@ class ScheduleSettings:
                 "a FixedDelay runs one at a time and misses nothing: leave max_active and missed, or use FixedRate"
             )
             raise InvalidSchedule("schedule", mistake)
-        if self.max_run_time is not None and not (is_seconds(self.max_run_time, 0) and self.max_run_time > 0):
+        if self.max_run_time is not None and not (is_number(self.max_run_time, 0) and self.max_run_time > 0):
             raise InvalidSchedule("schedule", "max_run_time must be a finite number of seconds above 0, or None")
         if self.on_failure not in ("continue", "raise"):
             raise InvalidSchedule("schedule", "on_failure must be 'continue' or 'raise'")

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from math import isfinite
 
 import attrs
 
 from ._errors import ConfigInvalid
+from ._util._validation import describe_number, is_number
 
 MIN_STALE, MAX_STALE = 2.0, 300.0
 MIN_SHUTDOWN, MAX_SHUTDOWN = 1.0, 300.0
@@ -61,7 +61,5 @@ def _mistakes(settings: ServiceSettings) -> Iterator[str]:
         value: object = getattr(settings, name)
         if value is None and name == "shutdown_within":
             continue
-        if isinstance(value, bool) or not isinstance(value, (int, float)):
-            yield f"{name} must be a number of seconds, not {type(value).__name__}"
-        elif not (isfinite(value) and least <= value <= most):
-            yield f"{name} must be from {least:g} to {most:g} seconds, not {value}"
+        if not is_number(value, least, most):
+            yield f"{name} must be from {least:g} to {most:g} seconds, not {describe_number(value)}"

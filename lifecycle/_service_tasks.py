@@ -9,6 +9,7 @@ import trio
 
 from ._exceptions import leaves
 from ._task import TaskHandle
+from ._util._backoff import backoff_delay
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -124,11 +125,11 @@ class ServiceTasks:
             late = trio.current_time() - due
             if late > STALL:
                 _log.warning("the event loop stood still for %.1f s: run code that blocks in a lane", late)
-        pause = LEAST_PAUSE
+        polls = 0
         while not self._alone():
             self._progress()
-            await trio.sleep(pause)
-            pause = min(MOST_PAUSE, 2 * pause)
+            polls += 1
+            await trio.sleep(backoff_delay(polls, LEAST_PAUSE, MOST_PAUSE))
         self._rest_over()
         self._rest_is_over.set()
 

@@ -13,6 +13,7 @@ from typing import ClassVar
 import attrs
 
 from ._schedule_errors import InvalidSchedule
+from ._util._validation import is_number
 
 SHORTEST = 0.001
 """Seconds: a shorter period is refused, it would be a hot loop."""
@@ -168,21 +169,11 @@ def offset(name: str, number: int, jitter: float) -> float:
     return jitter * (int.from_bytes(digest, "big") / 2**64)
 
 
-def is_seconds(value: object, least: float) -> bool:
-    """Whether the value is a finite number of at least so many seconds; True and False are not."""
-    if isinstance(value, bool) or not isinstance(value, (int, float)):
-        return False
-    try:
-        return math.isfinite(value) and value >= least
-    except OverflowError:
-        return False
-
-
 def _check_times(trigger: FixedDelay | FixedRate) -> None:
     what = trigger.__class__.__name__
-    if not is_seconds(trigger.period, SHORTEST):
+    if not is_number(trigger.period, SHORTEST):
         raise InvalidSchedule(what, f"period must be a finite number of seconds, at least {SHORTEST}")
-    if not is_seconds(trigger.initial_delay, 0):
+    if not is_number(trigger.initial_delay, 0):
         raise InvalidSchedule(what, "initial_delay must be a finite number of seconds, at least 0")
-    if not is_seconds(trigger.jitter, 0):
+    if not is_number(trigger.jitter, 0):
         raise InvalidSchedule(what, "jitter must be a finite number of seconds, at least 0")

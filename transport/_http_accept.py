@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 from typing import final
 
+from lifecycle._util._backoff import backoff_delay
+
 MAX_FAILURES = 64
 """Consecutive failures after which an unexpected error is fatal."""
 
@@ -46,4 +48,4 @@ class AcceptPolicy:
         self.failures += 1
         if error in _FINAL or (self.failures >= MAX_FAILURES and error not in _EXHAUSTED):
             return None
-        return min(MOST_PAUSE, LEAST_PAUSE * 2.0 ** min(self.failures - 1, 16))
+        return backoff_delay(self.failures, LEAST_PAUSE, MOST_PAUSE)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator
-from math import isfinite
 
 import attrs
+
+from lifecycle._util._address import is_ip_address, split_host_port
+from lifecycle._util._validation import is_integer, is_number
 
 from ._errors import HttpSettingsInvalid
 
@@ -46,37 +48,27 @@ class HttpSettings:
     @classmethod
     def at(cls, address: str) -> HttpSettings:
         """Settings for an address like `127.0.0.1:8080` or `[::1]:8080`. Raises `HttpSettingsInvalid`."""
-        host, colon, port = address.strip().rpartition(":")
-        host = without_brackets(host)
-        if not colon or not (port.isascii() and port.isdigit() and len(port) <= 5) or not is_address(host):
+        parts = split_host_port(address.strip())
+        if parts is None or not is_ip_address(parts[0]):
             raise HttpSettingsInvalid(("the address must be like 127.0.0.1:8080 or [::1]:8080",))
-        return cls(host=host, port=int(port))
+        return cls(*parts)
 
 
 def _mistakes(settings: HttpSettings) -> Iterator[str]:
     values: dict[str, object] = {field.name: getattr(settings, field.name) for field in attrs.fields(HttpSettings)}
     host = values["host"]
-    if not isinstance(host, str) or not is_address(host):
+    if not isinstance(host, str) or not is_ip_address(host):
         yield "host must be an IP address, such as 127.0.0.1 or ::1"
     for name, least, most in (("port", 0, 65535), ("connections", 1, 4096), ("request_bytes", 256, 1048576)):
         value = values[name]
-        if isinstance(value, bool) or not isinstance(value, int) or not least <= value <= most:
+        if not is_integer(value, least, most):
             yield f"{name} must be a whole number from {least} to {most}"
     for name in ("read_timeout", "write_timeout"):
         value = values[name]
-        if isinstance(value, bool) or not isinstance(value, (int, float)) or not (isfinite(value) and value > 0):
+        if not is_number(value) or value <= 0:
             yield f"{name} must be a finite number of seconds above 0"
 
 
 def without_brackets(host: str) -> str:
     """The address of `[::1]`, and any other host as it is."""
     return host[1:-1] if host.startswith("[") and host.endswith("]") else host
-
-
-def is_address(host: str) -> bool:
-    """Whether it is an IP address."""
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True

@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
+from lifecycle._util._address import is_ip_address
+
 from ._http_request import HttpAnswer, HttpRequest, refusal
-from ._http_settings import is_address, without_brackets
+from ._http_settings import without_brackets
 from ._http_socket import HttpSocket, accept_headers
 
 if TYPE_CHECKING:
@@ -125,7 +127,7 @@ class HttpSite:
     def _refused(self, request: HttpRequest) -> int | None:
         host = (request.header(b"host") or b"").decode("latin-1").strip().lower()
         name = _name_of(host)
-        if not (name == "localhost" or name in self.hosts or is_address(without_brackets(name))):
+        if not (name == "localhost" or name in self.hosts or is_ip_address(without_brackets(name))):
             return 421
         origin = request.header(b"origin")
         if origin is not None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from actors import Child, StartFailed, one_for_one
 from actors.page import GetAddress, LivePage, PageSettings, PageSources
 from lifecycle import DiagnosticsSampler, MetricsUnavailable, RuntimeMetrics, ServiceLifecycle, metrics_page
-from transport import HttpSettings, HttpSettingsInvalid
+from lifecycle._util._address import is_ip_address, split_host_port
 from transport.link import TcpAddress
 
 from ._help import Refused
@@ -29,12 +29,10 @@ class PageRefused(Refused):
 
 def page_settings(place: str, admin_token_file: Path | None) -> PageSettings:
     """Of PORT or HOST:PORT. Raises `PageRefused`."""
-    host, _, port = place.rpartition(":")
-    try:
-        found = HttpSettings.at(f"{host or '127.0.0.1'}:{port}")
-    except HttpSettingsInvalid as error:
-        raise PageRefused(f"--page {place}: write PORT, or an IP address and a port, as in 127.0.0.1:9100") from error
-    return PageSettings(host=found.host, port=found.port, admin_token_file=admin_token_file)
+    parts = split_host_port(place.strip() if ":" in place else f":{place}")
+    if parts is None or not is_ip_address(host := parts[0] or "127.0.0.1"):
+        raise PageRefused(f"Invalid --page {place!r}. Use PORT or IP:PORT, such as 127.0.0.1:9100.")
+    return PageSettings(host=host, port=parts[1], admin_token_file=admin_token_file)
 
 
 async def open_page(system: System, settings: PageSettings) -> ServiceLifecycle:

@@ -1,0 +1,30 @@
+"""Parse `host:port` addresses."""
+
+from __future__ import annotations
+
+import ipaddress
+
+
+def split_host_port(text: str, default_port: int | None = None) -> tuple[str, int] | None:
+    """Split `host:port` or `[ipv6]:port` into a host without brackets and a port from 0 to 65535, or return None.
+
+    The port follows the last colon, so `::1:80` is port 80 of `::1`. It may be omitted if there is a `default_port`.
+    Callers remove schemes such as `tcp://` first, and check the host, which may be empty, against their own rules.
+    """
+    host, colon, digits = text.rpartition(":")
+    if not colon or text.endswith("]"):
+        return None if default_port is None else (text.strip("[]"), default_port)
+    try:
+        port = int(digits)
+    except ValueError:
+        return None
+    return (host.strip("[]"), port) if 0 <= port <= 65535 else None
+
+
+def is_ip_address(host: str) -> bool:
+    """Return whether `host` is an IPv4 or IPv6 address without brackets."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,31 @@
+"""Checks for numeric settings. Booleans are rejected, although Python treats them as integers."""
+
+from __future__ import annotations
+
+from math import inf, isfinite
+from typing import TypeGuard
+
+
+def is_integer(value: object, minimum: float = -inf, maximum: float = inf) -> TypeGuard[int]:
+    """Return whether `value` is an integer from `minimum` to `maximum`, inclusive."""
+    return isinstance(value, int) and not isinstance(value, bool) and minimum <= value <= maximum
+
+
+def is_number(
+    value: object, minimum: float = -inf, maximum: float = inf, *, allow_inf: bool = False
+) -> TypeGuard[float]:
+    """Return whether `value` is an integer or float from `minimum` to `maximum`, inclusive.
+
+    NaN and integers too large for a float are rejected. So is infinity, unless `allow_inf` is true.
+    """
+    if isinstance(value, bool) or not isinstance(value, (int, float)):
+        return False
+    try:
+        return (isfinite(value) or allow_inf) and minimum <= value <= maximum
+    except OverflowError:
+        return False
+
+
+def describe_number(value: object) -> str:
+    """Format an invalid setting for an error message. Only the type of a non-number is shown: it could be a secret."""
+    return str(value) if isinstance(value, float) or is_number(value) else type(value).__name__
