@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
 from typing import TYPE_CHECKING
 
 import attrs
@@ -12,6 +12,7 @@ import trio
 from .._errors import CertificateRefused, LoginRefused, NotAStore, OutcomeUnknown, ServerError, StoreUnavailable
 from .._net._credentials import Credentials
 from .._net._errors import NotSent
+from .._net._limiter import CallLimiter
 from .._quiet_log import QuietLog
 from ._call import AnswerTooLarge, HttpAnswer, SentUnanswered
 from ._failure import error_of
@@ -43,12 +44,12 @@ class CallSettings:
     """Limits of calls. Times in seconds.
 
     Attributes:
-        timeout: the most that one call takes, all its attempts and waits included; less if the caller's deadline is
-            earlier.
+        timeout: the time limit of one call, including retries. Waiting behind other calls does not count while the
+            server keeps replying to them.
         attempt: the most that one attempt of a read takes while there are other endpoints to ask; less, half of what
             is left of the call.
         beat: the same for a keepalive.
-        writes, commits, reads, keepalives, admins: how many calls of a class are under way; more wait, until `timeout`.
+        writes, commits, reads, keepalives, admins: the maximum number of calls of each class in flight; more wait.
         rounds: how often each endpoint is tried at most, as far as that is safe.
         pause: what is waited, with jitter, after all endpoints were tried; it doubles with each round.
     """
@@ -63,6 +64,17 @@ class CallSettings:
     admins: int = 2
     rounds: int = 3
     pause: float = 0.05
+
+
+def concurrency(settings: CallSettings) -> dict[CallKind, int]:
+    """The maximum number of calls in flight for each class."""
+    return {
+        "write": settings.writes,
+        "commit": settings.commits,
+        "read": settings.reads,
+        "keepalive": settings.keepalives,
+        "admin": settings.admins,
+    }
 
 
 @attrs.frozen
@@ -111,36 +123,36 @@ class Calls:
         self._transport: Transport = transport
         self._rng: random.Random = random.Random(seed)
         self._rotation: Rotation = Rotation(endpoints, self._rng)
-        self._slots: Mapping[CallKind, trio.CapacityLimiter] = {
-            "write": trio.CapacityLimiter(self.settings.writes),
-            "commit": trio.CapacityLimiter(self.settings.commits),
-            "read": trio.CapacityLimiter(self.settings.reads),
-            "keepalive": trio.CapacityLimiter(self.settings.keepalives),
-            "admin": trio.CapacityLimiter(self.settings.admins),
-        }
+        self._slots = {kind: CallLimiter(store, limit) for kind, limit in concurrency(self.settings).items()}
         self._log: QuietLog = QuietLog("etcd", store=store)
 
     def endpoints(self) -> list[Endpoint]:
         """All endpoints, in the order in which they are tried now."""
         return self._rotation.order(trio.current_time())
 
-    async def invoke(self, path: str, body: bytes, *, kind: CallKind, operation: str) -> bytes:
+    def slot(self, kind: CallKind, operation: str) -> AbstractAsyncContextManager[float]:
+        """Hold a slot and yield its deadline. Calls to `invoke` with that deadline share the slot and one timeout."""
+        return self._slots[kind].slot(operation, self.settings.timeout)
+
+    async def invoke(
+        self, path: str, body: bytes, *, kind: CallKind, operation: str, deadline: float | None = None
+    ) -> bytes:
         """The body of the answer to one call. `operation` names it in errors, with its key, never with a value.
 
         Raises typed errors (see `CoordinationStore`), and none of a transport. A checkpoint. Cancellation ends it at
         once; a write may have been done then.
         """
-        deadline = self._deadline(self.settings.timeout)
-        async with self._slot(kind, operation, deadline):
+        async with self.slot(kind, operation) if deadline is None else nullcontext(deadline) as until:
+            until = min(until, trio.current_effective_deadline())
             if self.login is not None:
-                await self._token(self.login, deadline)  # its failure is not one of an endpoint: not to be repeated
-            return await self._rounds(_Call(path, body, kind, operation, self.login), deadline)
+                await self._token(self.login, until)  # its failure is not one of an endpoint: not to be repeated
+            return await self._rounds(_Call(path, body, kind, operation, self.login), until)
 
     async def at(self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, operation: str) -> bytes:
         """The same at one endpoint and no other, tried once: for what must be asked of the member that answered before.
         A read takes at most `attempt` seconds, a keepalive `beat`."""
-        deadline = self._until(kind, self._deadline(self.settings.timeout))
-        async with self._slot(kind, operation, deadline):
+        async with self.slot(kind, operation) as deadline:
+            deadline = self._until(kind, min(deadline, trio.current_effective_deadline()))
             try:
                 return await self._one(endpoint, _Call(path, body, kind, operation, self.login), deadline)
             except _TRIED as failure:
@@ -292,19 +304,6 @@ class Calls:
         now = trio.current_time()
         most = self.settings.beat if kind == "keepalive" else self.settings.attempt
         return now + min(most, max(deadline - now, 0.0) / 2)
-
-    @asynccontextmanager
-    async def _slot(self, kind: CallKind, operation: str, deadline: float) -> AsyncGenerator[None, None]:
-        limiter, holder = self._slots[kind], object()
-        with trio.CancelScope(deadline=deadline) as waiting:
-            await limiter.acquire_on_behalf_of(holder)
-        if waiting.cancelled_caught:
-            problem = f"{limiter.total_tokens:g} calls of its class are under way, and none ended in time"
-            raise StoreUnavailable(self.store, operation, problem)
-        try:
-            yield
-        finally:
-            limiter.release_on_behalf_of(holder)
 
     async def _pause(self, number: int, deadline: float) -> None:
         whole = self.settings.pause * 2.0 ** (number - 1) * self._rng.uniform(0.5, 1.5)

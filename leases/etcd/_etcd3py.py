@@ -37,7 +37,7 @@ class Etcd3Py(Gateway):
 
     Connections are kept and chosen as `Gateway` does it. A deadline or a cancellation ends a call at once, and its
     thread with it, since its connection is shut down: so a server that hangs takes no thread from other calls. Only the
-    import of etcd3-py, which the first call waits for, is left to end by itself.
+    import of etcd3-py, which `load` or the first call waits for, is left to end by itself.
 
     Args:
         tls: the certificate files, for endpoints with TLS. Certificates are always verified.
@@ -80,6 +80,13 @@ class Etcd3Py(Gateway):
             return await super().call(endpoint, path, body, kind=kind, token=token, deadline=deadline)
         finally:
             threads.release()
+
+    async def load(self) -> None:
+        """Import etcd3-py now instead of during the first call. Raises Etcd3PyMissing."""
+        try:
+            await self._imported()
+        except NotSent as error:
+            raise Etcd3PyMissing from error.__cause__
 
     async def aclose(self) -> None:
         await super().aclose()

@@ -3,6 +3,8 @@
 Importing this module imports etcd3-py, which takes a while. Only its client is used, for calls of bytes, and the
 `requests` session of that client is given a connection that is there already. So nothing is sent twice, what has left
 is known, and neither the environment nor a redirect leads elsewhere.
+
+This is the only module that uses private names of etcd3-py (see `_Client`), which is why its version is pinned.
 """
 
 from __future__ import annotations

@@ -32,6 +32,7 @@ EXISTS = 9
 _NOT_REACHED = "etcdserver: mvcc: required revision is a future revision"
 _NO_SPACE = "etcdserver: mvcc: database space exceeded"
 _TOO_MANY = "etcdserver: too many requests"
+_STALE_JWT = "auth: revision in header is old"  # 3.4.16 and 3.5.1 send this, with code 2, after any user or role change
 _LOGIN = frozenset(
     {
         "etcdserver: user name is empty",
@@ -72,7 +73,7 @@ def error_of(status: int, body: bytes, *, store: str, operation: str, user: str 
     code, message = _read(body)
     if code is None:
         return _stranger(status, store, operation, write=write)
-    if code == _NOT_LOGGED_IN or (code == _INVALID and message in _LOGIN):
+    if code == _NOT_LOGGED_IN or (code == _INVALID and message in _LOGIN) or message == _STALE_JWT:
         return LoginRefused(store, user, _short(message))
     if code == _FORBIDDEN:
         return PermissionRefused(store, user, operation)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+import re
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, TypeVar
 
@@ -36,10 +38,10 @@ from .._errors import (
 )
 from .._transaction import Get, List, Put, TransactionResult
 from .._values import NO_LEASE, LeaseGrant, LeaseInfo, StoreLimits, StoreStatus
-from ._calls import Calls, CallSettings
+from ._calls import Calls, CallSettings, concurrency
 from ._failure import EXISTS, NOT_FOUND, out_of_range
 from ._keepalive import keep_alive
-from ._transport import transport_for
+from ._transport import open_transport
 from ._url import EtcdUrl
 from ._watch import Clusters, Watched, open_watch
 from ._wire import Done, Found, Granted, Lasting, Namespace, Response, Version
@@ -58,11 +60,15 @@ if TYPE_CHECKING:
 ETCD_LIMITS = StoreLimits(min_ttl=5)
 """What an etcd takes as it is configured by default; the least TTL is Tenure's, since an etcd takes two seconds."""
 
+_OLDEST_SUPPORTED = (3, 4, 23)
+
+_log = logging.getLogger("tenure.leases.etcd")
+
 _Answer = TypeVar("_Answer", bound=msgspec.Struct)
 
 
 class EtcdStore(Conveniences):
-    """A `CoordinationStore` on an etcd cluster, from 3.4 on, by its JSON gateway. Use it in an `async with` block.
+    """A `CoordinationStore` on an etcd cluster, 3.4.23 or newer, by its JSON gateway. Use it in an `async with` block.
 
     See `EtcdUrl` for the URL. Entering the block asks the cluster for a decision, and so raises what is wrong with the
     URL's endpoints, files or user: StoreUnavailable within the URL's `timeout`, NotAStore, CertificateRefused,
@@ -135,12 +141,12 @@ class EtcdStore(Conveniences):
     ) -> Page:
         """A page, and how many keys its whole prefix has: that takes a second call, at the revision of the first. Both
         are made again if it was compacted in between, unless the caller had asked for it."""
-        with trio.move_on_after(self._settings.timeout):
-            while True:
-                found = await self._range(page, operation, revision)
+        async with self._open().slot("read", operation) as deadline:
+            while trio.current_time() < deadline:
+                found = await self._range(page, operation, revision, deadline)
                 at = revision or found.header.revision
                 try:
-                    count = (await self._range(whole, operation, at)).count
+                    count = (await self._range(whole, operation, at, deadline)).count
                 except (Compacted, RevisionNotReached):
                     if revision:
                         raise
@@ -266,7 +272,7 @@ class EtcdStore(Conveniences):
     async def __aenter__(self) -> Self:
         if self._calls is None:
             self._calls = Calls(
-                transport_for(self.url),
+                await open_transport(self.url, concurrency(self._settings)),
                 self.url.endpoints,
                 store=self.uid,
                 settings=self._settings,
@@ -279,6 +285,14 @@ class EtcdStore(Conveniences):
             with trio.CancelScope(shield=True):
                 await self.aclose()
             raise
+        version = tuple(map(int, re.findall(r"\d+", self._version)[:3]))
+        if version and version < _OLDEST_SUPPORTED:
+            _log.warning(
+                "%s runs etcd %s, which may fail reads over 4 MiB. Upgrade to %d.%d.%d or newer.",
+                self.uid,
+                self._version,
+                *_OLDEST_SUPPORTED,
+            )
         return self
 
     async def __aexit__(
@@ -311,10 +325,14 @@ class EtcdStore(Conveniences):
             raise StoreClosed(self.uid)
         return self._calls
 
-    async def _range(self, request: Mapping[str, object], operation: str, revision: int = 0) -> Found:
+    async def _range(
+        self, request: Mapping[str, object], operation: str, revision: int = 0, deadline: float | None = None
+    ) -> Found:
         body = msgspec.json.encode({**request, "revision": revision})
         try:
-            answer = await self._open().invoke("/v3/kv/range", body, kind="read", operation=operation)
+            answer = await self._open().invoke(
+                "/v3/kv/range", body, kind="read", operation=operation, deadline=deadline
+            )
         except ServerError as error:
             raise out_of_range(error, revision) from error
         return self._decoded(answer, Found, operation)

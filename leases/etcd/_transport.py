@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from .._net._endpoint import TlsFiles
 from ._gateway import Gateway
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from contextlib import AbstractAsyncContextManager
 
     from .._net._endpoint import Endpoint
@@ -20,15 +20,19 @@ HOT: frozenset[CallKind] = frozenset({"keepalive", "commit"})
 """What comes often: there etcd3-py costs two to three times the CPU (see `docs/etcd.md`)."""
 
 
-def transport_for(url: EtcdUrl) -> Transport:
-    """The one that the URL names, or else both, each for what it does best."""
-    files = url.tls or TlsFiles()
+async def open_transport(url: EtcdUrl, limits: Mapping[CallKind, int]) -> Transport:
+    """The transport that the URL selects, or by default both. Raises Etcd3PyMissing.
+
+    Its imports are complete and it has capacity for `limits`, so no call spends its timeout waiting for either.
+    """
+    native = Gateway(tls=url.tls, connections=sum(limits.values()))
     if url.rpc == "gateway":
-        return Gateway(tls=files)
+        return native
     from ._etcd3py import Etcd3Py
 
-    threads = Etcd3Py(tls=files)
-    return threads if url.rpc == "etcd3py" else Both(threads, Gateway(tls=files))
+    threads = Etcd3Py(tls=url.tls, limits=limits)
+    await threads.load()
+    return threads if url.rpc == "etcd3py" else Both(threads, native)
 
 
 @attrs.frozen

@@ -263,6 +263,18 @@ async def test_classes_of_calls_do_not_wait_for_each_other(autojump_clock: trio.
     assert await ask(calls, "write") == b"ok"  # all places are free again
 
 
+async def test_queueing_does_not_count_against_the_timeout(autojump_clock: trio.testing.MockClock) -> None:
+    async def slow() -> bytes:
+        await trio.sleep(3)
+        return b"ok"
+
+    calls = calls_over(Scripted(a=slow), writes=2, timeout=4)
+    async with trio.open_nursery() as nursery:
+        for _ in range(20):
+            nursery.start_soon(ask, calls, "write")
+    assert trio.current_time() == pytest.approx(30)
+
+
 async def test_a_cancelled_call_gives_its_place_back(autojump_clock: trio.testing.MockClock) -> None:
     transport = Scripted(a=None)
     calls = calls_over(transport, reads=1)

@@ -44,6 +44,7 @@ def shapes(code: int, message: str) -> list[bytes]:
 
 # Code, message, what a read and what a write is told.
 MEANT: list[tuple[int, str, type[LeasesError], type[LeasesError]]] = [
+    (2, "auth: revision in header is old", LoginRefused, LoginRefused),
     (14, "etcdserver: no leader", StoreUnavailable, OutcomeUnknown),
     (14, "etcdserver: request timed out", StoreUnavailable, OutcomeUnknown),
     (4, "context deadline exceeded", StoreUnavailable, OutcomeUnknown),

@@ -25,6 +25,7 @@ from leases import (
     StoreLimits,
     StoreUnavailable,
 )
+from leases.etcd._call import SentUnanswered
 from leases.etcd._calls import Calls
 
 from ._etcd import EtcdServer
@@ -58,13 +59,13 @@ class Sent:
         self.before: Callable[[dict[str, object]], Awaitable[None]] = self._nothing
         invoke = Calls.invoke
 
-        async def noted(calls: Calls, path: str, body: bytes, *, kind: CallKind, operation: str) -> bytes:
+        async def noted(calls: Calls, path: str, body: bytes, *, kind: CallKind, **options) -> bytes:
             if path == TXN:
                 assert not is_a_read(json.loads(body)), f"{operation}: {body.decode()}"
             self.paths.append(path)
             self.kinds.add(kind)
             await self.before(json.loads(body))
-            return await invoke(calls, path, body, kind=kind, operation=operation)
+            return await invoke(calls, path, body, kind=kind, **options)
 
         monkeypatch.setattr(Calls, "invoke", noted)
 
@@ -181,11 +182,13 @@ async def test_a_page_and_its_count_have_one_limit_of_time(
 ) -> None:
     pause = 0.0
 
-    async def slow(calls: Calls, path: str, body: bytes, *, kind: CallKind, operation: str) -> bytes:
-        await trio.sleep(pause)
-        return b'{"header":{"cluster_id":"1","revision":"7"},"count":"2"}'
+    async def slow(*args: object, deadline: float, **options: object) -> bytes:
+        with trio.move_on_at(deadline):
+            await trio.sleep(pause)
+            return b'{"header":{"cluster_id":"1","revision":"7"},"count":"2"}'
+        raise SentUnanswered("no answer in time")
 
-    monkeypatch.setattr(Calls, "invoke", slow)
+    monkeypatch.setattr("leases.etcd._gateway.Gateway.call", slow)
     async with EtcdStore("etcd://localhost:1/p?rpc=gateway&timeout=5") as store:
         pause = 2
         assert await store.range("p/", after="p/a") == Page((), False, 2, 7)
