@@ -6,6 +6,7 @@ Blocking. Loaded when the first such file is used, with the libraries that it ne
 from __future__ import annotations
 
 import hashlib
+import logging
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from lifecycle import FileLayer
+
+_log = logging.getLogger("tenure.leases.ids")
 
 CACHE_FORMAT: Final = 1
 """The format of the files that this version writes, and the newest that it reads."""
@@ -79,6 +82,15 @@ def read_kept(layer: FileLayer, directory: Path, place: CounterPlace) -> KeptIds
     return KeptIds(content.high, content.blocks)
 
 
+def _quarantine_path(layer: FileLayer, path: Path) -> Path:
+    """An unused name for a damaged file, so that an earlier one is not overwritten. Requires the directory lock."""
+    target, number = path.with_name(f"{path.name}.damaged"), 1
+    while layer.status(target) is not None:
+        number += 1
+        target = path.with_name(f"{path.name}.{number}.damaged")
+    return target
+
+
 def write_kept(
     layer: FileLayer, directory: Path, place: CounterPlace, kept: KeptIds, spent: Collection[IdBlock] = ()
 ) -> None:
@@ -93,7 +105,9 @@ def write_kept(
         try:
             old = read_kept(layer, directory, place)
         except EnvelopeCorrupt:
-            layer.rename(path, path.with_name(path.name + ".damaged"))
+            target = _quarantine_path(layer, path)
+            layer.rename(path, target)
+            _log.warning("The id cache file %s is damaged and was renamed to %s", path, target.name)
             old = KeptIds()
         together = {*old.blocks, *kept.blocks}.difference(spent)
         blocks = tuple(sorted(together, key=lambda block: block.first)[-MOST_BLOCKS:])

@@ -137,6 +137,14 @@ def test_a_damaged_file_is_set_aside_at_the_next_write(content: bytes, tmp_path:
     assert path.with_name(path.name + ".damaged").read_bytes() == content
 
 
+def test_an_earlier_damaged_file_is_not_overwritten(tmp_path: Path) -> None:
+    contents = {b"one", b"two", b"three"}
+    for content in contents:
+        file_in(tmp_path).write_bytes(content)
+        write_kept(LAYER, tmp_path, PLACE, KeptIds(5))
+    assert {path.read_bytes() for path in tmp_path.glob("*.damaged")} == contents
+
+
 def test_a_later_format_is_left_as_it_is_and_what_is_not_known_is_passed_over(tmp_path: Path) -> None:
     path = file_in(tmp_path)
     path.write_bytes(sealed('{"format":3,"high":"another thing"}'))
