@@ -9,32 +9,42 @@ from typing import final
 NOISE = 0.01
 """Seconds. Differences below it come from reading two clocks one after the other, and are no suspend."""
 
-if sys.platform == "linux":
+# Pairs of clocks: the first keeps running while the machine is suspended, and the second stops.
+_CLOCKS = (
+    ("CLOCK_BOOTTIME", "CLOCK_MONOTONIC"),  # Linux
+    ("CLOCK_MONOTONIC_RAW", "CLOCK_UPTIME_RAW"),  # macOS
+)
 
-    def _offset() -> float:
-        """CLOCK_BOOTTIME less CLOCK_MONOTONIC, in seconds, from the closest of a few readings."""
-        closest, offset = sys.maxsize, 0
-        for _ in range(3):
-            before = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
-            boot = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
-            after = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
-            if after - before < closest:
-                closest, offset = after - before, boot - (before + after) // 2
-            if closest < 1_000_000:
-                break
-        return offset / 1e9
 
-else:
+def _offset() -> float:
+    """Seconds of suspension since boot, or 0 if the platform cannot tell."""
+    for running, stopping in _CLOCKS:
+        try:
+            return _difference(getattr(time, running), getattr(time, stopping))
+        except (AttributeError, OSError):
+            continue
+    return 0.0
 
-    def _offset() -> float:
-        return 0.0
+
+def _difference(running: int, stopping: int) -> float:
+    """The difference of two clocks in seconds. Reads them again if the thread was preempted in between."""
+    closest, offset = sys.maxsize, 0
+    for _ in range(3):
+        before = time.clock_gettime_ns(stopping)
+        total = time.clock_gettime_ns(running)
+        after = time.clock_gettime_ns(stopping)
+        if after - before < closest:
+            closest, offset = after - before, total - (before + after) // 2
+        if closest < 1_000_000:
+            break
+    return offset / 1e9
 
 
 @final
 class SuspendMeter:
     """Called, it tells how many seconds the machine has been suspended since the meter was made.
 
-    Linux only: elsewhere always 0. A stopped process (SIGSTOP) is not suspended: Trio's clock counts that time.
+    Always 0 except on Linux and macOS. A stopped process (SIGSTOP) is not suspended: Trio's clock counts that time.
     """
 
     __slots__ = ("_start", "_total")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -559,6 +560,15 @@ async def test_time_in_which_the_machine_was_suspended_counts(autojump_clock: Mo
         with trio.move_on_after(1.01):
             await handle.lost.wait()
         assert handle.reason == "expired"
+
+
+@pytest.mark.parametrize(("clocks", "expected"), [({"CLOCK_MONOTONIC_RAW": 0, "CLOCK_UPTIME_RAW": 1}, 7.0), ({}, 0.0)])
+def test_the_meter_works_without_clock_boottime(monkeypatch, clocks, expected):
+    readings = [0, 0]
+    monkeypatch.setattr("leases._suspended.time", SimpleNamespace(clock_gettime_ns=readings.__getitem__, **clocks))
+    meter = SuspendMeter()
+    readings[:] = [9 * 10**9, 2 * 10**9]
+    assert meter() == expected
 
 
 def test_the_meter_counts_from_when_it_was_made(monkeypatch: pytest.MonkeyPatch) -> None:
