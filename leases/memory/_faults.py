@@ -11,7 +11,7 @@ import attrs
 from .._errors import ArgumentRefused
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
 Operation = Literal[
     "status",
@@ -104,6 +104,8 @@ class MemoryFaults:
         self._rates: dict[tuple[Operation, FaultKind], _Rate] = {}
         self._randoms: dict[str, Random] = {}
         self._injected: deque[InjectedFault] = deque(maxlen=_REMEMBERED)
+        # Set by the client. Writes that were accepted but deferred must not meet a fault that is planned later.
+        self._flush: Callable[[], object] = lambda: None
 
     def next(
         self,
@@ -120,6 +122,7 @@ class MemoryFaults:
         _check(operation, kind, (delay, delay))
         if error is not None and kind != "error":
             raise ArgumentRefused("fault", f"{kind!r} raises what it must; only 'error' takes one")
+        self._flush()
         planted = self._planted.setdefault(operation, deque())
         planted.extend([Fault(kind, delay, error)] * times)
 
@@ -136,6 +139,7 @@ class MemoryFaults:
         _check(operation, kind, delay)
         if not 0.0 <= probability <= 1.0:
             raise ArgumentRefused("probability", f"{probability} is not between 0 and 1")
+        self._flush()
         self._rates[operation, kind] = _Rate(kind, probability, delay)
 
     def clear(self) -> None:

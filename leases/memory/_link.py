@@ -41,6 +41,7 @@ class Link:
         self.label: str = f"{server.uid} ({name})"
         self.closed: bool = False
         self.faults: MemoryFaults = faults
+        faults._flush = server.catch_up  # pyright: ignore[reportPrivateUsage]
         self._cut_until: float = -inf
         self._patience: float = 0.0
         self._cuts: int = 0
