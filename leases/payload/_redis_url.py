@@ -84,7 +84,7 @@ class RedisUrl:
             sentinel = SentinelSettings(endpoints, unquote(service), login)
         else:
             endpoints, db, sentinel = parsed.endpoints(DEFAULT_PORT, tls=tls is not None), parsed.path, None
-            if len(endpoints) > 1 or any(option in parsed.options for option in _SENTINEL_OPTIONS):
+            if len(endpoints) != 1 or any(option in parsed.options for option in _SENTINEL_OPTIONS):
                 raise parsed.invalid(f"multiple hosts and sentinel- options require '{parsed.scheme}+sentinel://'")
         return cls(
             endpoints[0],

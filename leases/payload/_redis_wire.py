@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 Argument: TypeAlias = "bytes | int | Parts"
 """A command argument. A tuple of buffers is concatenated when it is sent."""
 
-Command: TypeAlias = "tuple[bytes, *tuple[Argument, ...]]"
-"""A command name and its arguments."""
+Command: TypeAlias = "tuple[Argument, ...]"
+"""A command name (bytes) and its arguments."""
 
 _BATCH_SIZE = 4 * 1024**2
 _RECEIVE_SIZE = 1024**2
@@ -55,7 +55,8 @@ class RedisConnection(BaseConnection):
         coredis copies what it sends, so a large pipeline is sent in batches to bound the extra memory.
         """
         if len(commands) == 1:
-            return [await self.create_request(commands[0][0], *_arguments(commands[0]), raise_exceptions=False)]
+            name, arguments = _split(commands[0])
+            return [await self.create_request(name, *arguments, raise_exceptions=False)]
         replies: list[Any] = []
         batch: list[CommandRequest[Any]] = []
         size = 0
@@ -63,14 +64,17 @@ class RedisConnection(BaseConnection):
             if size >= _BATCH_SIZE:
                 replies += await self.create_request_batch(batch)
                 batch, size = [], 0
-            arguments = _arguments(command)
-            batch.append(CommandRequest(command[0], *arguments, execution_parameters={}))
+            name, arguments = _split(command)
+            batch.append(CommandRequest(name, *arguments, execution_parameters={}))  # pyright: ignore[reportUnknownArgumentType]
             size += sum([len(argument) for argument in arguments if isinstance(argument, bytes)])
         return replies + await self.create_request_batch(batch)
 
 
-def _arguments(command: Command) -> list[bytes | int]:
-    return [b"".join(argument) if isinstance(argument, tuple) else argument for argument in command[1:]]
+def _split(command: Command) -> tuple[bytes, list[bytes | int]]:
+    """The name and the arguments, in the types that coredis accepts."""
+    name = command[0]
+    assert isinstance(name, bytes)
+    return name, [b"".join(argument) if isinstance(argument, tuple) else argument for argument in command[1:]]
 
 
 class AnyioStream(ByteStream):
