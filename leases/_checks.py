@@ -53,6 +53,11 @@ def check_ttl(ttl: int, limits: StoreLimits = _DEFAULT) -> None:
         raise TtlRefused(ttl, limits.min_ttl, limits.max_ttl)
 
 
+def clamp_ttl(ttl: int, limits: StoreLimits) -> int:
+    """The TTL nearest to `ttl` that the store accepts. For defaults; an explicit TTL goes through `check_ttl`."""
+    return min(max(ttl, limits.min_ttl), limits.max_ttl)
+
+
 def check_lease_id(lease_id: int) -> None:
     """Raises ArgumentRefused if it cannot name a lease: it is a whole number from 1 to 2**63 - 1."""
     _check_number("lease id", lease_id, 1)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
-from ._checks import check_key, check_ttl, check_value
+from ._checks import check_key, check_ttl, check_value, clamp_ttl
 from ._claim_attempt import LEAVE_WITHIN, Attempt
 from ._claim_held import HeldClaim
 from ._claim_order import key_of, places, prefix_of
@@ -82,7 +82,7 @@ class Claim:
         self._manager: LeaseManager = manager
         self._hub: WatchHub = hub
         self._name: str = name
-        self._ttl: int = max(CLAIM_TTL, store.limits.min_ttl) if ttl is None else ttl
+        self._ttl: int = clamp_ttl(CLAIM_TTL, store.limits) if ttl is None else ttl
         self._lease: LeaseHandle | None = lease
         self._value: bytes = b""
         self._log: QuietLog = QuietLog("claim", claim=name)

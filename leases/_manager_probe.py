@@ -32,13 +32,13 @@ FINAL = (CertificateRefused, LoginRefused, NotAStore, PermissionRefused)
 class Probes:
     """Probes of a manager. One lease is probed by one caller at a time; the others find it registered after that."""
 
-    __slots__ = ("_clock", "_locks", "_pace", "_settings")
+    __slots__ = ("_clock", "_in_flight", "_pace", "_settings")
 
     def __init__(self, settings: KeepaliveSettings, pace: Pace, clock: LeaseClock) -> None:
         self._settings = settings
         self._pace = pace
         self._clock = clock
-        self._locks: dict[tuple[str, int], trio.Lock] = {}
+        self._in_flight: dict[tuple[str, int], trio.Event] = {}
 
     def budget(self, ttl: int) -> float:
         """How long a registration may take, in seconds."""
@@ -46,15 +46,19 @@ class Probes:
 
     @asynccontextmanager
     async def turn(self, uid: str, lease_id: int) -> AsyncGenerator[None, None]:
-        """Wait until nobody else probes the lease."""
+        """Wait until no other task is probing the lease.
+
+        All waiters wake together, since after a successful probe none of them needs another. A lock would admit one
+        per event loop iteration, and in a busy program the last ones would time out.
+        """
         key = (uid, lease_id)
-        lock = self._locks.setdefault(key, trio.Lock())
+        while key in self._in_flight:
+            await self._in_flight[key].wait()
+        self._in_flight[key] = trio.Event()
         try:
-            async with lock:
-                yield
+            yield
         finally:
-            if not lock.locked() and self._locks.get(key) is lock:
-                del self._locks[key]
+            self._in_flight.pop(key).set()
 
     async def probe(self, backend: LeaseBackend, lease_id: int, ttl: int) -> tuple[float, float]:
         """Renew a lease: when that was sent, and the TTL that was answered. Raises LeaseNotFound, StoreUnavailable

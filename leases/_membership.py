@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
+from ._checks import clamp_ttl
 from ._errors import (
     ArgumentRefused,
     CompareFailed,
@@ -261,7 +262,7 @@ async def join(
     """
     record = pack_member(f"{cluster_prefix(cluster)}{info.name}", info, mark=secrets.token_hex(8))
     if lease is None:
-        seconds = DEFAULT_TTL if ttl is None else ttl
+        seconds = clamp_ttl(DEFAULT_TTL, store.limits) if ttl is None else ttl
         handle = await manager.grant(store, seconds, label=f"member {info.name} of {cluster}")
     else:
         _check_lease(lease, store, ttl)

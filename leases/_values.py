@@ -79,7 +79,7 @@ class LeaseInfo:
 class StoreLimits:
     """What a store takes. `min_ttl`, `max_ttl` and `long_ttl` in seconds, sizes in bytes.
 
-    `long_ttl` is the TTL of what outlives the last contributor for a while (counters).
+    `long_ttl` is deprecated and has no effect. It is still accepted so that existing programs keep working.
     """
 
     min_ttl: int = 1

@@ -95,14 +95,13 @@ class CoordinatedPayloads:
         store = self._open()
         check_lease_id(lease_id)
         check_names(names, self.limits)
-        wanted = list(dict.fromkeys(names))
+        gets = [Get(_key(lease_id, name)) for name in dict.fromkeys(names)]
+        limits = attrs.evolve(store.limits, max_operations=min(store.limits.max_operations, _READ_AT_ONCE))
         found: dict[str, Parts] = {}
-        for at in range(0, len(wanted), _READ_AT_ONCE) or (0,):
-            some = wanted[at : at + _READ_AT_ONCE]
-            result = await store.transact((), [Get(_key(lease_id, name)) for name in some])
-            for name, item in zip(some, result.answers, strict=True):
+        for some in list(_transactions(gets, limits)) or [[]]:
+            for item in (await store.transact((), some)).answers:
                 if isinstance(item, KeyValue):
-                    found[name] = self._parts(item)
+                    found[item.key[_PLACE:]] = self._parts(item)
         return found
 
     async def delete(self, lease_id: int, names: Collection[str]) -> int:
@@ -112,8 +111,8 @@ class CoordinatedPayloads:
         check_names(names, self.limits)
         deletes = [Delete(_key(lease_id, name)) for name in dict.fromkeys(names)]
         deleted = 0
-        for at in range(0, len(deletes), store.limits.max_operations) or (0,):
-            result = await self._write("delete", deletes[at : at + store.limits.max_operations])
+        for some in list(_transactions(deletes, store.limits)) or [[]]:
+            result = await self._write("delete", some)
             deleted += sum(answer for answer in result.answers if isinstance(answer, int))
         return deleted
 
@@ -190,16 +189,16 @@ def _key(lease_id: int, name: str) -> str:
     return f"payloads/{lease_id:016x}/{name}"
 
 
-def _transactions(puts: Sequence[Put], limits: StoreLimits) -> Iterator[Sequence[Put]]:
-    """As few as the limits allow, in order."""
-    some: list[Put] = []
+def _transactions(actions: Sequence[Put | Get | Delete], limits: StoreLimits) -> Iterator[Sequence[Action]]:
+    """Split actions, in order, into as few transactions as the limits allow."""
+    some: list[Action] = []
     size = 0
-    for put in puts:
-        weight = len(put.key.encode()) + len(put.value)
+    for action in actions:
+        weight = len(action.key.encode()) + (len(action.value) if isinstance(action, Put) else 0)
         if some and (size + weight > limits.max_transaction or len(some) == limits.max_operations):
             yield some
             some, size = [], 0
-        some.append(put)
+        some.append(action)
         size += weight
     if some:
         yield some

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from ._etcd import EtcdServer
 
-LIMITS = StoreLimits(min_ttl=2, long_ttl=6)
+LIMITS = StoreLimits(min_ttl=2)
 """The least that a real etcd grants, so that what expires can be waited for."""
 
 MEMORY = ("memory", "memory-client")

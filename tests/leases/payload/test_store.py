@@ -339,3 +339,34 @@ async def test_a_closed_store_says_so(payload_backend: Backend) -> None:
             await payloads.get(lease_id, ["a"])
         with pytest.raises(StoreClosed):
             await payloads.grant(60)
+
+
+async def test_a_lease_with_the_maximum_ttl_can_be_renewed_and_granted_again(payloads: PayloadStore) -> None:
+    ttl, lease_id = payloads.limits.max_ttl, 0
+    for _ in range(2):
+        lease_id = (await payloads.grant(ttl, lease_id=lease_id)).id
+        assert await payloads.get(lease_id, ["a"]) == {}
+        await payloads.put(lease_id, {"a": (b"1",)})
+        assert await payloads.keep_alive([lease_id]) == {lease_id: ttl}
+        assert (await payloads.time_to_live(lease_id)).remaining == pytest.approx(ttl, abs=60)
+        assert await payloads.get(lease_id, ["a"]) == {"a": (b"1",)}
+        await payloads.revoke(lease_id)
+
+
+async def test_a_lease_granted_again_does_not_inherit_the_old_expiry(
+    payloads: PayloadStore, payload_backend: Backend
+) -> None:
+    revoked, expired = [(await payloads.grant(payload_backend.ttl)).id for _ in range(2)]
+    await payloads.put(expired, {"old": (b"1",)})
+    await payloads.revoke(revoked)
+    await payloads.grant(payloads.limits.max_ttl, lease_id=revoked)
+
+    async def has_expired() -> bool:
+        return not await payloads.names(expired)
+
+    await eventually(has_expired, within=20, poll=0.1)
+    await payloads.grant(payloads.limits.max_ttl, lease_id=expired)
+    for lease_id in (revoked, expired):
+        await payloads.put(lease_id, {"new": (b"2",)})
+        assert list(await payloads.names(lease_id)) == ["new"]
+        await payloads.revoke(lease_id)
