@@ -10,6 +10,7 @@ from actors._body import original
 from actors._errors import WrongSpecimen
 
 from ._errors import NameExported, NotExported
+from ._wire_names import type_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -96,11 +97,14 @@ class Directory:
             self._serial += 1
             address = self._addresses[cell] = f"{cell.path[-LONGEST_PATH:]}#{self._serial}"
             self._entries[address] = Entry(cell, address, frozenset())
-            cell.links.endings.append(self._forget)
+            cell.links.endings.append(self.forget)
         return address
 
-    def _forget(self, cell: Cell) -> None:
-        address = self._addresses.pop(cell)
+    def forget(self, cell: Cell) -> None:
+        """Remove a stopped actor and notify the nodes that know it. Idempotent."""
+        address = self._addresses.pop(cell, None)
+        if address is None:
+            return
         del self._entries[address]
         for name in [name for name, entry in self._names.items() if entry.cell is cell]:
             del self._names[name]
@@ -111,7 +115,7 @@ def bodies_of(cell: Cell) -> tuple[str, ...]:
     """The names of the body that an actor is made from, and of those that it derives from."""
     factory: Any = original(cell.body.factory)
     made = factory if isinstance(factory, type) or not hasattr(factory, "handlers_") else type(factory)
-    names = tuple(getattr(each, "__qualname__", "") for each in getattr(made, "__mro__", (made,)))
+    names = tuple(type_name(each) for each in getattr(made, "__mro__", (made,)))
     return names if names[0] else (type(factory).__qualname__,)
 
 

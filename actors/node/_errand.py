@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 from math import inf
 from typing import TYPE_CHECKING, final
 
 from actors._box import uncharge
-from actors._errors import ActorCrashed, ActorStopped, MessageRefused, NoReply
+from actors._errors import ActorCrashed, ActorStopped, MailboxFull, MessageDropped, MessageRefused, NoReply
 from actors._reply import Ask
 from actors._traced import trace_of
 
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
 
     from actors._box import Item
     from actors._cell import Cell
+
+_log = logging.getLogger("tenure.actors.node")
 
 
 @final
@@ -86,7 +89,13 @@ class Errand(Ask):
         elif isinstance(error, ActorCrashed):
             here.dead(message, sender, "crashed")
         elif isinstance(error, (MessageRefused, NotPortable)):
+            if isinstance(error, NotPortable):
+                _log.warning("Dropped a queued message: %s", error)
             here.dead(message, sender, "refused")
+        elif isinstance(error, ActorStopped):
+            here.dead(message, sender, "killed")
+        elif isinstance(error, (MailboxFull, MessageDropped)):
+            here.dead(message, sender, "full")
 
 
 @final

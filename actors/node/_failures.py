@@ -58,8 +58,8 @@ class Ending(Struct, frozen=True):
 
 
 pack: Final = msgspec.msgpack.encode
-read_told: Final = msgspec.msgpack.Decoder(Told).decode
-read_ending: Final = msgspec.msgpack.Decoder(Ending).decode
+_decode_error: Final = msgspec.msgpack.Decoder(Told).decode
+_decode_exit: Final = msgspec.msgpack.Decoder(Ending).decode
 
 _PLAIN: Final[dict[str, Any]] = {
     kind.__name__: kind
@@ -70,15 +70,34 @@ _PLAIN: Final[dict[str, Any]] = {
 }  # fmt: skip
 """Errors whose fields are plain."""
 
+_STRUCTURED: Final = (ActorStopped, ActorCrashed, StartFailed, MessageRefused, NoReply)
+"""Errors that the receiver rebuilds around its own path and message. A subclass is sent as its base."""
+
 _EXITS: Final[dict[str, ExitKind]] = {
     "finished": "finished", "stopped": "stopped", "drained": "drained", "killed": "killed", "failed": "failed",
     "lost": "lost",
 }  # fmt: skip
 
 
+def read_told(data: bytes) -> Told:
+    """Decode an error. An invalid one is still an error, because its asker would otherwise wait forever."""
+    try:
+        return _decode_error(data)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        return Told("", kind="InvalidReply", text=f"the peer's error cannot be decoded: {error}")
+
+
+def read_ending(data: bytes) -> Ending:
+    """Decode an exit. An invalid one counts as `lost`, because watchers would otherwise wait forever."""
+    try:
+        return _decode_exit(data)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        return Ending("lost", Told("", kind="InvalidReply", text=f"the actor's exit cannot be decoded: {error}"))
+
+
 def told(error: BaseException) -> Told:
     """What the other side is told of an exception."""
-    code = type(error).__name__
+    code = next((cls for cls in _STRUCTURED if isinstance(error, cls)), type(error)).__name__
     match error:
         case ActorStopped():
             return _about(error.exit.cause if error.exit else None, code, error.exit.kind if error.exit else "")
@@ -87,7 +106,7 @@ def told(error: BaseException) -> Told:
         case MessageRefused() | NoReply():
             return Told(code)
         case Refused() | WireError():
-            return Told("Refused" if isinstance(error, Refused) else "WireError", text=str(error)[:LONGEST_TEXT])
+            return Told("Refused" if isinstance(error, Refused) else "WireError", text=_encodable(str(error)))
         case _ if type(error) is _PLAIN.get(code):
             return Told(code, attrs.astuple(cast("attrs.AttrsInstance", error)))
         case _:
@@ -141,7 +160,7 @@ def ended(said: Ending) -> Exit:
     """The end as this side sees it."""
     cause = said.cause
     failure = None if cause is None else RemoteFailure(cause.kind, cause.text, cause.trace)
-    return Exit(_EXITS.get(said.kind, "finished"), failure)
+    return Exit(_EXITS.get(said.kind, "lost"), failure)
 
 
 def _about(cause: BaseException | None, code: str, exit_: str = "") -> Told:
@@ -150,9 +169,14 @@ def _about(cause: BaseException | None, code: str, exit_: str = "") -> Told:
     if isinstance(cause, RemoteFailure):  # it has come from further away
         return Told(code, (), cause.kind, cause.text, cause.trace, exit_)
     try:
-        text = str(cause)[:LONGEST_TEXT]
+        text = _encodable(str(cause))
     except Exception:  # a failing __str__ must not hide the failure that it stands for
         text = ""
     frames = traceback.extract_tb(cause.__traceback__)[-8:]
     trace = "".join(f"  {frame.filename}:{frame.lineno} in {frame.name}\n" for frame in frames)[-LONGEST_TEXT:]
-    return Told(code, (), type(cause).__qualname__, text, trace, exit_)
+    return Told(code, (), type(cause).__qualname__, text, _encodable(trace), exit_)
+
+
+def _encodable(text: str) -> str:
+    """Truncate `text` and escape lone surrogates, which file names may contain and UTF-8 cannot."""
+    return text[:LONGEST_TEXT].encode(errors="backslashreplace").decode()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import copy
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec
@@ -12,14 +13,15 @@ from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refus
 
 from ._failures import ended, heard, pack, read_ending, read_told
 from ._load import LoadTeller
-from ._remote import WINDOW, RemoteAsk, cost_of
-from ._trace import traced_item
+from ._remote import WINDOW, RemoteAsk, cost_of, path_in
+from ._trace import ReceivedHeaders, traced_item
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from actors._box import Item
     from actors._cell import Cell
+    from actors._message import DeadReason
     from transport.link import Link
 
     from ._directory import Entry
@@ -69,8 +71,8 @@ class Hearing:
     """Reads the frames of one link, in their order. Sync: it puts messages into mailboxes and wakes who waits."""
 
     __slots__ = (
-        "_inlets", "_known", "_left", "_messages", "_operations", "_senders", "_session", "_traces", "_turn", "_until",
-        "link",
+        "_headers", "_inlets", "_known", "_left", "_messages", "_operations", "_senders", "_session", "_traces",
+        "_turn", "_until", "link",
     )  # fmt: skip
 
     def __init__(self, link: Link, session: Session) -> None:
@@ -81,6 +83,7 @@ class Hearing:
         self._inlets: dict[str, Inlet] = {}
         self._senders: dict[str, RemoteCell] = {}
         self._traces = session.home.system.tracer is not None
+        self._headers = ReceivedHeaders()
         self._turn = 0
         self._left = 0
         self._until = 0.0
@@ -97,6 +100,7 @@ class Hearing:
             Operation.STOP: lambda frame: session.home.stop(session, frame, self._known.name(frame.target)),
             Operation.FIND: lambda frame: session.home.find(session, frame),
             Operation.SPAWN: lambda frame: session.home.spawn(session, frame),
+            Operation.CONTEXT: self._headers.add,
             Operation.LOAD: self._observe,
             Operation.PLACE: lambda frame: session.home.groups.heard(session, frame),
         }
@@ -115,6 +119,10 @@ class Hearing:
         cell = inlet.cell
         cost = cost_of(len(frame.meta) + len(frame.body))
         asked = frame.operation == _ASK
+        sender = message = None
+        if frame.sender:
+            origin = self._known.name(frame.sender)
+            sender = self._senders.get(origin) or self._sender(origin)
         try:
             message = self._messages.read(frame.meta, frame.body, self._known)
             if cell is None or cell.exit is not None:
@@ -127,19 +135,17 @@ class Hearing:
             if asked:
                 self._session.refuse(frame.id, error)
             else:
-                self._session.home.lost_here(error)
+                self._dead_letter(cell or path_in(address), message, sender, error)
             return
-        sender = None
-        if frame.sender:
-            origin = self._known.name(frame.sender)
-            sender = self._senders.get(origin) or self._sender(origin)
         ask = None
         if asked:
             ask = RemoteAsk(message, sender, cell, self._session, frame.id, frame.deadline)
             self._session.in_hand[frame.id] = ask
         box = cell.box
         if self._traces:
-            self._offer(traced_item(frame.trace, (message, sender, ask), cell), cell, inlet, cost)
+            self._offer(
+                traced_item(frame.trace, self._headers.take(frame.id), (message, sender, ask), cell), cell, inlet, cost
+            )
         elif box.waiter is not None and self._handle(cell, (message, sender, ask)):
             inlet.taken(cost)
         elif len(box.data) < box.room and not box.is_control[type(message)]:  # as `Ref.tell` does it
@@ -151,6 +157,22 @@ class Hearing:
             inlet.taken(cost)
         else:
             self._offer((message, sender, ask), cell, inlet, cost)
+
+    def _dead_letter(self, recipient: Cell | str, message: object, sender: Cell | None, error: Exception) -> None:
+        """Record a tell that cannot be delivered. `recipient` is only a path if the actor is gone."""
+        home = self._session.home
+        home.refused += 1
+        reason: DeadReason = "stopped" if isinstance(error, ActorStopped) else "refused"
+        if isinstance(error, Refused):
+            home.warn_undecodable(
+                self._session.node, recipient if isinstance(recipient, str) else recipient.path, error
+            )
+            # Dead letters are retained. A copy has no traceback, which would keep the frame's body alive.
+            message, reason = copy(error), "undecodable"
+        if isinstance(recipient, str):
+            home.system.dead_letters.add(recipient, message, sender, reason)
+        else:
+            recipient.dead(message, sender, reason)
 
     def _handle(self, cell: Cell, item: Item) -> bool:
         """Handle a message at once, as `Ref.ask` does with an idle actor. False if it has to go by the mailbox."""

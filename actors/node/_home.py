@@ -15,8 +15,9 @@ from ._directory import Directory, check_made_from
 from ._errors import NotGranted
 from ._groups import Groups
 from ._questions import Find, Found, Spawn, Stop, say_found
-from ._recipe import Recipe, import_body
+from ._recipe import Recipe
 from ._traffic import Traffic
+from ._wire_names import resolve
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -32,6 +33,9 @@ if TYPE_CHECKING:
     from ._vocabulary import Vocabulary
 
 _log = logging.getLogger("tenure.actors.node")
+
+_WARNING_INTERVAL = 60.0
+_MAX_WARNINGS = 100
 
 _read_find = msgspec.msgpack.Decoder(Find).decode
 _read_spawn = msgspec.msgpack.Decoder(Spawn).decode
@@ -58,6 +62,8 @@ class Home:
         """Messages from other processes that nobody here could take, and nobody waits for."""
         self.spawner: Callable[[Recipe, tuple[object, ...], str], Any] | None = None
         """Starts an actor for another node."""
+        self._warned: set[tuple[str, str]] = set()
+        self._warned_until = -inf
         self._grants = grants
         self._imports = imports
         self._system: System | None = None
@@ -83,10 +89,16 @@ class Home:
         for session in list(self.sessions.values()):
             session.has_ended(address, cell)
 
-    def lost_here(self, error: Exception) -> None:
-        """A message that was told cannot be taken."""
-        self.refused += 1
-        _log.debug("a message from another process was refused: %s", error)
+    def warn_undecodable(self, node: str, path: str, error: Exception) -> None:
+        """Log a tell that cannot be deserialized, at most once a minute for each node and message class."""
+        now = trio.current_time()
+        if now >= self._warned_until:
+            self._warned.clear()
+            self._warned_until = now + _WARNING_INTERVAL
+        key = node, getattr(error, "name", "")
+        if key not in self._warned and len(self._warned) < _MAX_WARNINGS:
+            self._warned.add(key)
+            _log.warning("Cannot deserialize a message from node %r to %s; it is a dead letter: %s", node, path, error)
 
     def answer_unfit(self, ask: RemoteAsk, error: Exception) -> None:
         """A handler has answered with what cannot be sent."""
@@ -103,11 +115,11 @@ class Home:
 
     def find(self, session: Session, frame: Frame) -> None:
         """Tell the address of an exported actor."""
-        asked = _read_find(frame.meta)
         try:
+            asked = _read_find(frame.meta)
             entry = self.directory.found(asked.name)
             check_made_from(entry.cell, asked.specimen)
-        except ActorError as error:
+        except (ActorError, msgspec.MsgspecError) as error:
             session.refuse(frame.id, error)
             return
         session.known_there.add(entry.address)
@@ -130,7 +142,12 @@ class Home:
         cell.end(mode)
         if mode != "kill" and frame.deadline < inf:
             left = max(0.0, frame.deadline - trio.current_time())
-            self.system.timers.call_after(left, lambda: cell.end("kill"))
+            timer = self.system.timers.call_after(left, lambda: cell.end("kill"))
+
+            def cancel_timer(_: Cell) -> None:
+                self.system.timers.cancel(timer)
+
+            cell.links.endings.append(cancel_timer)
 
     def spawn(self, session: Session, frame: Frame) -> None:
         """Start an actor, and tell its address when it is ready."""
@@ -138,10 +155,10 @@ class Home:
         self._nursery.start_soon(self._spawn, session, frame)
 
     async def _spawn(self, session: Session, frame: Frame) -> None:
-        asked = _read_spawn(frame.meta)
         try:
+            asked = _read_spawn(frame.meta)
             self.may(session, "spawn")
-            recipe = self._recipe(asked.body)
+            recipe = self._recipe(asked.body, asked.import_path)
             args = recipe.unpack(asked.arguments, self.vocabulary.messages)
             assert self.spawner is not None
             with trio.CancelScope(deadline=frame.deadline):
@@ -150,15 +167,18 @@ class Home:
                 session.guest(ref)
                 session.known_there.add(entry.address)
                 say_found(session, frame.id, Found(entry.address, ref.generation))
+                if entry.cell.exit is not None:  # It finished before this task resumed.
+                    self.directory.forget(entry.cell)
         except Exception as error:  # whatever its constructor raised is the other side's to know
+            _log.warning("Cannot spawn an actor for node %r: %s", session.node, error)
             session.refuse(frame.id, error)
 
-    def _recipe(self, name: str) -> Recipe:
+    def _recipe(self, name: str, path: str) -> Recipe:
         recipe = self.recipes.get(name)
         if recipe is None:
             if not self._imports:
                 raise NotABody(name, "nothing that this node lets others spawn")
-            recipe = self.allow(import_body(name))
+            recipe = self.allow(resolve(name, path))
         return recipe
 
     def allow(self, body: Any) -> Recipe:

@@ -20,6 +20,7 @@ from ._session import Session
 from ._settings import NodeSettings
 from ._switchboard import Switchboard
 from ._vocabulary import Vocabulary
+from ._wire_names import import_path, type_name
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -135,7 +136,8 @@ class Node:
         """
         takes = frozenset(takes)
         self._vocabulary.add(takes)
-        self._home.directory.open(ref.box_.cell, takes)
+        if ref.box_.cell.exit is None:
+            self._home.directory.open(ref.box_.cell, takes)
 
     def allow(self, body: Callable[..., object]) -> None:
         """Let other nodes that are granted `spawn` start actors from this body. Sync.
@@ -154,7 +156,7 @@ class Node:
         body before.
         """
         self._vocabulary.learn(specimen)
-        return self._home.groups.group(name, getattr(specimen, "__qualname__", ""))
+        return self._home.groups.group(name, type_name(specimen))
 
     # -- actors elsewhere
 
@@ -172,14 +174,13 @@ class Node:
         `NodeStopped`. A checkpoint.
         """
         self._vocabulary.learn(specimen)
-        wanted = Find(name, getattr(specimen, "__qualname__", ""))
+        wanted = Find(name, type_name(specimen))
         while True:
             session = await self._session(at)
             try:
-                found = await session.questions.ask(Operation.FIND, wanted, f"//{at}/{name}")
+                return await session.questions.ask(Operation.FIND, wanted, f"//{at}/{name}")
             except (NotDelivered, DeliveryUnknown, NodeLost):
                 continue  # asking twice is harmless
-            return session.cell(found.address, found.generation).ref
 
     async def spawn_on(self, at: str, body: Callable[[*Ts], Actor[M]], /, *args: *Ts, name: str = "") -> Ref[M]:
         """Start an actor on the node `at`, which must allow the body and grant this node `spawn`. Its ref, once ready.
@@ -190,9 +191,8 @@ class Node:
         """
         recipe = self._home.allow(body)
         session = await self._session(at)
-        asked = Spawn(recipe.name, name, recipe.pack(args, self.messages))
-        found = await session.questions.ask(Operation.SPAWN, asked, f"//{at}/{name or body.__name__}")
-        return session.cell(found.address, found.generation).ref
+        asked = Spawn(recipe.name, name, recipe.pack(args, self.messages), import_path(body))
+        return await session.questions.ask(Operation.SPAWN, asked, f"//{at}/{name or body.__name__}")
 
     @overload
     def remote(self, body: Callable[P, Actor[M]], /, *, at: str, ahead: int = 1) -> Callable[P, Actor[M]]: ...
@@ -226,7 +226,12 @@ class Node:
 
     def bind(self, system: System) -> None:
         """Mean the actors of this system, from now on. `NodeKeeper` does it."""
+        self._check_not_running()
         self._home.bind(system)
+
+    def _check_not_running(self) -> None:
+        if self.is_running:
+            raise InvalidSetting(f"Node {self.name!r} is already running. Start only one NodeKeeper for each node.")
 
     def spawn_by(self, spawner: Callable[..., Awaitable[Ref[Any]]]) -> None:
         """Start actors for other nodes by this function. `NodeKeeper` does it."""
@@ -234,11 +239,12 @@ class Node:
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Listen, dial, and carry messages until cancelled, or until `leave` is over. `NodeKeeper` runs it."""
+        self._check_not_running()
         settings = self.settings
         try:
             async with trio.open_nursery() as nursery:
                 self._home.open(nursery)
-                self._board.open(nursery)
+                self._board.open()
                 self._nursery = nursery
                 self.starts += 1
                 self._acceptors.clear()
@@ -255,7 +261,7 @@ class Node:
                 await trio.sleep_forever()
         finally:
             self._nursery = None
-            self._board.close()
+            self._board.tell_change()
 
     def dial(self, address: Address | str, node: str | None = None, *, yields: float = 0.0) -> Dialer:
         """Keep a link to the node at this address, as long as this one runs, or until the dialer is told to `stop`.

@@ -103,7 +103,8 @@ class Process:
 def _setup(name: str, within: float) -> Setup:
     root = logging.getLogger()
     formatter = root.handlers[0].formatter if root.handlers else None
-    text = None if not root.handlers else formatter._fmt if formatter else "%(message)s"  # pyright: ignore[reportPrivateUsage]
+    # logging has no public accessor for the format, and a custom formatter may not have one at all.
+    text = (getattr(formatter, "_fmt", None) or "%(message)s") if root.handlers else None
     return {"name": name, "within": within, "level": root.level, "format": text}
 
 

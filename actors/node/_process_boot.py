@@ -12,7 +12,6 @@ import os
 import select
 import signal
 import sys
-import threading
 
 
 def main(link: int, lifeline: int) -> None:
@@ -57,21 +56,20 @@ def end_with(lifeline: int) -> None:
     """Be killed, with all that this process has started, when the other end of the pipe is closed.
 
     Linux does it by a signal, so that also a call which never lets another thread run ends. (Its signal for the death
-    of a parent is about the thread that has started the process, which may end long before.) Elsewhere a thread waits.
+    of a parent is about the thread that has started the process, which may end long before.) Elsewhere a shell waits.
     """
     if hasattr(fcntl, "F_SETSIG"):
         fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpgrp())
         fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
         fcntl.fcntl(lifeline, fcntl.F_SETFL, fcntl.fcntl(lifeline, fcntl.F_GETFL) | os.O_ASYNC)
-        if select.select([lifeline], [], [], 0)[0]:  # it had ended before
+        poll = select.poll()  # select() fails for descriptors above 1023.
+        poll.register(lifeline, select.POLLIN)
+        if poll.poll(0):  # it had ended before
             os.killpg(0, signal.SIGKILL)
     else:
-        threading.Thread(target=_wait_and_end, args=(lifeline,), daemon=True).start()
-
-
-def _wait_and_end(lifeline: int) -> None:
-    os.read(lifeline, 1)
-    os.killpg(0, signal.SIGKILL)
+        stdin = [(os.POSIX_SPAWN_DUP2, lifeline, 0)]
+        script = "trap '' INT TERM HUP; read line; kill -s KILL 0"
+        os.posix_spawn("/bin/sh", ["sh", "-c", script], {}, file_actions=stdin)
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ import logging
 import os
 import socket
 import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypedDict
 
 import trio
@@ -58,7 +59,11 @@ def run(link: int, setup: Setup) -> None:
         text: TextIOWrapper = stream  # type: ignore[assignment]  # pyright: ignore[reportAssignmentType]  # nothing has replaced it yet
         text.reconfigure(line_buffering=True)  # it may be killed at any time
     if setup["format"] is not None:
-        logging.basicConfig(level=setup["level"], format=setup["format"])
+        logging.basicConfig(level=setup["level"])
+        for style in ("%", "$", "{"):
+            with suppress(ValueError):  # The format is written in another style.
+                logging.root.handlers[0].setFormatter(logging.Formatter(setup["format"], style=style))
+                break
     trio.run(_main, socket.socket(fileno=link), setup)
 
 

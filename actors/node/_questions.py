@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, final
 
 import msgspec
 import trio
@@ -10,10 +10,11 @@ import trio
 from lifecycle._struct import Struct
 from transport.wire import Operation
 
-from ._errors import DeliveryUnknown, NotDelivered
+from ._errors import DeliveryUnknown, NotDelivered, RemoteFailure
 from ._failures import heard
 
 if TYPE_CHECKING:
+    from actors._ref import Ref
     from lifecycle import StopMode
     from transport.wire import Frame
 
@@ -39,6 +40,8 @@ class Spawn(Struct, frozen=True):
     body: str
     name: str = ""
     arguments: bytes = b""
+    import_path: str = ""
+    """Where the sender imports the body from. Version 0.1.0 omits it."""
 
 
 class Found(Struct, frozen=True):
@@ -65,7 +68,7 @@ class Question:
 
     def __init__(self) -> None:
         self.answered = trio.Event()
-        self.found: Found | None = None
+        self.found: Ref[Any] | None = None
         self.error: Exception | None = None
 
     def fail(self, error: Exception) -> None:
@@ -82,7 +85,7 @@ class Questions:
         self._open: dict[int, tuple[Question, str, object]] = {}
         self._stops: dict[int, tuple[RemoteCell, StopMode]] = {}
 
-    async def ask(self, operation: Operation, content: Struct, about: str) -> Found:
+    async def ask(self, operation: Operation, content: Struct, about: str) -> Ref[Any]:
         """Ask, and wait for the answer. `about` is what an error will name. Raises what the other side did,
         `NotDelivered` while there is no link, and `DeliveryUnknown` if it breaks meanwhile. A checkpoint; cancelled,
         nothing is known of what was asked."""
@@ -93,8 +96,8 @@ class Questions:
         serial = self._session.next_serial()
         question = Question()
         self._open[serial] = question, about, content
-        speech.say(operation, content, id=serial, deadline=trio.current_effective_deadline())
         try:
+            speech.say(operation, content, id=serial, deadline=trio.current_effective_deadline())
             await question.answered.wait()
         finally:
             self._open.pop(serial, None)
@@ -139,8 +142,15 @@ class Questions:
         """An answer came, perhaps to a question that nobody asks any more."""
         entry = self._open.get(frame.id)
         if entry is not None:
-            entry[0].found = _read_found(frame.meta)
-            entry[0].answered.set()
+            question, about, _ = entry
+            try:
+                found = _read_found(frame.meta)
+            except msgspec.MsgspecError:
+                question.fail(RemoteFailure("InvalidReply", f"the reply about {about} cannot be decoded"))
+                raise
+            # Create the ref now: the next frame may report that the actor stopped, before the caller resumes.
+            question.found = self._session.cell(found.address, found.generation).ref
+            question.answered.set()
 
     def failed(self, serial: int, said: Told) -> None:
         """A refusal came."""

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import importlib
 import inspect
-import typing
-from functools import reduce
+import sys
 from typing import TYPE_CHECKING, Any, final
 
 import attrs
@@ -15,7 +13,8 @@ from actors._errors import NotABody
 from transport.wire import NamesReceived, NamesSent, WireError
 
 from ._errors import NotPortable
-from ._vocabulary import name_of
+from ._vocabulary import evaluate
+from ._wire_names import wire_name
 
 if TYPE_CHECKING:
     from transport.wire import Messages
@@ -33,7 +32,7 @@ class Recipe:
         what = repr(body)
         if not inspect.isfunction(body) and not (inspect.isclass(body) and issubclass(body, Actor)):
             raise NotABody(what, "neither an Actor class nor a function, which another process could import")
-        self.name: str = name_of(body)
+        self.name: str = wire_name(body)
         if "<" in self.name:
             raise NotABody(what, "made within a function, where another process cannot import it")
         if self.name.startswith("__main__."):
@@ -62,8 +61,14 @@ class Recipe:
 
 def _arguments_of(body: Any) -> Any:
     """A class whose fields are the parameters."""
-    parameters = list(inspect.signature(body).parameters.values())
-    hints = typing.get_type_hints(body.__init__ if inspect.isclass(body) else body)
+    options: dict[str, Any] = {}
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        options["annotation_format"] = annotationlib.Format.FORWARDREF
+    parameters = list(inspect.signature(body, **options).parameters.values())
+    function = inspect.unwrap(body.__init__ if inspect.isclass(body) else body)
+    namespace = getattr(function, "__globals__", {})
     if not inspect.isclass(body):
         del parameters[0]  # the inbox
     fields: dict[str, Any] = {}
@@ -71,22 +76,7 @@ def _arguments_of(body: Any) -> Any:
         if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD, parameter.KEYWORD_ONLY):
             continue
         default = attrs.NOTHING if parameter.default is parameter.empty else parameter.default
-        fields[parameter.name] = attrs.field(type=hints.get(parameter.name, Any), default=default, alias=parameter.name)
+        annotation = Any if parameter.annotation is parameter.empty else parameter.annotation
+        kind: Any = evaluate(annotation, namespace, body, parameter.name)
+        fields[parameter.name] = attrs.field(type=kind, default=default, alias=parameter.name)
     return attrs.make_class("Arguments", fields, frozen=True)
-
-
-def import_body(name: str) -> Any:
-    """The body with this name, from the module that has it. Raises `NotABody`."""
-    parts = name.split(".")
-    for end in range(len(parts) - 1, 0, -1):
-        try:
-            module = importlib.import_module(".".join(parts[:end]))
-        except ModuleNotFoundError as error:
-            if error.name is not None and ".".join(parts[:end]).startswith(error.name):
-                continue
-            raise
-        try:
-            return reduce(getattr, parts[end:], module)
-        except AttributeError:
-            break
-    raise NotABody(name, "nothing that can be imported in this process")

@@ -5,6 +5,7 @@ With them its ref is a `Ref` like any other: for `tell` and `ask`, watches, grou
 
 from __future__ import annotations
 
+import logging
 from math import inf
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 
     from ._session import Session
     from ._speech import Speech
+
+_log = logging.getLogger("tenure.actors.node")
 
 WINDOW: Final = 1024
 """Messages that may be on their way to one actor; a large one counts as several."""
@@ -71,6 +74,11 @@ class RemoteBox(Box):
         """Messages on their way, or waiting to be: what is known here of the actor's load."""
         return max(0, WINDOW - self.credit) + len(self.waiting or ())
 
+    @property
+    def is_running(self) -> bool:
+        """Whether the link is up, so that routers can skip a disconnected member."""
+        return self.way is not None and not self.closed
+
     def offer(self, item: Item) -> bool:
         if self.slice.thread != get_ident():
             raise WrongThread(self.cell.path)
@@ -79,10 +87,14 @@ class RemoteBox(Box):
             return True
         if self.closed:
             self._refuse_closed(item)
-        elif item[2] is not None or way is not None or len(self.waiting or ()) >= WINDOW:
+            return True
+        if item[2] is not None:
             return False
-        else:
-            self.wait_for_room(item)
+        # A queued tell is serialized later, when its sender can no longer be given the error.
+        self.cell.session.home.vocabulary.check(self.cell.path, item[0])
+        if way is not None or len(self.waiting or ()) >= WINDOW:
+            return False
+        self.wait_for_room(item)
         return True
 
     def admit(self) -> None:
@@ -103,6 +115,7 @@ class RemoteBox(Box):
                 return False
         except NotPortable as error:
             if ask is None:
+                _log.warning("Dropped a queued message: %s", error)
                 self.cell.dead(parked.item[0], parked.item[1], "refused")
             else:
                 ask.fail(error)
@@ -145,7 +158,6 @@ class RemoteCell(Cell):
         """Whether the other node is to tell how much the actor has to do."""
         self.generation = generation
         self.state: State = "running"
-        self.is_ready = True
         made = RemoteBox if system.tracer is None else TracedRemoteBox
         self.box = made(self, system)  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
         self.ref: Ref[Any] = Ref(self.box)
@@ -231,7 +243,10 @@ class RemoteAsk(Ask):
     @property
     def abandoned(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # it looks like one
         """Whether the asker is gone, or has stopped waiting: its deadline crosses the link with the request."""
-        return self._gone or (self._until != inf and trio.current_time() >= self._until)
+        if not self._gone and self._until != inf and trio.current_time() >= self._until:
+            self._gone = True
+            self.session.report_expired(self.serial)
+        return self._gone
 
     @abandoned.setter
     def abandoned(self, gone: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # the same
@@ -243,6 +258,7 @@ class RemoteAsk(Ask):
     def settle(self, value: object) -> None:
         if self.done:
             raise AlreadyReplied(self.cell.path, self.message)
+        self.count_if_late()
         self.done = True
         self.session.answer(self, value)
 

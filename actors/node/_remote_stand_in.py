@@ -40,11 +40,27 @@ class RemoteStandIn(StandIn):
         self._watching = trio.CancelScope(shield=True)
         self._ended = trio.Event()
 
-    async def arrive(self, nursery: trio.Nursery) -> Ref[Any]:
+    async def arrive(self, nursery: trio.Nursery) -> Ref[Any] | None:
         self._nursery = nursery
+        connecting, watching = trio.CancelScope(), trio.CancelScope()
+        nursery.start_soon(self._cancel_on_stop, connecting, watching)
+        try:
+            with connecting:
+                await self._node.wait_for(self._at)
+        finally:
+            watching.cancel()
+        if connecting.cancelled_caught:
+            return None
         self._there = await self._node.spawn_on(self._at, self._body, *self._args)
         nursery.start_soon(self._watch, self._there)
         return self._there
+
+    async def _cancel_on_stop(self, connecting: trio.CancelScope, watching: trio.CancelScope) -> None:
+        """Stop waiting for a node that may never return, unless a drain still has messages to deliver."""
+        with watching:
+            while self.cell.ending is None or (self.cell.ending == "drain" and self.cell.box.depth):
+                await self.cell.box.park()
+            connecting.cancel()
 
     async def _watch(self, there: Ref[Any]) -> None:
         with self._watching:

@@ -29,6 +29,10 @@ if TYPE_CHECKING:
     from ._home import Home
     from ._remote import RemoteAsk, RemoteBox
 
+EXPIRY_GRACE: Final = 1.0
+"""Seconds between dropping an expired request and failing it. The asker's own timeout normally comes first; the error
+is for an asker that extended its deadline after sending, and would otherwise wait forever."""
+
 REMEMBERED: Final = 10_000
 """Ends of actors that are remembered for a node that did not hear of them, as its link was broken."""
 
@@ -57,7 +61,7 @@ class Session:
         self.breaks: int = 0
         """How often a link of it has ended."""
         self._serial = 0
-        self._guests: list[Ref[Any]] = []
+        self._guests: dict[Cell, None] = {}
         """Actors that the other node has started here: they end with the session."""
         self._refs: WeakValueDictionary[str, Ref[Any]] = WeakValueDictionary()
         self._ends: OrderedDict[str, Ending] = OrderedDict()
@@ -112,10 +116,12 @@ class Session:
         """The link has ended. If it was not a clean end, nobody knows what became of what had left by it."""
         if self.link is link:
             self.breaks += 1
-            self._speech = self.hearing = None
+            speech, self._speech, self.hearing = self._speech, None, None
             for ref in list(self._refs.values()):
                 box: Any = ref.box_
                 box.turn(None)
+            if speech is not None:
+                speech.dead_letter_unsent()
         why = "its link broke" if link.lost is None else str(link.lost.why.value)
         for serial, (_, _, by, lane, number) in list(self.asks.items()):
             if by is link and not (clean and link.has_left(number, lane)):
@@ -129,17 +135,19 @@ class Session:
         if self.lost is not None:
             return
         self.lost = NodeLost(self.node, why)
-        self._speech = self.hearing = None
+        speech, self._speech, self.hearing = self._speech, None, None
         for serial in list(self.asks):
             self._give_up(serial, why)
         self._abandon()
         self.questions.lose(self.lost)
-        for guest in self._guests:
-            guest.box_.cell.end("stop")
+        for guest in list(self._guests):
+            guest.end("stop")
         exit_ = Exit("lost", self.lost)
         for ref in list(self._refs.values()):
             cell: Any = ref.box_.cell
             cell.has_ended(exit_)
+        if speech is not None and speech.link.lost is not None:
+            speech.dead_letter_unsent()
 
     def _give_up(self, serial: int, why: str) -> None:
         """No answer comes to this request."""
@@ -207,6 +215,23 @@ class Session:
     def expired(self, frame: Frame) -> None:
         """A request was dropped before it left, since nobody waits for it any more."""
         self.credited(frame.target, cost_of(len(frame.meta) + len(frame.body)))
+        serial = frame.id
+
+        def fail() -> None:
+            if entry := self.asks.pop(serial, None):
+                entry[0].fail(NotDelivered(entry[0].cell.path, "its original deadline passed in the send queue"))
+
+        self.home.system.timers.call_after(EXPIRY_GRACE, fail)
+
+    def report_expired(self, serial: int) -> None:
+        """Fail an expired request of the peer after a grace period, unless it is canceled or may still be answered."""
+
+        def fail() -> None:
+            ask = self.in_hand.get(serial)
+            if ask is not None and not ask.deferred and (ask.cell.in_hand is None or ask.cell.in_hand[2] is not ask):
+                ask.fail(TimeoutError("the request's original deadline passed before it was handled"))
+
+        self.home.system.timers.call_after(EXPIRY_GRACE, fail)
 
     def cancel(self, ask: Ask) -> None:
         """Nobody waits for this answer any more."""
@@ -224,14 +249,13 @@ class Session:
 
     def guest(self, ref: Ref[Any]) -> None:
         """The other node has started this actor."""
-        self._guests = [each for each in self._guests if each.alive]
-        self._guests.append(ref)
+        self._guests[ref.box_.cell] = None
         if self.lost is not None:
             ref.box_.cell.end("stop")
 
     def has_started(self, cell: Cell) -> bool:
         """Whether the other node has started that actor: it may end it too."""
-        return any(guest.box_.cell is cell for guest in self._guests)
+        return cell in self._guests
 
     def answer(self, ask: RemoteAsk, value: object) -> None:
         """A request of the other node has its answer."""
@@ -250,6 +274,7 @@ class Session:
 
     def has_ended(self, address: str, cell: Cell) -> None:
         """An actor here has ended: the other node is told, if it has heard of it."""
+        self._guests.pop(cell, None)
         if self.hearing is not None:
             self.hearing.forget(address)
         if address not in self.known_there or cell.exit is None:

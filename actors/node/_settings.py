@@ -22,6 +22,13 @@ def _addresses(given: Iterable[Address | str]) -> tuple[Address, ...]:
     return tuple(address_of(each) if isinstance(each, str) else each for each in given)
 
 
+def _token(given: bytes | str) -> bytes:
+    try:
+        return given.encode(errors="surrogateescape") if isinstance(given, str) else bytes(memoryview(given))
+    except TypeError:
+        raise InvalidSetting(f"token must be bytes or str (got {type(given).__name__})") from None
+
+
 def _grants(given: Mapping[str, Rights]) -> dict[str, frozenset[Grant]]:
     grants = {node: frozenset(rights) for node, rights in given.items()}
     for rights in grants.values():
@@ -46,9 +53,9 @@ class NodeSettings:
     seeds: tuple[Address, ...] = attrs.field(default=(), converter=_addresses)
     """Nodes to keep a link to. Between two nodes there is one, whoever dials."""
 
-    token: bytes = attrs.field(default=b"", repr=False)
+    token: bytes = attrs.field(default=b"", repr=False, converter=_token)
     """The secret of the cluster, at least 16 bytes. It is proven, never sent. May be empty on unix sockets, and
-    where TLS proves who is there."""
+    where TLS proves who is there. Text is encoded as UTF-8."""
 
     cluster: str = "tenure"
     """Nodes of different clusters do not talk."""

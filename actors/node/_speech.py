@@ -5,13 +5,13 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
+from actors._message import Request
 from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
-from transport.wire import ClassNotAdded, Frame, NamesSent, Operation, WireError
+from transport.wire import Frame, NamesSent, Operation, Refused, WireError, read_frame
 
-from ._errors import NotPortable
 from ._failures import pack, told
-from ._remote import RemoteCell, asked_until, cost_of
-from ._trace import trace_sent
+from ._remote import RemoteCell, asked_until, cost_of, path_in
+from ._trace import encode_headers, trace_sent
 
 if TYPE_CHECKING:
     from actors._box import Item
@@ -65,18 +65,23 @@ class Speech:
             lane = _CONTROL
             if size > SMALL or (box.bulk and not link.is_through(box.bulk)):
                 lane = _BULK
-            trace = trace_sent(item) if self._traces else None
+            trace, headers = (trace_sent(item), encode_headers(item)) if self._traces else (None, b"")
             if ask is None:
-                frame = Frame(_TELL, 0, target, origin, inf, meta, body, trace)
+                frame = Frame(
+                    _TELL, self._session.next_serial() if headers else 0, target, origin, inf, meta, body, trace
+                )
             else:
                 ask.serial = serial = self._session.next_serial()
                 frame = Frame(_ASK, serial, target, origin, asked_until(ask), meta, body, trace)
-            number = link.post(frame, lane)
+            if headers:
+                context = Frame(Operation.CONTEXT, frame.id, int(lane is _BULK), meta=headers)
+                number = link.post_with_preamble_(context, frame, lane)
+            else:
+                number = link.post(frame, lane)
         except (OutboxFull, LinkLost):
             return False
         except (WireError, FrameTooLarge) as error:
-            problem = self._vocabulary.problem(type(message)) if isinstance(error, ClassNotAdded) else str(error)
-            raise NotPortable(box.cell.path, type(message), problem) from error
+            raise self._vocabulary.not_portable(box.cell.path, message, error) from error
         if target not in self.boxes:
             self.boxes[target] = box
         box.credit -= cost_of(size)
@@ -85,6 +90,22 @@ class Speech:
         if ask is not None:
             self._session.asks[ask.serial] = (ask, box, link, lane, number)
         return True
+
+    def dead_letter_unsent(self) -> None:
+        """Record the tells that were still queued when the link ended. Asks are failed by the session."""
+        frames = [frame for data in self._link.unsent_() if data[0] == _TELL and (frame := read_frame(data, 0.0))]
+        if not frames:
+            return
+        # Decoding them here saves retaining every message while it is queued.
+        names, home = self._names.mirror_(), self._session.home
+        for frame in frames:
+            try:
+                message = self._messages.read(frame.meta, frame.body, names)
+            except Refused as error:
+                message = error
+            sender = home.directory.entry(names.name(frame.sender))
+            path = f"//{self._session.node}{path_in(names.name(frame.target))}"
+            home.system.dead_letters.add(path, message, None if sender is None else sender.cell, "disconnected")
 
     def observe(self, box: RemoteBox) -> None:
         """Ask to be told how much an actor there has to do."""
@@ -121,6 +142,9 @@ class Speech:
             lane = _CONTROL if len(meta) + len(body) <= SMALL else _BULK
             self._link.press(Frame(_REPLY, ask.serial, 0, 0, inf, meta, body), lane)
         except (WireError, FrameTooLarge) as error:
+            if value is not None and not isinstance(ask.message, Request):
+                self.answer(ask, None)  # A proxy forwards a tell as a request, and ignores the handler's result.
+                return
             self._session.home.answer_unfit(ask, error)
             self.refuse(ask.serial, error)
 

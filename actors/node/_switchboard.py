@@ -74,19 +74,12 @@ class Switchboard:
         self._next: dict[Session, tuple[Link, list[Frame]]] = {}
         """Links that take over when an earlier one has ended, and what has come by them."""
         self._refused: dict[Link, int] = {}
-        self._nursery: trio.Nursery | None = None
         self._leaves = False
         """Whether a link that comes now comes too late."""
 
-    def open(self, nursery: trio.Nursery) -> None:
-        """From now on a node that is missed is waited for, in this nursery."""
-        self._nursery = nursery
+    def open(self) -> None:
+        """Accept links, also after an earlier `leave`."""
         self._leaves = False
-
-    def close(self) -> None:
-        """Nobody is waited for any more."""
-        self._nursery = None
-        self.tell_change()
 
     def tell_change(self) -> None:
         """Let those look again that wait for `change`."""
@@ -116,11 +109,11 @@ class Switchboard:
     def give_up(self, node: str, why: str) -> None:
         """Cut the link to that node, if there is one: its actors are lost here at once."""
         session = self._home.sessions.get(node)
-        if session is not None:
-            self.lose(session, why)
         link = self.links.to(node)
         if link is not None:
-            link.cut()
+            link.cut()  # First, so that the session knows that queued messages will not be sent.
+        if session is not None:
+            self.lose(session, why)
 
     def lose(self, session: Session, why: str) -> None:
         """The session is over."""
@@ -130,12 +123,16 @@ class Switchboard:
         session.lose(why)
         self.tell_change()
 
-    async def _miss(self, session: Session, why: str) -> None:
-        """Give the other node up unless it is back soon."""
+    def _await_reconnect(self, session: Session, why: str) -> None:
+        """End the session unless the peer reconnects within `patience`."""
         breaks = session.breaks
-        await trio.sleep(self._patience)
-        if not session.is_up and session.breaks == breaks:
-            self.lose(session, why)
+
+        def expire() -> None:
+            if not session.is_up and session.breaks == breaks:
+                self.lose(session, why)
+
+        # A system timer, not a task of the node: it must fire even if the keeper crashes or is killed meanwhile.
+        self._home.system.timers.call_after(self._patience, expire)
 
     # -- what links tell; sync
 
@@ -243,5 +240,7 @@ class Switchboard:
                     self._refuse(waiting[0], error)
         elif why in (Why.PEER_CLOSED, Why.CLOSED):
             self.lose(session, "it has left" if why is Why.PEER_CLOSED else "this node has left")
-        elif self._nursery is not None:
-            self._nursery.start_soon(self._miss, session, why.value)
+        else:
+            if why is not Why.CANCELLED:
+                _log.warning("Disconnected from node %r (%s). Messages in flight may be lost.", session.node, why.value)
+            self._await_reconnect(session, why.value)

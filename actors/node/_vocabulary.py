@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import sys
 import typing
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, final
 
 from actors._actor import Actor
 from actors._body import accepted_types, original
 from actors._message import Request
-from transport.wire import ClassUnfit
+from transport.wire import ClassNotAdded, ClassUnfit, NamesSent, WireError
+
+from ._errors import NotPortable
+from ._wire_names import wire_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -40,9 +42,21 @@ class Vocabulary:
             if cls in self.messages or cls in self._unfit:
                 continue
             try:
-                self.messages.add(cls, name=name_of(cls), answer=answer_of(cls))
+                self.messages.add(cls, name=wire_name(cls), answer=answer_of(cls))
             except ClassUnfit as error:
                 self._unfit[cls] = error
+
+    def check(self, path: str, message: object) -> None:
+        """Raise `NotPortable` unless `message` can be serialized for the actor at `path`."""
+        try:
+            self.messages.write(message, NamesSent(lambda _: None, most=0))
+        except WireError as error:
+            raise self.not_portable(path, message, error) from error
+
+    def not_portable(self, path: str, message: object, error: Exception) -> NotPortable:
+        """Return the error for the sender of a message that failed to serialize with `error`."""
+        problem = self.problem(type(message)) if isinstance(error, ClassNotAdded) else str(error)
+        return NotPortable(path, type(message), problem)
 
     def problem(self, cls: type[object]) -> str:
         """Why a message of this class cannot be sent."""
@@ -62,27 +76,21 @@ def messages_of(specimen: object) -> tuple[type[object], ...]:
     return accepted_types(typing.cast("Any", specimen)) or ()
 
 
-def name_of(cls: Any) -> str:
-    """What a class is called in every process: also where its module is the program itself."""
-    module = cls.__module__
-    if module == "__main__":
-        program = sys.modules["__main__"]
-        spec, file = getattr(program, "__spec__", None), getattr(program, "__file__", None)
-        if spec is not None:
-            module = spec.name.removesuffix(".__main__")
-        elif file is not None:  # a script: its folder is where its modules are found
-            module = Path(file).stem
-    return f"{module}.{cls.__qualname__}"
-
-
 def answer_of(cls: type[object]) -> object:
-    """The `R` of a `Request[R]`; None for a message that is only told."""
+    """The `R` of a `Request[R]`; None for a message that is only told. Raises `ClassUnfit`."""
     for base in cls.__mro__:
         for written in vars(base).get("__orig_bases__", ()):
             if typing.get_origin(written) is Request:
                 (answer,) = typing.get_args(written)
-                if isinstance(answer, typing.ForwardRef):  # it was written as text
-                    holder = type("Holder", (), {"__annotations__": {"answer": answer}})
-                    return typing.get_type_hints(holder, vars(sys.modules[base.__module__]))["answer"]
-                return answer
+                return evaluate(answer, getattr(sys.modules.get(base.__module__), "__dict__", {}), cls, "(answer)")
     return None
+
+
+def evaluate(annotation: object, namespace: dict[str, Any], owner: object, field: str) -> object:
+    """Resolve the forward references in the annotation of a reply or parameter. Raises `ClassUnfit` for `field`."""
+    holder = type("Holder", (), {"__annotations__": {"value": annotation}})
+    try:
+        return typing.get_type_hints(holder, namespace, include_extras=True)["value"]
+    except Exception as error:
+        problem = f"the annotation cannot be evaluated at run time ({error})"
+        raise ClassUnfit(wire_name(owner), field, problem) from error

@@ -208,6 +208,20 @@ class Link:
             wire.wake()
         return number
 
+    def post_with_preamble_(self, preamble: Frame, frame: Frame, lane: Lane) -> int:
+        """Like `post`, but queue `preamble` directly before `frame`. Either both are queued or neither is."""
+        first, item = _item(preamble), _item(frame)
+        queue = self._queue(max(first, item, key=len), lane)
+        number = queue.post(item, first)
+        if not number:
+            raise OutboxFull(self._name, queue.size)
+        self._wake()
+        return number
+
+    def unsent_(self) -> list[bytes]:
+        """Return the frames without a deadline that were not completely written."""
+        return [item for item in (*self._outbox.control.frames, *self._outbox.bulk.frames) if isinstance(item, bytes)]
+
     def press(self, frame: bytes | Frame, lane: Lane = Lane.CONTROL) -> None:
         """Take a frame whatever waits in its lane: an answer, a word that others rest on. Sync.
 

@@ -100,12 +100,14 @@ class Queue:
         """Whether a frame found no room since there was plenty."""
         self.waiting: deque[Place] = deque()
 
-    def post(self, frame: Item) -> int:
+    def post(self, frame: Item, preamble: Item | None = None) -> int:
         """Take the frame and give its number; 0 if there is no room, or others wait for it. A lane that is empty has
-        room for any frame."""
+        room for any frame. `preamble` is queued directly before the frame, and only with it."""
         if self.waiting or (self.size + len(frame) > self._limit and self.frames):
             self.refused = True
             return 0
+        if preamble is not None:
+            self._take(preamble)
         return self._take(frame)
 
     def press(self, frame: Item) -> bool:

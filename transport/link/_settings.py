@@ -21,6 +21,10 @@ def _new_incarnation() -> int:
     return secrets.randbits(63)
 
 
+def _token_bytes(token: bytes | str) -> bytes:
+    return token.encode(errors="surrogateescape") if isinstance(token, str) else token
+
+
 @attrs.frozen
 class Identity:
     """What a node says of itself. Raises `LinkSettingsInvalid` with every mistake at once."""
@@ -40,8 +44,8 @@ class Identity:
     versions: tuple[int, int] = (1, 1)
     """The oldest and the newest protocol that this node speaks."""
 
-    token: bytes = attrs.field(default=b"", repr=False)
-    """The secret of the cluster, at least 16 bytes; empty for none. It is proven, never sent."""
+    token: bytes = attrs.field(default=b"", repr=False, converter=_token_bytes)
+    """The secret of the cluster, at least 16 bytes; empty for none. Never sent. Text is encoded as UTF-8."""
 
     def __attrs_post_init__(self) -> None:
         mistakes = tuple(self._mistakes())

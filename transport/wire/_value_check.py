@@ -106,7 +106,9 @@ class ValueChecker:
                         raise InvalidValue(error.problem, name, *error.path) from None
 
         self._records[kind] = check  # Before the fields, which may refer to this class.
-        fields.extend((name, *self._rule(field)) for name, field in field_kinds(kind).items())
+        for name, field in field_kinds(kind).items():
+            rule = self._rule(field)
+            fields.append((name, rule.lossless, rule.check))
         return check
 
     def _container(self, kind: Kind) -> Callable[[Any], None]:
@@ -168,7 +170,7 @@ def check_unchanged(sent: Any, decoded: Any, *path: str) -> None:
     elif issubclass(cls, dict) and len(sent) == len(decoded):
         check_unchanged(list(sent.items()), list(decoded.items()), *path)
     elif issubclass(cls, _CONTAINERS[list]) and len(sent) == len(decoded):
-        if any(issubclass(one, set | frozenset) for one in (cls, decoded.__class__)):
+        if issubclass(sent.__class__, set | frozenset) or decoded.__class__ in (set, frozenset):
             # Items that compare by identity, or contain NaN, are left over and are paired by their contents.
             sent, decoded = set(sent) - set(decoded), set(decoded) - set(sent)
             sent, decoded = sorted(sent, key=_sort_key), sorted(decoded, key=_sort_key)

@@ -1,0 +1,44 @@
+"""The names under which released nodes know Tenure's own messages and actors.
+
+These strings are protocol constants, not import paths. Never edit one when a module moves or a class is renamed.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+RELEASED: Final = {
+    "actors._actor": "Actor",
+    "actors._supervisor": "Supervisor",
+    "actors.cli._bench_cases": "Asked Target",
+    "actors.demo._display": "Display Refresh",
+    "actors.demo._messages": "Failed HowFar Read Save",
+    "actors.demo._reader": "Reader",
+    "actors.demo._tally": "Tally",
+    "actors.demo._worker": "Worker",
+    "actors.keepalive": "GetHubSnapshot GetSnapshot LeaseKeepalive WatchFollower",
+    "actors.metadata_io": "MetadataIo",
+    "actors.mq._endpoint": "ConsumerActor ProducerActor",
+    "actors.node._cluster_keeper": "ClusterKeeper GetMembers",
+    "actors.node._keeper": "GetNode NodeKeeper",
+    "actors.node._warden": "End GetReport LetGo Warden",
+    "actors.page._live_page": "GetAddress LivePage",
+    "actors.scheduled": "GetSnapshot Pause Resume RunNow ScheduledTask",
+    "actors.tubes._frontend": "Frontend",
+    "actors.tubes._frontend_process": "FrontendProcess Settle",
+    "actors.tubes._host": "Host",
+    "actors.tubes._owner": "Owner",
+    "actors.tubes._owner_process": "FarOwner GetSlot OwnerProcess",
+    "actors.tubes._processes": "TubeProcesses",
+    "actors.tubes._server": "Drain GetAddresses TubeServer",
+    "actors.tubes._session": "Session",
+}
+"""Class names, separated by spaces, by the module that defined them in version 0.1.0."""
+
+RENAMED: Final = {
+    "actors.node.AwaitCancellation": "LetGo",
+    "actors.node.ProcessController": "Warden",
+    "actors.tubes.IpcOwner": "FarOwner",
+    "actors.tubes.ServerBase": "Host",
+}
+"""The released name of each renamed class, by its public package and new name."""

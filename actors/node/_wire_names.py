@@ -1,0 +1,101 @@
+"""The names by which nodes refer to message classes and actor types.
+
+An application's class is known by its module and qualified name. Tenure's own classes are identified by their public
+package and class name, and keep the name that they were released with, so private modules can move freely.
+"""
+
+from __future__ import annotations
+
+import importlib
+import pkgutil
+import sys
+from functools import reduce
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from actors._errors import NotABody
+
+from ._released_names import RELEASED, RENAMED
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from types import ModuleType
+
+
+def _public_package(module: str) -> str:
+    return module.partition("._")[0]
+
+
+_PINNED: Final = {
+    (_public_package(module), name): f"{module}.{name}" for module, names in RELEASED.items() for name in names.split()
+}
+
+
+def type_name(definition: object) -> str:
+    """Return the name, without a module, by which `find` and groups identify an actor type; "" if it has none."""
+    name = getattr(definition, "__qualname__", "")
+    return RENAMED.get(f"{_public_package(getattr(definition, '__module__', None) or '')}.{name}", name)
+
+
+def wire_name(definition: Any) -> str:
+    """Return the full name by which every node knows a class or function."""
+    return _PINNED.get((_public_package(definition.__module__), type_name(definition))) or import_path(definition)
+
+
+def import_path(definition: Any) -> str:
+    """Return the dotted path by which another process that runs this version can import a class or function."""
+    module = definition.__module__
+    if module == "__main__":
+        program = sys.modules["__main__"]
+        spec, file = getattr(program, "__spec__", None), getattr(program, "__file__", None)
+        if spec is not None:
+            module = spec.name.removesuffix(".__main__")
+        elif file is not None:  # A script's folder is on the module search path.
+            module = Path(file).stem
+    return f"{module}.{definition.__qualname__}"
+
+
+def resolve(name: str, path: str = "") -> Any:
+    """Import the class or function with this wire name. Raises `NotABody` if there is none.
+
+    `path` is the sender's import path. It saves searching the package if both processes run the same version.
+    """
+    if name not in _PINNED.values():
+        found = _import(name)
+    else:
+        found = next((cls for cls in _candidates(name, path) if isinstance(cls, type) and wire_name(cls) == name), None)
+    if found is None:
+        raise NotABody(name, "nothing that can be imported in this process")
+    return found
+
+
+def _candidates(name: str, path: str) -> Iterator[object]:
+    module, _, cls = name.rpartition(".")
+    package = importlib.import_module(_public_package(module))
+    yield _import(path or name)
+    yield getattr(package, cls, None)
+    yield from _private_definitions(package)
+
+
+def _private_definitions(package: ModuleType) -> Iterator[object]:
+    yield from list(vars(package).values())
+    for child in pkgutil.iter_modules(getattr(package, "__path__", ())):
+        if child.name.startswith("_") and child.name != "__main__":
+            yield from _private_definitions(importlib.import_module(f"{package.__name__}.{child.name}"))
+
+
+def _import(path: str) -> Any:
+    """Return the object at a dotted path, or None. An error inside an imported module propagates."""
+    parts = path.split(".")
+    for end in range(len(parts) - 1, 0, -1):
+        try:
+            module = importlib.import_module(".".join(parts[:end]))
+        except ModuleNotFoundError as error:
+            if error.name is not None and path.startswith(f"{error.name}."):
+                continue
+            raise
+        try:
+            return reduce(getattr, parts[end:], module)
+        except AttributeError:
+            break
+    return None

@@ -1,0 +1,51 @@
+"""Tenure's own classes keep their released wire names. After renaming one, add it to `RENAMED`."""
+from __future__ import annotations
+
+import json
+import sys
+
+import msgspec
+import pytest
+
+from actors.node._failures import heard, pack, read_told, told
+from actors.node._released_names import RENAMED
+from actors.node._wire_names import resolve, type_name, wire_name
+from tests.conformance import ROOT
+
+from ._released_inventory import definitions, inventory
+
+RELEASED = json.loads((ROOT / "tests" / "formats" / "wire-names-1").read_text())
+
+
+def test_released_wire_names_and_fields_are_unchanged():
+    current = inventory(wire_name)
+    for name, short in RELEASED["actors"].items():
+        assert current["actors"].get(name) == short, name
+    for name, fields in RELEASED["messages"].items():
+        assert set(current["messages"][name]) >= set(fields), name
+    assert current["errors"] == RELEASED["errors"]
+
+
+def test_released_names_are_unique_and_importable():
+    classes = set(definitions())
+    for name in [*RELEASED["actors"], *RELEASED["messages"]]:
+        assert [cls for cls in classes if wire_name(cls) == name] == [resolve(name)]
+
+
+def test_wire_names_survive_moves_and_renames(monkeypatch):
+    for name in [*RELEASED["actors"], *RELEASED["messages"]]:
+        original, (module, _, short) = resolve(name), name.rpartition(".")
+        package, home = module.partition("._")[0], sys.modules[original.__module__]
+        moved = type("Renamed", (), {"__module__": f"{package}._folder._moved"})
+        with monkeypatch.context() as patch:
+            patch.setattr(original, "__module__", "removed")
+            patch.setattr(home, "Renamed", moved, raising=False)
+            patch.setitem(RENAMED, f"{package}.Renamed", short)
+            assert (wire_name(moved), type_name(moved), resolve(name)) == (name, short, moved)
+
+
+@pytest.mark.parametrize(("code", "fields"), RELEASED["errors"].items())
+def test_released_error_codes_decode_to_their_class(code, fields):
+    error = heard(read_told(msgspec.msgpack.encode({"code": code, "fields": fields})), "/actor", None)
+    assert type(error).__name__ == code
+    assert msgspec.msgpack.decode(pack(told(error)))["code"] == code
