@@ -1,6 +1,7 @@
 """A message arrives as it was sent, or registration or the sender rejects it and names the field."""
 
-from __future__ import annotations
+# ruff: noqa: I002
+# The `annotations` future import would disable the deferred annotations under test.
 
 import dataclasses
 import enum
@@ -399,7 +400,7 @@ def test_deferred_annotations_round_trip(load):
 def test_deferred_annotations_of_local_classes_round_trip(record):
     @record
     class Order:
-        item: Item
+        item: Item  # noqa: F821
 
     @record
     class Item:
