@@ -75,6 +75,12 @@ def describe_default(value):
     return "..."
 
 
+def requires_private_object(function):
+    """Return whether a required argument has a private type, so that applications cannot call `function`."""
+    types = " ".join(str(p.annotation) for p in inspect.signature(function).parameters.values() if p.default is p.empty)
+    return not private_class_names().isdisjoint(re.findall(r"\w+", types))
+
+
 def describe_callable(function):
     """Return the calling convention. Annotations are left out because they do not affect a running program."""
     try:
@@ -88,9 +94,8 @@ def describe_callable(function):
         ],
         "async": inspect.iscoroutinefunction(function),
     }
-    required_types = " ".join(str(p.annotation) for p in parameters if p.default is p.empty)
-    if inspect.isclass(function) and private_class_names() & set(re.findall(r"\w+", required_types)):
-        found["internal"] = True  # Applications cannot call a constructor that requires a private object.
+    if inspect.isclass(function) and requires_private_object(function):
+        found["internal"] = True
     return found
 
 
@@ -120,6 +125,8 @@ def api():
             for member in member_names(value):
                 method = getattr(value, member, None)
                 is_method = inspect.isfunction(method) or inspect.ismethod(method)
+                if is_method and issubclass(value, Actor) and requires_private_object(method):
+                    continue  # A private message handler, or a hook that only the framework calls.
                 found[f"{name}.{member}"] = describe_callable(method) if is_method else {}
         elif typing.get_origin(value) is typing.Literal:
             found[name] = {"values": list(typing.get_args(value))}
