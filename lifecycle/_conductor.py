@@ -387,11 +387,12 @@ class Conductor:
 
     def _report_blocked_loop(self, stack: tuple[str, ...]) -> None:
         """Publish a minimal report. Runs in a watchdog thread, which cannot safely walk the task tree."""
-        if self.report is None:
+        if self.report is None and self._watchdog is not None:
             self.report = ShutdownReport(
                 self.config.name,
                 reason=self.tree.deadline.reason or "signal",
                 outcome="overrun",
+                elapsed=self._watchdog.elapsed(),
                 outcomes=Outcomes(leaked=1, timed_out=1),
                 remaining=(RemainingTask("/", "the event loop is blocked", stack),),
                 annotations=("written by the shutdown watchdog; task counts are unavailable",),

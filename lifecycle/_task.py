@@ -116,7 +116,7 @@ class GroupTask(TaskRecord):
         except Exception as exc:
             outcome = self._panicked(exc)
         except BaseException as exc:
-            if not isinstance(self, TaskHandle):  # a handle has done this inside its own cancel scope
+            if not issubclass(type(self), TaskHandle):  # a handle has done this inside its own cancel scope
                 group.tree.task_cancelled(self, exc)
             cancelled, rest = split_cancelled(exc)
             if cancelled is not None and isinstance(rest, Exception):

@@ -59,6 +59,7 @@ class DeadlineWatchdog:
         self._status = status
         self._on_expiry = on_expiry
         self._deadline = inf
+        self._requested_at = inf
         self._not_before = -inf
         # Arrival times of the first two signals, according to the wakeup descriptor and to the Python handler.
         self._seen: list[float] = []
@@ -110,8 +111,13 @@ class DeadlineWatchdog:
         """Return the seconds since the first signal arrived, or 0.0 if there was none."""
         return max(0.0, time.monotonic() - self._signal_time(0))
 
+    def elapsed(self) -> float:
+        """Return the seconds since the first signal or `expire_in` call, or 0.0 if there was none."""
+        return max(self.since_signal(), time.monotonic() - self._requested_at)
+
     def expire_in(self, seconds: float) -> None:
         """Move the deadline to `seconds` from now, unless it is already earlier."""
+        self._requested_at = min(self._requested_at, time.monotonic())
         self._deadline = min(self._deadline, time.monotonic() + seconds)
         self._wake()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Protocol, final, runtime_checkable
+from typing import TYPE_CHECKING, final
 
 from ._http_request import HttpAnswer, HttpRequest, refusal
 
@@ -16,13 +16,6 @@ HttpPage = Callable[[], tuple[int, str, bytes]]
 500."""
 
 _log = logging.getLogger("tenure.transport")
-
-
-@runtime_checkable
-class _IncrementalPage(Protocol):
-    """A large page that lets other tasks run while it is rendered."""
-
-    async def render_async_(self) -> tuple[int, str, bytes]: ...
 
 
 @final
@@ -52,7 +45,9 @@ class HttpRoutes:
     @staticmethod
     async def _made_by(page: HttpPage, path: str) -> HttpAnswer:
         try:
-            status, content_type, body = await page.render_async_() if isinstance(page, _IncrementalPage) else page()
+            # A large page, such as the metrics, can let other tasks run while it is rendered.
+            render = getattr(page, "render_async_", None)
+            status, content_type, body = page() if render is None else await render()
             return HttpAnswer(status, content_type, body)
         except Exception:
             _log.exception("the page %s failed", path)

@@ -35,6 +35,7 @@ def test_blocked_process_exits_at_the_deadline_or_second_signal(tmp_path, within
     assert " in stuck" in err
     report = ShutdownReport.from_json(out)
     assert (report.outcome, report.reason, report.is_healthy()) == ("overrun", "signal", False)
+    assert report.elapsed >= 1
 
 
 def test_requested_shutdown_is_enforced_even_if_stderr_is_full():
