@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ._cell import Cell
     from ._deadlock import Edge
     from ._mailbox import Mailbox
-    from ._message import DeadReason
+    from ._message import ControlTypes, DeadReason
     from ._reply import Ask
     from ._slice import Slice
     from ._timers import Timer
@@ -143,15 +143,16 @@ class Box:
     """Whether its messages are charged to a budget: a `ChargedBox`."""
 
     __slots__ = (
-        "accepted", "cell", "closed", "control", "data", "dropped", "forgotten", "gone", "inline", "is_control", "keys",
-        "room", "slice", "spec", "times", "waiter", "waiting",
+        "accepted", "cell", "closed", "control", "data", "data_types", "dropped", "forgotten", "gone", "inline",
+        "is_control", "keys", "room", "slice", "spec", "times", "waiter", "waiting",
     )  # fmt: skip
 
-    def __init__(self, spec: Mailbox, cell: Cell, slice_: Slice, is_control: dict[type[object], bool]) -> None:
+    def __init__(self, spec: Mailbox, cell: Cell, slice_: Slice, is_control: ControlTypes) -> None:
         self.spec: Mailbox = spec
         self.cell: Cell = cell
         self.slice: Slice = slice_
-        self.is_control: dict[type[object], bool] = is_control
+        self.is_control: ControlTypes = is_control
+        self.data_types: set[type[object]] = is_control.data_types
         self.data: deque[Item] = _NO_ITEMS
         self.control: deque[Item] = _NO_ITEMS
         self.room: int = 0
@@ -188,6 +189,9 @@ class Box:
     @property
     def is_available(self) -> bool:
         """Whether a router should choose this mailbox."""
+        if len(self.data) < self.room:  # the common case, inlined: a local mailbox that is open and has space
+            cell = self.cell
+            return cell.state == "running" and not cell.failures and cell.fault is None
         return self.has_space and self.is_running
 
     # -- waking the loop

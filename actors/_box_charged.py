@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from ._box import Item, Parked
     from ._cell import Cell
     from ._mailbox import Mailbox
+    from ._message import ControlTypes
     from ._slice import Slice
 
     class Waiting(Protocol):
@@ -45,9 +46,7 @@ class ChargedBox(Box):
 
     charged: ClassVar[bool] = True
 
-    def __init__(
-        self, spec: Mailbox, budget: Budget, cell: Cell, slice_: Slice, is_control: dict[type[object], bool]
-    ) -> None:
+    def __init__(self, spec: Mailbox, budget: Budget, cell: Cell, slice_: Slice, is_control: ControlTypes) -> None:
         super().__init__(spec, cell, slice_, is_control)
         self._budget: Budget = budget
         self._size: Callable[[Any], int] | None = spec.size

@@ -134,20 +134,20 @@ class Router(Generic[M]):
     async def send(self, msg: M, /) -> None:
         """See `Ref.send`."""
         ref = self.pick(msg)
-        if self._should_wait(ref, msg):
+        if not ref.box_.is_available and self._should_wait(ref, msg):
             ref = await self.group.backpressure_.wait_for_member() or ref
         await ref.send(msg)
 
     async def ask(self, msg: Asked[M, R], /) -> R:
         """See `Ref.ask`."""
         ref = self.pick(msg)
-        if self._should_wait(ref, msg):
+        if not ref.box_.is_available and self._should_wait(ref, msg):
             ref = await self.group.backpressure_.wait_for_member() or ref
         return await ref.ask(msg)
 
     def _should_wait(self, picked: Ref[M], msg: object) -> bool:
         box = picked.box_
-        if not self._may_skip or box.is_available or box.spec.policy != "wait" or box.is_control[type(msg)]:
+        if not self._may_skip or box.spec.policy != "wait" or box.is_control[type(msg)]:
             return False
         box.cell.check_thread()
         if box.has_space or box.closed:

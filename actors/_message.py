@@ -106,8 +106,16 @@ class ControlTypes(dict[type[object], bool]):
 
     LIMIT = 4096
 
+    def __init__(self) -> None:
+        super().__init__()
+        self.data_types: set[type[object]] = set()
+        """The classes known to use the data lane. A set lookup is faster than one in a `dict` subclass."""
+
     def __missing__(self, message_type: type[object]) -> bool:
         if len(self) >= self.LIMIT:
             self.clear()
+            self.data_types.clear()
         answer = self[message_type] = is_control(message_type)
+        if not answer:
+            self.data_types.add(message_type)
         return answer

@@ -70,7 +70,7 @@ class Ref(Generic[M_contra]):
         """
         box = self.box_
         data = box.data
-        if len(data) < box.room and not box.is_control[type(msg)] and box.slice.thread == get_ident():
+        if len(data) < box.room and type(msg) in box.data_types and box.slice.thread == get_ident():
             waiter = box.waiter
             if waiter is not None:
                 reschedule(waiter)
@@ -168,7 +168,7 @@ class Ref(Generic[M_contra]):
     async def _deliver(self, ask: Ask) -> Any:
         item = (ask.message, ask.sender, ask)
         box = self.box_
-        if len(box.data) < box.room and not box.is_control[type(ask.message)]:
+        if len(box.data) < box.room and type(ask.message) in box.data_types:
             waiter = box.waiter
             if waiter is not None:
                 reschedule(waiter)
@@ -204,6 +204,8 @@ class Ref(Generic[M_contra]):
 
     async def _wait_ended(self, operation: str) -> Exit:
         cell = self.box_.cell
+        if current_cell() is None:
+            return await cell.wait_ended()
         try:
             with Wait(lambda: stop_edges(cell)):
                 return await cell.wait_ended()
