@@ -176,7 +176,7 @@ class ClassBody(Body):
     def can_resume(self, cell: Cell) -> bool:
         # One with a body of its own keeps its state in that, as a function does.
         made = cell.made
-        return made is not None and cell.begun and "__call__" not in made.hooks_
+        return made is not None and cell.has_instance and "__call__" not in made.hooks_
 
     async def end_children(self, cell: Cell, own: TaskGroup, mode: StopMode) -> None:
         end = getattr(cell.target, "end_children_", None)

@@ -36,6 +36,9 @@ if TYPE_CHECKING:
 Item: TypeAlias = "tuple[object, Cell | None, Ask | None]"
 """A message, the actor that sent it, and the ask that waits for its answer."""
 
+NO_ITEM: Item = (None, None, None)
+"""A placeholder to unpack when there is no message."""
+
 INLINE: Any = "inline"
 """Stands in an item for the sender of an ask that is handled inline: who that is, is looked up only if asked for."""
 
@@ -119,7 +122,7 @@ class Parked:
     @property
     def given_up(self) -> bool:
         """Whether the sender or asker was cancelled meanwhile."""
-        ask = self.item[2]
+        _, _, ask = self.item
         return self.gone if ask is None else ask.abandoned
 
     def abort(self, _: object) -> Abort:
@@ -232,7 +235,8 @@ class Box:
         if self.closed:
             self._refuse_closed(item)
             return True
-        if self.is_control[type(item[0])]:
+        message, _, _ = item
+        if self.is_control[type(message)]:
             self._check_control_limit()
             self._put_control(item)
             return True
@@ -314,7 +318,8 @@ class Box:
         if self.closed:
             raise ActorStopped(self.cell.path, self.cell.exit)
         if not self.offer(item):
-            if item[1] is self.cell and self.cell.must_await(current_task()):
+            _, sender, _ = item
+            if sender is self.cell and self.cell.must_await(current_task()):
                 raise self.full()  # it would wait for itself
             await self._send_when_space(item)
 
@@ -362,7 +367,8 @@ class Box:
 
     def _coalesce(self, policy: Coalesce, item: Item) -> None:
         assert self.keys is not None
-        key = key_of(policy, item[0])
+        message, _, _ = item
+        key = key_of(policy, message)
         place = self._place_of(key)
         if place >= 0:
             old = self.data[place]
@@ -393,7 +399,7 @@ class Box:
         """Under `coalesce`: note again where each key is queued, its newest message counts."""
         policy = self.spec.policy
         if isinstance(policy, Coalesce):
-            self.keys = {key_of(policy, item[0]): number for number, item in enumerate(self.data)}
+            self.keys = {key_of(policy, message): number for number, (message, _, _) in enumerate(self.data)}
             self.accepted = len(self.data)
 
     def _put_timed(self, policy: DropStale, item: Item) -> None:
@@ -454,7 +460,8 @@ class Box:
         for item in items:
             if isinstance(item, Charged):
                 item.aside = False
-            (control if isinstance(item, Notice) or self.is_control[type(item[0])] else data).append(item)
+            message, _, _ = item
+            (control if isinstance(item, Notice) or self.is_control[type(message)] else data).append(item)
         if control:
             self._control_lane().extendleft(reversed(control))
         self.data.extendleft(reversed(data))
@@ -480,8 +487,9 @@ class Box:
         """Queue the message behind the full mailbox, first come, first served. `taken` is for one from elsewhere."""
         parked = Parked(self, item)
         parked.taken = taken
-        if item[2] is not None:
-            item[2].parked = True
+        _, _, ask = item
+        if ask is not None:
+            ask.parked = True
         if self.waiting is None:
             self.waiting = deque()
         self.waiting.append(parked)
@@ -495,7 +503,7 @@ class Box:
             if parked.given_up:
                 self._count_gone(parked)
                 continue
-            ask = parked.item[2]
+            _, _, ask = parked.item
             if ask is not None:
                 ask.parked = False
             self._enqueue(parked.item)
@@ -516,7 +524,7 @@ class Box:
     def watch_space(self, notify: Callable[[], None]) -> None:
         """Call `notify` once, when there may be space, the actor has restarted or the mailbox closes."""
         # An already withdrawn send: it reserves nothing, and costs the message loop no additional check.
-        parked = Box.wait_for_room(self, (None, None, None), notify)
+        parked = Box.wait_for_room(self, NO_ITEM, notify)
         parked.gone = parked.notify_on_close = True
 
     def forget_parked(self) -> None:
@@ -548,7 +556,7 @@ class Box:
         since = iter(self.times or ())
         for item in self.data:
             time = next(since, 0.0)
-            if item[2] is not None and item[2].abandoned:
+            if is_abandoned(item):
                 self.cell.skip(item)
             else:
                 kept.append(item)
@@ -564,7 +572,8 @@ class Box:
         self.admit()
 
     def _count_gone(self, parked: Parked) -> None:
-        if parked.item[2] is not None:
+        _, _, ask = parked.item
+        if ask is not None:
             self.cell.abandoned += 1
         if parked.taken is not None:
             parked.taken()
@@ -578,13 +587,14 @@ class Box:
         self.inline = NO_HANDLERS
         waiting, self.waiting = self.waiting, None
         for parked in waiting or ():
-            if parked.item[2] is not None:
+            message, sender, ask = parked.item
+            if ask is not None:
                 self.cell.give_up(parked.item, "stopped")
             elif parked.task is not None:
                 parked.error = ActorStopped(self.cell.path, self.cell.exit)
                 parked.wake()
             elif not parked.gone:
-                self.cell.dead(parked.item[0], parked.item[1], "stopped")
+                self.cell.dead(message, sender, "stopped")
             if parked.notify_on_close:
                 parked.wake()
 
@@ -603,9 +613,10 @@ class Box:
             self.times.clear()
 
     def _refuse_closed(self, item: Item) -> None:
-        if item[2] is not None:
+        message, sender, ask = item
+        if ask is not None:
             raise ActorStopped(self.cell.path, self.cell.exit)
-        self.cell.dead(item[0], item[1], "stopped")
+        self.cell.dead(message, sender, "stopped")
 
     def _displace(self, item: Item, reason: DeadReason) -> None:
         message, sender, ask = item

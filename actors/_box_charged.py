@@ -67,7 +67,8 @@ class ChargedBox(Box):
         if self.closed:
             self._refuse_closed(item)
             return True
-        if self.is_control[type(item[0])]:
+        message, _, _ = item
+        if self.is_control[type(message)]:
             self._check_control_limit()
             self._put_control(self._charge(item, control=True))
             return True
@@ -144,7 +145,8 @@ class ChargedBox(Box):
         return _charged(item, permit)
 
     def _coalesce(self, policy: Coalesce, item: Item) -> None:
-        key = key_of(policy, item[0])
+        message, _, _ = item
+        key = key_of(policy, message)
         place = self._place_of(key)
         if place < 0:
             self._put_keyed(key, self._charge_within_limit(item))
@@ -170,8 +172,9 @@ class ChargedBox(Box):
     def _bytes(self, item: Item) -> int:
         if self._size is None:
             return 0
+        message, _, _ = item
         try:
-            return _whole(self._size(item[0]))
+            return _whole(self._size(message))
         except Exception:
             return 0
 
@@ -261,7 +264,7 @@ class ChargedBox(Box):
         self._waiter = self._first = None
         assert self.waiting
         parked = self.waiting.popleft()
-        ask = parked.item[2]
+        _, _, ask = parked.item
         if ask is not None:
             ask.parked = False
         self._enqueue(_charged(parked.item, permit))
@@ -273,14 +276,14 @@ class ChargedBox(Box):
         assert self.waiting
         parked = self.waiting.popleft()
         error = self._no_room(refusal)
-        ask = parked.item[2]
+        message, sender, ask = parked.item
         if ask is not None:
             ask.parked = False
             ask.fail(error)
         elif parked.task is not None:
             parked.error = error
         else:  # it was told in another process
-            self.cell.dead(parked.item[0], parked.item[1], "full")
+            self.cell.dead(message, sender, "full")
         parked.wake()
         self.admit()
 

@@ -1,7 +1,7 @@
 """The cell: one actor's identity, which outlives its restarts, and what may be asked of it from outside its task.
 
 The ref, the mailbox and the place in the tree belong to the cell and stay. What runs in it, life after life, is in
-`_lives`.
+`_lives`. The states and transitions are in `_cell_state`.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from itertools import chain
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -17,7 +17,8 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 from lifecycle import TaskRecord
 
 from ._asks import PendingAsks
-from ._box import INLINE, NO_HANDLERS, NONE_INLINE, Box, Notice, is_abandoned, timer_of, uncharge
+from ._box import INLINE, NO_HANDLERS, NO_ITEM, NONE_INLINE, Box, Notice, is_abandoned, timer_of, uncharge
+from ._cell_state import TRANSITIONS
 from ._errors import ActorCrashed, ActorStopped, MessageRefused, WrongThread
 from ._message import Exit
 from ._ref import Ref
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
     from ._actor import Actor
     from ._body import Body
     from ._box import Item
+    from ._cell_state import InstanceState, LoopSignal, Shortfall, StopOrigin, SupervisionState, Verdict
+    from ._cell_state import State as State
     from ._context import ActorContext
     from ._links import Links
     from ._mailbox import Mailbox
@@ -39,10 +42,6 @@ if TYPE_CHECKING:
     from ._reply import Ask, Later
     from ._supervisor import Supervisor
     from ._system import System
-
-State = Literal["starting", "running", "restarting", "stopping", "ended"]
-Verdict = Literal["clear", "restart", "resume", "forget", "end"]
-"""What comes after a life: *forget* is the supervisor's word that it was the last, *end* anybody else's."""
 
 BETWEEN_LIVES = 1_000_000
 """What an actor that waits for its restart counts as, for those who choose among several."""
@@ -54,50 +53,10 @@ class Cell(TaskRecord):
     """An actor, as the framework sees it. Application code has its `Ref` and its `ActorContext`."""
 
     __slots__ = (
-        "_context",
-        "_links",
-        "_waiters",
-        "abandoned",
-        "accepts",
-        "asks",
-        "attention",
-        "awaited",
-        "awaiting",
-        "begun",
-        "body",
-        "box",
-        "cause",
-        "early",
-        "ending",
-        "exit",
-        "explicit",
-        "failures",
-        "fault",
-        "generation",
-        "halting",
-        "handled",
-        "in_hand",
-        "inbox_ended",
-        "incomplete",
-        "interrupted",
-        "is_ready",
-        "judged",
-        "leave",
-        "node",
-        "outer",
-        "own",
-        "plain",
-        "ref",
-        "scope",
-        "since",
-        "state",
-        "supervisor",
-        "system",
-        "target",
-        "truncated",
-        "vars",
-        "verdict",
-        "wants_scope",
+        "_context", "_links", "_waiters", "abandoned", "accepts", "asks", "awaited", "awaiting", "body", "box", "cause",
+        "ending", "exit", "failures", "fault", "generation", "handled", "in_hand", "instance", "node", "outer", "own",
+        "plain", "ref", "scope", "shortfall", "signal", "since", "state", "stop_origin", "supervision", "supervisor",
+        "system", "target", "vars", "verdict",
     )  # fmt: skip
 
     kind: TaskKind = "actor"
@@ -115,14 +74,16 @@ class Cell(TaskRecord):
         self.box: Box = make_box(spec, self)
         self.ref: Ref[Any] = Ref(self.box)
         self.own: TaskGroup | None = None
-        # The present life.
+        # The state machine; see `_cell_state`.
         self.state: State = "starting"
-        self.is_ready: bool = False
-        """Whether a life has ever begun."""
-        self.begun: bool = False
-        """Whether the present life has: its object has been started, and is to be told of the end."""
-        self.early: bool = False
-        """Whether the spawner has begun the first life, before the actor's task took its first step."""
+        self.instance: InstanceState = "never_started"
+        self.ending: StopMode | None = None
+        self.stop_origin: StopOrigin | None = None
+        self.supervision: SupervisionState = "undecided"
+        self.verdict: Verdict | None = None
+        self.signal: LoopSignal | None = None
+        self.shortfall: Shortfall | None = None
+        # The current incarnation.
         self.generation: int = 0
         self.target: Actor[Any] | None = None
         self.plain: dict[type[object], Any] = {}
@@ -131,9 +92,6 @@ class Cell(TaskRecord):
         self.vars: contextvars.Context = None  # type: ignore[assignment]  # set by the task, before anything reads it
         self.scope: trio.CancelScope | None = None
         """What cancels the message in hand. A class actor has none before its first message that may await."""
-        self.wants_scope: bool = False
-        self.leave: bool = False
-        """Whether the loop is to end this life before it takes another message."""
         self.outer: int = 0
         """Nurseries that the body has open around its loop."""
         # The message in hand.
@@ -141,33 +99,65 @@ class Cell(TaskRecord):
         self.since: float = 0.0
         self.handled: int = 0
         self.abandoned: int = 0
-        self.attention: bool = False
-        self.interrupted: bool = False
         self.fault: Exception | None = None
         self.asks: PendingAsks | None = None
         # The end.
-        self.ending: StopMode | None = None
-        self.explicit: bool = False
-        self.halting: bool = False
-        self.inbox_ended: bool = False
-        """Whether the body has read its inbox to the end."""
-        self.incomplete: bool = False
-        """Whether a drain left accepted messages unprocessed."""
-        self.truncated: bool = False
-        """Whether a hook ran out of time."""
         self.failures: list[Exception] | None = None
         """What this life has failed with: its own exception, and those of children without a supervisor."""
         self.exit: Exit | None = None
-        # The word of the supervisor.
-        self.verdict: Verdict | None = None
         self.cause: Exception | None = None
-        self.judged: bool = False
-        """Whether the supervisor has decided what follows from the end of the last life."""
+        """The reason for the pending restart."""
         self._waiters: list[trio.lowlevel.Task] | None = None
         self.awaited: int = 0
         """How many tasks wait for the end, whether they wait at this moment or are about to look again."""
         self._context: ActorContext[Any] | None = None
         self._links: Links | None = None
+
+    # -- the state machine
+
+    def enter(self, state: State) -> None:
+        """Move to `state`."""
+        assert state in TRANSITIONS[self.state], f"invalid transition of {self.path}: {self.state} -> {state}"
+        self.state = state
+
+    def reset_signal(self) -> None:
+        """Prepare to enter the message loop. Only a request to leave carries over."""
+        self.signal = "leave" if self.leave else None
+
+    def end_inbox(self) -> None:
+        """Record that the body has read its inbox to the end."""
+        if self.instance == "started":
+            self.instance = "inbox_ended"
+
+    def discard_instance(self) -> None:
+        """Release the instance before a restart."""
+        self.instance = "discarded"
+        self.target = None
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the first start has succeeded."""
+        return self.instance != "never_started"
+
+    @property
+    def has_instance(self) -> bool:
+        """Whether the current instance has started and has not been discarded."""
+        return self.instance in ("started", "inbox_ended")
+
+    @property
+    def stop_requested(self) -> bool:
+        """Whether a stop, drain or kill was requested from outside the actor."""
+        return self.stop_origin == "external"
+
+    @property
+    def halting(self) -> bool:
+        """Whether the supervisor is ending this incarnation in order to restart it."""
+        return self.supervision == "halting"
+
+    @property
+    def leave(self) -> bool:
+        """Whether this incarnation must end before it takes another message."""
+        return self.supervision == "halting" or bool(self.failures)
 
     # -- what it is
 
@@ -211,7 +201,8 @@ class Cell(TaskRecord):
         if item is None:
             doing = "waiting for the end of its children" if self.waits_for_children else self.state
             return f"{doing}, {self.box.depth} queued"
-        return f"handling {type(item[0]).__qualname__} for {self.age:.3f} s, {self.box.depth} queued"
+        message, _, _ = item
+        return f"handling {type(message).__qualname__} for {self.age:.3f} s, {self.box.depth} queued"
 
     @property
     def made(self) -> Actor[Any] | None:
@@ -221,8 +212,8 @@ class Cell(TaskRecord):
     @property
     def age(self) -> float:
         """Seconds since the message in hand was taken. A plain handler notes no time: nobody else runs meanwhile."""
-        item = self.in_hand
-        if item is None or type(item[0]) in self.plain:
+        message, _, _ = self.in_hand or NO_ITEM
+        if self.in_hand is None or type(message) in self.plain:
             return 0.0
         return max(0.0, trio.current_time() - self.since)
 
@@ -237,6 +228,11 @@ class Cell(TaskRecord):
         return self.state == "restarting" and self.verdict is None
 
     @property
+    def is_restart_decided(self) -> bool:
+        """Whether the actor is carrying out the supervisor's verdict to restart or resume."""
+        return self.state == "restarting" and self.verdict in ("clear", "restart", "resume")
+
+    @property
     def is_awaited(self) -> bool:
         """Whether somebody will be told of the end: a watcher, or a task that waits for it."""
         return bool(self.awaited or self._waiters) or (self._links is not None and bool(self._links.watchers))
@@ -244,7 +240,7 @@ class Cell(TaskRecord):
     @property
     def is_draining(self) -> bool:
         """Whether a drain was requested from outside. The actor then carries out its own restarts."""
-        return self.explicit and self.ending == "drain"
+        return self.stop_requested and self.ending == "drain"
 
     def unread(self) -> Iterable[Item]:
         """Iterate over the messages in the mailbox and the stash."""
@@ -395,8 +391,8 @@ class Cell(TaskRecord):
 
     def ready(self) -> None:
         """The body has started: it takes messages from now on."""
-        self.is_ready = self.begun = True
-        self.state = "running"
+        self.instance = "started"
+        self.enter("running")
         if self.box.waiting:
             self.box.admit()  # wakes the routers that skipped this actor
         if self.supervisor is not None:
@@ -444,7 +440,8 @@ class Cell(TaskRecord):
         self.fault = exc
         self.box.wake()
         if not aside:
-            raise ActorCrashed(self.path, item[0], exc) from exc
+            message, _, _ = item
+            raise ActorCrashed(self.path, message, exc) from exc
 
     def raise_fault(self) -> None:
         """Let the loop fail with what an inline handler raised."""
@@ -459,18 +456,18 @@ class Cell(TaskRecord):
 
     def cleanup_timed_out(self, name: str) -> None:
         """Record that the hook or cleanup block `name` was cancelled by its deadline."""
-        self.truncated = True
+        self.shortfall = self.shortfall or "cleanup_timed_out"
         self.system.note_cut(self, name)
 
     def drain_failed(self, unprocessed: int) -> None:
         """Record that a drain gives up accepted messages, which makes the shutdown report unhealthy."""
-        self.incomplete = True
+        self.shortfall = "messages_left"
         self.system.log_(self, logging.ERROR, "did not finish draining (unprocessed messages: %d)", unprocessed)
 
     def child_failed(self, causes: list[Exception]) -> None:
         """A child without a supervisor has failed: so does this actor, as a Trio task would in its nursery."""
         self.failures = [*(self.failures or ()), *causes]
-        self.leave = self.attention = True
+        self.signal = "leave"
         if self.scope is not None:
             self.scope.cancel()
         self.box.wake()
@@ -488,15 +485,15 @@ class Cell(TaskRecord):
 
     def asker_gone(self, ask: Ask) -> None:
         """An ask was cancelled. Unread, it is skipped; in hand, its handler is cancelled unless it is shielded."""
-        item = self.in_hand
+        _, _, current = self.in_hand or NO_ITEM
         if self._links is not None and ask in self._links.passed_on:
             self._links.passed_on[ask]()
-        elif item is None or item[2] is not ask:
+        elif current is not ask:
             self.box.forget(ask)
             if self._links is not None:
                 self._links.ask_abandoned()
         elif self.scope is not None and self.body.may_interrupt(self, ask.message):
-            self.interrupted = self.attention = True
+            self.signal = "abandoned"
             self.system.interrupts.cancel(self.scope)
 
     def begin_ask(self, ask: Ask) -> PendingAsks | None:
@@ -532,7 +529,8 @@ class Cell(TaskRecord):
     def adopt_subclass(self, item: Item) -> bool:
         """A message of a class without a handler: let that of a base class take it, from now on."""
         self.in_hand = None
-        if self.target is None or not self.target.handlers_.adopt(type(item[0])):
+        message, _, _ = item
+        if self.target is None or not self.target.handlers_.adopt(type(message)):
             return False
         if self.system.tracer is not None or self.box.charged:
             self.bind(self.target)  # the table in use is a copy
@@ -578,22 +576,21 @@ class Cell(TaskRecord):
         if self.exit is not None:
             return None
         weaker = self.ending is not None and STRENGTH[mode] <= STRENGTH[self.ending]
-        if weaker and (self.explicit or not explicit):
+        if weaker and (self.stop_requested or not explicit):
             return None
         links = self._links
         if links is not None and in_turn and mode != "kill" and links.postpone_end(mode, explicit):
             return None
-        self.explicit = self.explicit or explicit
+        self.stop_origin = "external" if explicit else self.stop_origin or "self"
         if not weaker:
             self.ending = mode
             self.close_box()
             if mode != "drain":
                 self.box.flush("killed" if mode == "kill" else "stopped")
             if self.scope is not None and (mode == "kill" or self.body.interrupt_on_stop or self.state == "restarting"):
-                self.attention = True
-                self.interrupted = False
+                self.signal = "leave"
                 self.scope.cancel()
-        if self.explicit:
+        if self.stop_requested:
             self.decide("end")
             self.changed()
         self.box.wake()
@@ -605,8 +602,8 @@ class Cell(TaskRecord):
 
     def reopen(self) -> None:
         """The supervisor starts the actor again: the end that it asked for itself is done."""
-        if not self.explicit and self.ending is not None:
-            self.ending = None
+        if not self.stop_requested and self.ending is not None:
+            self.ending = self.stop_origin = None
             self.box.reopen()
 
     def decide(self, verdict: Verdict, cause: Exception | None = None) -> None:
@@ -622,30 +619,32 @@ class Cell(TaskRecord):
         as it is."""
         if self.waits:
             self.decide("clear", cause)
-        elif self.exit is None:
+        elif self.state in ("starting", "running") or self.is_restart_decided:
             self.cause = cause
-            self.halting = self.leave = self.attention = True
+            self.supervision = "halting"
+            self.signal = self.signal or "leave"
             self.box.inline = NO_HANDLERS
             self.box.wake()
 
     def halt_now(self) -> None:
         """End the present life by cancelling the message in hand."""
         if self.halting and self.scope is not None:
-            self.interrupted = False
+            self.signal = "leave"
             self.scope.cancel()
 
     def drop_in_hand(self, cause: Exception | None = None) -> None:
         """The message in hand was cancelled; by a restart, if there is a `cause` for that."""
         item, self.in_hand = self.in_hand, None
-        if item is not None and item[1] is not INLINE:
-            if cause is not None and item[2] is not None:
-                item[2].fail(ActorCrashed(self.path, item[0], cause))
+        message, sender, ask = item or NO_ITEM
+        if item is not None and sender is not INLINE:
+            if cause is not None and ask is not None:
+                ask.fail(ActorCrashed(self.path, message, cause))
             self.give_up(item, "killed")
 
     @property
     def is_leaving(self) -> bool:
         """Whether the actor will never take messages again. One that has only stopped itself may be started again."""
-        return self.exit is not None or (self.box.closed and (self.explicit or self.supervisor is None))
+        return self.exit is not None or (self.box.closed and (self.stop_requested or self.supervisor is None))
 
     def close_box(self) -> None:
         """Take nothing more."""

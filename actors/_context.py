@@ -99,9 +99,9 @@ class ActorContext(Spawner, Generic[M_contra]):
         item = self.cell_.in_hand
         if item is None:
             return inf
-        if item[1] is INLINE:
+        _, sender, ask = item
+        if sender is INLINE:
             return trio.current_effective_deadline()
-        ask = item[2]
         return inf if ask is None else ask.deadline()
 
     @property

@@ -9,6 +9,7 @@ If it does not, an asker records its deadline before it suspends, and later chan
 
 from __future__ import annotations
 
+from contextlib import suppress
 from math import inf
 
 import trio
@@ -32,11 +33,10 @@ def record_deadline(task: trio.lowlevel.Task) -> None:
 
 def can_read_deadlines() -> bool:
     """Return whether the private attributes exist and agree with Trio's public API."""
-    with trio.CancelScope(deadline=trio.current_time() + 60, shield=True), trio.CancelScope():  # noqa: ASYNC100
-        try:
-            return _read_cancel_scopes(trio.lowlevel.current_task()) == trio.current_effective_deadline()
-        except (AttributeError, TypeError):
-            return False
+    scope = trio.CancelScope(deadline=trio.current_time() + 60, shield=True)
+    with scope, suppress(AttributeError, TypeError):
+        return _read_cancel_scopes(trio.lowlevel.current_task()) == trio.current_effective_deadline()
+    return False
 
 
 def _read_cancel_scopes(task: trio.lowlevel.Task) -> float:

@@ -9,6 +9,7 @@ import attrs
 
 from lifecycle import task_stack
 
+from ._box import NO_ITEM
 from ._cell import Cell
 
 if TYPE_CHECKING:
@@ -122,6 +123,7 @@ def body_name(cell: Cell) -> str:
 def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> ActorDump:
     """One actor. Its stack takes by far the most time."""
     item = cell.in_hand
+    message, _, _ = item or NO_ITEM
     busy = cell.box.waiter is None and cell.task is not None
     crash = None if cell.linked is None else cell.linked.crash
     return ActorDump(
@@ -134,7 +136,7 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
         capacity=cell.box.spec.limit,
         handled=cell.handled,
         abandoned=cell.abandoned,
-        message=None if item is None else type(item[0]).__qualname__,
+        message=None if item is None else type(message).__qualname__,
         age=cell.age,
         error=None if crash is None else crash.problem,
         stack=_stack(cell) if stack and busy and not cell.waits else (),

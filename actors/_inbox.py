@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Generic, Self, TypeVar, final
 import trio
 from trio.lowlevel import checkpoint
 
-from ._box import Charged, uncharge
+from ._box import NO_ITEM, Charged, uncharge
 from ._errors import AlreadyReplied, NoReply, NotInHand
 from ._loop import serve
 from ._reply import Later
@@ -62,7 +62,7 @@ class Inbox(Generic[M_co]):
             cell.ready()
         slice_ = box.slice
         while True:
-            if cell.halting:
+            if cell.supervision == "halting":
                 raise StopAsyncIteration
             if self._left <= 0 or slice_.clock() >= self._end or not (box.data or box.control):
                 assert cell.task is not None
@@ -70,7 +70,7 @@ class Inbox(Generic[M_co]):
                 if box.data or box.control:
                     await checkpoint()
                 elif cell.ending is not None:
-                    cell.inbox_ended = True
+                    cell.end_inbox()
                     raise StopAsyncIteration
                 else:
                     await box.park()
@@ -81,8 +81,7 @@ class Inbox(Generic[M_co]):
             if item is None:
                 continue
             self._left -= 1
-            message: M_co = item[0]  # type: ignore[assignment]  # pyright: ignore[reportAssignmentType]  # as the refs say
-            ask = item[2]
+            message, _, ask = item
             if ask is not None and ask.abandoned:
                 cell.skip(item)
             elif cell.accepts is not None and not isinstance(message, cell.accepts):
@@ -92,7 +91,7 @@ class Inbox(Generic[M_co]):
                 cell.hand_out()
                 self._answered = False
                 self._taken = True
-                return message
+                return message  # type: ignore[return-value]  # pyright: ignore[reportReturnType]  # typed by the ref
 
     def ready(self) -> None:
         """Say that the actor has started: for a body that waits for something else before it reads its inbox. Sync;
@@ -113,9 +112,9 @@ class Inbox(Generic[M_co]):
         cell.handled += 1
         item, cell.in_hand = cell.in_hand, None
         if item is not None:
-            ask = item[2]
+            message, _, ask = item
             if ask is not None and not ask.done:
-                ask.fail(NoReply(cell.path, item[0]))
+                ask.fail(NoReply(cell.path, message))
             if item.__class__ is Charged:
                 uncharge(item)
 
@@ -155,9 +154,10 @@ class Inbox(Generic[M_co]):
 
     def _in_hand(self, msg: object) -> Ask | None:
         item = self._cell.in_hand
-        if item is None or item[0] is not msg:
+        message, _, ask = item or NO_ITEM
+        if item is None or message is not msg:
             raise NotInHand(self._cell.path, type(msg))
-        return item[2]
+        return ask
 
     async def serve_(self, actor: Actor[M_co]) -> None:
         """Handle the messages with the methods of `actor` until the end. `Actor.__call__` is this."""

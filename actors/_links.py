@@ -14,7 +14,7 @@ import trio
 from trio.lowlevel import current_task
 
 from ._actor import Actor
-from ._box import INLINE, Charged, Notice, is_abandoned, uncharge
+from ._box import INLINE, NO_ITEM, Charged, Notice, is_abandoned, uncharge
 from ._cell import STRENGTH
 from ._current import CURRENT
 from ._errors import (
@@ -135,10 +135,11 @@ class Links:
     def _take_in_hand(self, message: object) -> Item:
         cell = self._cell
         item = cell.in_hand
-        if item is None or (message is not None and item[0] is not message):
+        current, sender, _ = item or NO_ITEM
+        if item is None or (message is not None and current is not message):
             raise NotInHand(cell.path, type(message))
         cell.in_hand = None
-        if item[1] is INLINE:
+        if sender is INLINE:
             cell.handled += 1  # the loop counts those that it has taken itself
         return item
 
@@ -162,9 +163,10 @@ class Links:
         if len(self._stash) >= limit:
             raise StashFull(cell.path, limit)
         item = self._take_in_hand(None)
-        if item[1] is INLINE:
+        message, sender, _ = item
+        if sender is INLINE:
             ask = self._ask_of(item)
-            item = (item[0], ask.sender, ask)
+            item = (message, ask.sender, ask)
         elif isinstance(item, Charged):
             item.aside = True
         self._stash.append(item)
@@ -213,7 +215,7 @@ class Links:
 
     def sender_of(self, item: Item) -> Cell | None:
         """The actor that sent the message in hand."""
-        sender = item[1]
+        _, sender, _ = item
         return current_task().context.get(CURRENT) if sender is INLINE else sender
 
     # -- behaviours

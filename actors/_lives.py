@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from lifecycle import Outcome, StopMode
 
     from ._actor import Actor
-    from ._cell import Cell, Verdict
+    from ._cell import Cell
+    from ._cell_state import Verdict
     from ._supervisor import Supervisor
 
 EXITS = {"drain": Exit("drained"), "stop": Exit("stopped"), "kill": Exit("killed")}
@@ -54,7 +55,7 @@ async def _lives(cell: Cell) -> Exit:
         supervisor = cell.supervisor
         if supervisor is None or not cell.is_ready:
             return exit_
-        if cell.explicit:
+        if cell.stop_requested:
             verdict, exit_ = await _while_draining(cell, supervisor, exit_)
         else:
             verdict, exit_ = await _between(cell, supervisor, exit_)
@@ -66,32 +67,32 @@ async def _lives(cell: Cell) -> Exit:
 
 def begin(cell: Cell) -> None:
     """Make what a fresh life starts with: the object of a class actor. Sync; raises what the factory raises."""
-    cell.begun = False
     cell.generation += 1
     cell.body.begin(cell)
 
 
 async def _life(cell: Cell, fresh: bool) -> Exit:
     """Run the body until it ends. Returns how; raises only what must leave the task."""
-    cell.judged = cell.inbox_ended = False
-    early, cell.early = cell.early, False
-    if not early:
-        cell.state = "starting"
+    if cell.supervision == "decided":
+        cell.supervision = "undecided"
+    if cell.state == "restarting":
+        cell.enter("starting")
+    needs_scope = False
     try:
-        if fresh and not early:
+        if fresh and cell.target is None:  # otherwise the spawner has created the instance
             cell.failures = None
             begin(cell)
             if cell.system.census is not None:
                 cell.system.census.begun(cell)
-        elif not early and cell.target is not None:
+        elif not fresh and cell.target is not None:
             cell.bind(cell.target)  # resumed: the crash has switched inline dispatch off
         while True:
-            cell.attention = cell.interrupted = False
-            cell.leave = cell.halting or bool(cell.failures)
-            if not cell.wants_scope and not cell.body.may_await_at_once(cell, fresh):
+            cell.reset_signal()
+            if not needs_scope and not cell.body.may_await_at_once(cell, fresh):
                 if cell.ending != "kill":
                     await cell.body.run(cell, fresh)
-                if not cell.wants_scope:
+                needs_scope = cell.signal == "needs_scope"
+                if not needs_scope:
                     return _returned(cell)
                 fresh = False
                 continue
@@ -106,7 +107,7 @@ async def _life(cell: Cell, fresh: bool) -> Exit:
             cell.raise_fault()
             if cell.failures:
                 return cell.fell()
-            if cell.ending == "kill" or not cell.interrupted:  # told to end, or halted by force
+            if cell.ending == "kill" or cell.signal != "abandoned":  # told to end, or halted by force
                 cell.drop_in_hand(cell.cause if cell.halting and cell.ending is None else None)
                 return _returned(cell)
             fresh = False
@@ -134,15 +135,16 @@ def _returned(cell: Cell) -> Exit:
     if item is not None:  # a function actor left its loop in the middle of a message
         cell.handled += 1
         uncharge(item)
-        if item[2] is not None:
-            item[2].fail(NoReply(cell.path, item[0]))
+        message, _, ask = item
+        if ask is not None:
+            ask.fail(NoReply(cell.path, message))
     if cell.failures:
         return cell.fell()
     if cell.ending is not None:
         return EXITS[cell.ending]
     if cell.halting:
         return EXITS["stop"]
-    if not cell.begun:
+    if not cell.has_instance:
         raise EndedBeforeReady(cell.path)
     return FINISHED
 
@@ -153,11 +155,11 @@ async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Ver
         exit_ = await _end_old_children(cell, exit_)
     supervisor_knows = cell.halting
     reported = 0
-    while not cell.explicit and not supervisor.is_draining_:
+    while not cell.stop_requested and not supervisor.is_draining_:
         reported = len(cell.failures or ())
         verdict = _halted(cell)
         if verdict is None:
-            cell.state = "restarting"
+            cell.enter("restarting")
             cell.verdict = None
             if not supervisor_knows:
                 supervisor_knows = True
@@ -165,7 +167,7 @@ async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Ver
             verdict = await cell.wait_verdict()
         if verdict == "forget":
             return "end", exit_
-        if verdict == "end" or (cell.explicit and not cell.is_draining):
+        if verdict == "end" or (cell.stop_requested and not cell.is_draining):
             break
         if verdict == "resume":
             cell.failures = (cell.failures or [])[reported:]
@@ -177,7 +179,7 @@ async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Ver
             return "restart", exit_
     if await _must_restart_to_drain(cell, exit_):
         return await _restart_to_drain(cell, supervisor, exit_)
-    if cell.ending is None or not cell.judged:
+    if cell.ending is None or cell.supervision != "decided":
         return "end", exit_  # a failure that nobody has decided about stays what it is
     cell.failures = (cell.failures or [])[reported:]
     return "end", EXITS[cell.ending]
@@ -187,16 +189,15 @@ def _halted(cell: Cell) -> Verdict | None:
     """Whether the supervisor itself has ended the life, in order to restart the child with others."""
     if not cell.halting:
         return None
-    cell.halting = False
-    cell.judged = True
-    cell.state = "restarting"
+    cell.supervision = "decided"
+    cell.enter("restarting")
     cell.verdict = "clear"
     return "clear"
 
 
 async def _while_draining(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
     """Decide what follows an incarnation that ended after a request to stop."""
-    if not cell.is_draining or (cell.inbox_ended and not cell.backlog()):
+    if not cell.is_draining or (cell.instance == "inbox_ended" and not cell.backlog()):
         return "end", exit_  # a restart could only hide a failure of the final cleanup
     if exit_.failed or (cell.halting and cell.backlog()):
         _detach(cell, exit_)
@@ -206,22 +207,21 @@ async def _while_draining(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tu
 
 def _detach(cell: Cell, exit_: Exit) -> None:
     """Stop waiting for the supervisor, which processes no messages during a shutdown."""
-    cell.state = "restarting"
+    if cell.halting:
+        cell.supervision = "decided" if cell.is_restart_decided or not exit_.failed else "undecided"
+    cell.enter("restarting")
     cell.verdict = "end"
     cell.box.inline = NO_HANDLERS
-    if cell.halting:
-        cell.halting = False
-        cell.judged = cell.judged or not exit_.failed
     cell.changed()
 
 
 async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
     """Return whether an actor that is down has work left. Waits as long as draining siblings may still send some."""
     _detach(cell, exit_)
-    while not cell.explicit or cell.is_draining:
+    while not cell.stop_requested or cell.is_draining:
         if cell.backlog() or cell.links.restart_waiters or (cell.box.waiting and not cell.box.has_space):
             return True
-        if cell.explicit:
+        if cell.stop_requested:
             break
         await cell.box.park()
     return False
@@ -229,7 +229,7 @@ async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
 
 async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
     """Restart or resume the actor without its siblings, if the strategy and the shutdown deadline allow it."""
-    if not cell.judged:
+    if cell.supervision != "decided":
         verdict = supervisor.while_draining(cell, exit_)
         if verdict == "resume":
             cell.failures = None
@@ -252,7 +252,7 @@ async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> 
 
 
 def _drain_overruled(cell: Cell) -> bool:
-    return cell.explicit and cell.ending != "drain"
+    return cell.stop_requested and cell.ending != "drain"
 
 
 def _check_drained(cell: Cell, exit_: Exit) -> Exit:
@@ -286,16 +286,15 @@ async def _clear(cell: Cell, exit_: Exit) -> Exit:
     cause = cell.cause if exit_.cause is None else exit_.cause
     if cell.linked is not None:
         cell.linked.end_life(Exit("failed", cause))
-    if made is not None and cell.begun:
+    if made is not None and cell.has_instance:
         await _hook(cell, made, "restarting", cause)
-    cell.begun = False
-    cell.target = None
+    cell.discard_instance()
     return exit_
 
 
 async def _finish(cell: Cell, exit_: Exit) -> Exit:
     """What follows the last life, also when the task is being cancelled: children, then the actor's own clean-up."""
-    cell.state = "stopping"
+    cell.enter("stopping")
     exit_ = _check_drained(cell, exit_)
     cell.close_box()
     cell.drop_in_hand()
@@ -310,11 +309,11 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
     finally:
         exit_ = cell.exit_with_failures(exit_)
         made = cell.made
-        if made is not None and cell.begun:
+        if made is not None and cell.has_instance:
             failure = await _hook(cell, made, "stopping", exit_)  # noqa: ASYNC102 (shielded in there)
             if failure is not None:
                 cell.failures = [*(cell.failures or ()), failure]
-                cell.judged = False  # the supervisor has only decided about an earlier failure
+                cell.supervision = "undecided"  # the supervisor has only decided about an earlier failure
     return exit_
 
 
@@ -357,7 +356,7 @@ def _ended(cell: Cell, exit_: Exit, cut: bool) -> None:
     if exit_.failed and cell.supervisor is not None and cell.is_ready and not cell.is_awaited:
         cell.system.failed_unseen(cell, exit_)
     cell.exit = exit_
-    cell.state = "ended"
+    cell.enter("ended")
     cell.target = cell.cause = None
     cell.node.forget(cell)
     if cell.system.census is not None:
@@ -368,7 +367,7 @@ def _ended(cell: Cell, exit_: Exit, cut: bool) -> None:
         cell.supervisor.child_gone(cell)
     elif cell.failures and cell.is_ready:
         cell.node.child_failed(cell.failures)
-    cancelled = cut or cell.truncated or exit_.kind == "killed"
+    cancelled = cut or cell.shortfall == "cleanup_timed_out" or exit_.kind == "killed"
     late = cancelled and cell.group.deadline.is_past_work(trio.current_time())
     if not late and cell.system.group.stop_requested:
         late = trio.current_time() > cell.system.deadline.end  # a blocking call delays the cancellation too
@@ -383,9 +382,9 @@ def _outcome(cell: Cell, exit_: Exit, late: bool) -> Outcome:
             # Below an actor it is this that has failed, and its supervisor, if it has one, that decides.
             return "panicked" if cell.node.cell is None else "completed"
         # Nobody decides about a failure at the end.
-        return "completed" if cell.judged and not cell.incomplete else "failed"
-    if cell.incomplete:
+        return "completed" if cell.supervision == "decided" and cell.shortfall != "messages_left" else "failed"
+    if cell.shortfall == "messages_left":
         return "failed"
-    if late or cell.truncated:
+    if late or cell.shortfall == "cleanup_timed_out":
         return "aborted"
     return "cancelled" if exit_.kind == "killed" else "completed"

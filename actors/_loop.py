@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 async def serve(cell: Cell) -> None:
     """Handle messages until the actor has been told to end and the mailbox has nothing more for it.
 
-    Returns early where the life is to end (`leave`), and before the first message that may await (`wants_scope`).
+    Returns early where the life is to end (`leave`), and before the first message that may await (`needs_scope`).
     """
     box = cell.box
     slice_ = box.slice
@@ -29,18 +29,19 @@ async def serve(cell: Cell) -> None:
     task = current_task()
     item: Item | None
     cell.started_loop()
-    while not cell.leave:
+    while cell.signal != "leave":
         if box.data or box.control:
             await checkpoint()
         elif cell.ending is not None:
-            cell.inbox_ended = True
+            cell.end_inbox()
             return
         else:
             box.waiter = task
             await wait_task_rescheduled(box.abort_park)
             if cell.fault is not None:
                 cell.raise_fault()
-        if cell.leave:
+        # Other tasks ran during the wait, which the type checkers do not know.
+        if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
             return
         slice_.left = left = slice_.messages
         slice_.end = end = clock() + slice_.seconds
@@ -81,7 +82,7 @@ async def serve(cell: Cell) -> None:
                         cell.refuse(item)
                     break
                 if cell.scope is None:
-                    cell.wants_scope = True
+                    cell.signal = "needs_scope"
                     cell.in_hand = None
                     box.put_first(item)
                     return
@@ -89,7 +90,7 @@ async def serve(cell: Cell) -> None:
                 value = await handler(cell.target, message)
                 if ask is not None and cell.in_hand is item:
                     ask.settle(value)
-                if cell.attention:  # halted, interrupted or told to stop meanwhile
+                if cell.signal is not None:  # halted, interrupted or told to stop meanwhile
                     cell.handled += 1
                     break
             cell.handled += 1

@@ -61,7 +61,6 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
     except Exception as exc:
         cell.system.count_crash(cell, exc)
         raise StartFailed(cell.path, exc) from exc
-    cell.early = True
     _enter_tree(cell, needs, group)
     if not cell.body.may_await_at_once(cell, fresh=True):
         cell.ready()
@@ -72,7 +71,7 @@ def _enter_tree(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
         declare_needs(cell, tuple(ref.box_.cell for ref in needs))
     cell.node.take(cell)
     group.adopt(cell, run, cell)
-    if cell.early and cell.system.census is not None:
+    if cell.generation and cell.system.census is not None:
         cell.system.census.begun(cell)
 
 

@@ -60,7 +60,7 @@ class Supervision:
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         supervisor = self._supervisor
-        if supervisor is None or not self._cell.begun:
+        if supervisor is None or not self._cell.has_instance:
             raise ActorStopped(self._cell.path, self._cell.exit)
         return await supervisor.start_child(child)
 

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 
     from lifecycle import StopMode
 
-    from ._cell import Cell, Verdict
+    from ._cell import Cell
+    from ._cell_state import Verdict
     from ._child import AnyChild
     from ._message import Exit
     from ._ref import Ref
@@ -168,7 +169,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             case Resume():
                 return "resume"
             case Forget():
-                cell.judged = True
+                cell.supervision = "decided"
                 return "end"
             case Escalate() | GiveUp():
                 return "end"
@@ -224,7 +225,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def _decide(self, cell: Cell, exit_: Exit) -> None:
         decision = self._consult_policy(cell, exit_)
-        cell.judged = True
+        cell.supervision = "decided"
         cause = exit_.cause if isinstance(exit_.cause, Exception) else ChildEnded(cell.name)
         match decision:
             case Restart(halt=(), delay=delay):
@@ -318,7 +319,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         cell.halt_now()
         await cell.wait_halted()
         if cell.waits:
-            cell.judged = True
+            cell.supervision = "decided"
 
     def _begin_restart(self, due: RestartDue) -> None:
         for cell in list(due.cells):
@@ -330,7 +331,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def _start_rest(self) -> None:
         """Start what is left of a group, each child when the one before runs."""
-        while self._rest and (self._stuck is None or self._stuck.judged or not self._stuck.waits):
+        while self._rest and (self._stuck is None or self._stuck.supervision == "decided" or not self._stuck.waits):
             cell, cause = self._rest.popitem(last=False)
             cell.decide("restart", cause)
             # One that fails again says so in a message of its own; the others go on after the decision about that.
