@@ -115,11 +115,11 @@ class Home:
 
     def find(self, session: Session, frame: Frame) -> None:
         """Tell the address of an exported actor."""
+        asked = _read_find(frame.meta)
         try:
-            asked = _read_find(frame.meta)
             entry = self.directory.found(asked.name)
             check_made_from(entry.cell, asked.specimen)
-        except (ActorError, msgspec.MsgspecError) as error:
+        except ActorError as error:
             session.refuse(frame.id, error)
             return
         session.known_there.add(entry.address)
@@ -152,11 +152,11 @@ class Home:
     def spawn(self, session: Session, frame: Frame) -> None:
         """Start an actor, and tell its address when it is ready."""
         assert self._nursery is not None
-        self._nursery.start_soon(self._spawn, session, frame)
+        # Decode here, where an invalid frame counts against the link. In the task it would crash the node.
+        self._nursery.start_soon(self._spawn, session, frame, _read_spawn(frame.meta))
 
-    async def _spawn(self, session: Session, frame: Frame) -> None:
+    async def _spawn(self, session: Session, frame: Frame, asked: Spawn) -> None:
         try:
-            asked = _read_spawn(frame.meta)
             self.may(session, "spawn")
             recipe = self._recipe(asked.body, asked.import_path)
             args = recipe.unpack(asked.arguments, self.vocabulary.messages)

@@ -233,6 +233,7 @@ class RemoteAsk(Ask):
     __slots__ = ("_gone", "_until", "session")
 
     done: bool
+    _gone: bool
 
     def __init__(self, message: object, sender: Cell | None, cell: Cell, session: Session, serial: int, until: float):
         super().__init__(message, sender, cell)

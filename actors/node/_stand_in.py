@@ -85,6 +85,8 @@ class StandIn(Actor[Any]):
 
     def _follow(self, exit_: Exit | None, failure: Exception | None) -> Exception | None:
         """The actor there has ended so, and the one here is to end in the same way. Returns what it fails with."""
+        if self._told == "drain" and not self.errands:
+            self.cell.end_inbox()  # Only cleanup was left. A restart would hide its failure.
         if exit_ is None or exit_.kind == "lost":
             if failure is None and exit_ is not None:
                 failure = self.loss(exit_)

@@ -2,6 +2,7 @@
 
 tests/formats/wire-names-1 is the output for version 0.1.0. Keep this file compatible with that version.
 """
+
 from __future__ import annotations
 
 import dataclasses

@@ -1,4 +1,5 @@
 """Remoting hides no failure, leaves no caller waiting forever, and retains no stopped actor."""
+
 from __future__ import annotations
 
 import fcntl
@@ -145,6 +146,36 @@ async def test_result_of_a_tell_through_a_proxy_is_ignored(autojump_clock):
         ref.tell(Note(1))
         assert (await ref.drain()).kind == "drained"
         assert letters(pair.here) == []
+
+
+async def fails_to_flush(inbox: Inbox[Note]):
+    if [message async for message in inbox]:
+        raise OSError("disk full")
+
+
+async def test_failed_cleanup_of_a_remote_actor_is_not_reported_as_drained(autojump_clock):
+    async with open_pair(b_grants=MAY_SPAWN, unread_failures=True, unhealthy=True) as pair:
+        pair.b.allow(fails_to_flush)
+        child = Child(pair.a.remote(fails_to_flush, at="b"), name="writer", restart="transient")
+        ref = (await pair.here.supervise(one_for_one(), child)).child("writer", fails_to_flush)
+        ref.tell(Note(1))
+        assert "disk full" in str((await ref.drain()).cause)
+    assert not pair.here.report.is_healthy()
+
+
+async def replies_late(inbox: Inbox[Ask]):
+    async for message in inbox:
+        await trio.sleep(5)
+        inbox.reply(message, 1)
+
+
+async def test_late_remote_reply_is_counted(autojump_clock):
+    async with open_pair() as pair:
+        _, ref = await exported(pair, replies_late)
+        with trio.move_on_after(1):
+            await ref.ask(Ask(1))
+        await trio.sleep(10)
+        assert pair.there.late_replies == 1
 
 
 async def test_undefined_reply_or_parameter_type_is_named(autojump_clock):

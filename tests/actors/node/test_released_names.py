@@ -1,4 +1,5 @@
 """Tenure's own classes keep their released wire names. After renaming one, add it to `RENAMED`."""
+
 from __future__ import annotations
 
 import json
