@@ -96,7 +96,8 @@ def _described(parser: Parser) -> Callable[..., None]:
         names = tuple(action.option_strings) or None
         about = Parameter(name=names, help=explained(action), negative=())
         where = inspect.Parameter.KEYWORD_ONLY if names else inspect.Parameter.POSITIONAL_ONLY
-        parameters.append(inspect.Parameter(action.dest, where, default=None, annotation=Annotated[kind, about]))
+        name = f"{action.dest}_{len(parameters)}" if names else action.dest  # options may share a destination
+        parameters.append(inspect.Parameter(name, where, default=None, annotation=Annotated[kind, about]))
     parameters.sort(key=lambda each: each.kind)
     function.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     function.__annotations__ = {each.name: each.annotation for each in parameters}

@@ -104,16 +104,13 @@ class TopologyDiffers(TubesError):
     wanted: object
 
     def __str__(self) -> str:
-        if self.what == "slots":
-            directory = shlex.quote(str(self.file.parent))
-            return (
-                f"{str(self.file)!r} has slots {self.found}, but slots {self.wanted} was requested; nothing was "
-                f"changed. Start with --slots {self.found}, or change the count with `tenure tubes export {directory} "
-                f"jobs.jsonl`, then `tenure tubes import jobs.jsonl -b NEW --slots {self.wanted}`"
-            )
+        text = f"{str(self.file)!r} has {self.what} {self.found} (expected {self.wanted}); nothing was changed"
+        if self.what != "slots":
+            return text
+        directory = shlex.quote(str(self.file.parent))
         return (
-            f"{str(self.file)!r} has {self.what} {self.found}, and {self.what} {self.wanted} is wanted: the jobs that "
-            "are stored can only be served as they were placed; nothing was changed"
+            f"{text}. Start with --slots {self.found}, or change the count with `tenure tubes export {directory} "
+            f"jobs.jsonl`, then `tenure tubes import jobs.jsonl -b NEW --slots {self.wanted}`"
         )
 
 

@@ -90,13 +90,14 @@ class Frontend(Actor[Connect]):
             try:
                 await self._welcome(await self._next_connection(listener))
             except BlockingIOError:
-                pass  # another frontend process took the client, or the listener was closed
+                continue  # another frontend process took the client, or the listener was closed
             except (OSError, StartFailed) as error:
                 self._warn("Cannot accept a connection on %s: %s. Retrying.", address, error)
                 delay = policy.failed(error.errno if isinstance(error, OSError) else None)
-                await trio.sleep(RETRY_INTERVAL if delay is None else delay)
             else:
                 policy.accepted()
+                continue
+            await trio.sleep(RETRY_INTERVAL if delay is None else delay)
 
     async def _next_connection(self, listener: socket.socket) -> Wire:
         """Take a connection permit and accept a client. Returns the permit on failure."""

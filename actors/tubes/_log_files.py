@@ -15,7 +15,7 @@ import attrs
 from ._log_records import END_SIZE, FLOOR_SIZE, HEADER_SIZE, LogHeader
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import MutableSequence, Sequence
     from pathlib import Path
 
     from lifecycle import FileLayer, OpenFile
@@ -24,6 +24,9 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("tenure.tubes")
 
+MAX_OPEN_AHEAD: Final = 4
+"""Preallocated files that stay open. Their number grows with the backlog, which reserves space for its deletions."""
+
 _NO_DESCRIPTORS: Final = (errno.EMFILE, errno.ENFILE)
 _ZEROS: Final = bytes(1 << 18)
 _NAME: Final = re.compile(r"log\.([1-9][0-9]{0,18})")
@@ -31,12 +34,14 @@ _NAME: Final = re.compile(r"log\.([1-9][0-9]{0,18})")
 
 @final
 class LogFile:
-    """One file of a log, open."""
+    """One file of a log."""
 
-    __slots__ = ("file", "ids", "is_done", "is_ended", "number", "seed", "size", "synced", "used")
+    __slots__ = ("file", "ids", "is_done", "is_ended", "number", "reopen", "seed", "size", "synced", "used")
 
     def __init__(self, file: OpenFile, number: int, seed: int, size: int, used: int = HEADER_SIZE) -> None:
         self.file: OpenFile = file
+        self.reopen: FileLayer | None = None
+        """Set while `file` is closed to save a descriptor: the layer that opens it again."""
         self.number: int = number
         self.seed: int = seed
         self.size: int = size
@@ -54,6 +59,12 @@ class LogFile:
 
     def __repr__(self) -> str:
         return f"<LogFile {self.number}, {self.used} of {self.size} bytes>"
+
+    def open(self) -> None:
+        """Reopen a file that `LogDirectory.add_ahead` has closed. Blocking."""
+        if self.reopen is not None:
+            self.file = self.reopen.open(self.file.path, write=True)
+            self.reopen = None
 
     @property
     def room(self) -> int:
@@ -77,12 +88,16 @@ def write_chunks(chunks: Sequence[Chunk], sync: bool) -> None:
     begun; the last one only if that is wanted."""
     for chunk in chunks:
         data = b"".join(chunk.parts)
+        was_closed = chunk.log.reopen is not None
+        chunk.log.open()
         file = chunk.log.file
         file.write(data, chunk.start)
         if chunk.is_end:
             file.truncate(chunk.start + len(data))
         if chunk.is_end or (sync and chunk is chunks[-1]):
             file.sync(data_only=True)
+        if chunk.is_end and was_closed:  # one group may fill many files
+            file.close()
 
 
 def sync_file(log: LogFile) -> None:
@@ -142,6 +157,13 @@ class LogDirectory:
                 return None
             raise
         return LogFile(file, number, seed, size)
+
+    def add_ahead(self, ahead: MutableSequence[LogFile], log: LogFile) -> None:
+        """Append a preallocated, synced file, and close it until it is needed if enough others precede it."""
+        if len(ahead) >= MAX_OPEN_AHEAD:
+            log.file.close()
+            log.reopen = self.files
+        ahead.append(log)
 
     def remove(self, number: int) -> None:
         """Remove a file that nobody needs. One after the other: a power cut leaves no gap between two others."""

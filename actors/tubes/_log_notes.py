@@ -81,7 +81,7 @@ class Notes:
         """Bytes of the records that all jobs would have if each were written once."""
         self._offset = offset
         self._count = len(replay.jobs)
-        self._widest = max((one.size for one in (*self.used, *self.ahead)), default=0)
+        self._widest = max((one.size for one in self.used), default=0)
         self._chunks: list[Chunk] = []
         self._current: LogFile | None = None
         self._seed = self._number = self._left = 0
@@ -213,12 +213,6 @@ class Notes:
         """Says that all is on the disk, when nothing more will be noted; None if there is no room for it."""
         return self._chunk(is_end=False) if self._first else None
 
-    def add(self, file: LogFile) -> None:
-        """Take on a preallocated file. The space to compact it is reserved now, while new jobs can still be refused."""
-        self.ahead.append(file)
-        self._widest = max(self._widest, file.size)
-        self.recount()
-
     def recount(self) -> None:
         """Files were made or removed."""
         self._free = min(self._left, self.margin())
@@ -306,3 +300,4 @@ class Notes:
     def _go_on_in(self, file: LogFile, left: int) -> None:
         self._current = file
         self._seed, self._number, self._ids, self._left = file.seed, file.number, file.ids, left
+        self._widest = max(self._widest, file.size)

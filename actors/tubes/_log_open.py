@@ -18,7 +18,7 @@ from ._log_settings import LEAST_FILE
 from ._saved import in_order
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
     from pathlib import Path
 
     from lifecycle import FileLayer, OpenFile
@@ -82,7 +82,7 @@ def _settle(place: LogDirectory, found: FoundLog) -> None:
     if torn is not None:
         cut = _clear(torn.file, torn.used)
         _log.warning("%s: %d bytes after byte %d were never finished, and are cut off", torn.file.path, cut, torn.used)
-    for log in found.ahead:
+    for log in _each_open(found.ahead):
         log.file.write(LogHeader(place.label, log.number, log.seed).pack(), 0)
         log.file.sync()
     if found.used:
@@ -96,9 +96,20 @@ def _settle(place: LogDirectory, found: FoundLog) -> None:
     while found.used and found.used[0].number < found.replay.floor:
         place.remove(found.used.pop(0).number)
     if isinstance(place.files, FencedFiles):
-        for log in (*found.used[-1:], *found.ahead):
+        for log in _each_open([*found.used[-1:], *found.ahead]):
             if not log.is_ended:
                 _renew(place, log)
+
+
+def _each_open(logs: list[LogFile]) -> Iterator[LogFile]:
+    """Yield each file open, and close it again if it was closed before."""
+    for log in logs:
+        layer = log.reopen
+        log.open()
+        yield log
+        if layer is not None:
+            log.file.close()
+            log.reopen = layer
 
 
 def _write_again(file: OpenFile, log: LogFile) -> None:

@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
     from ._log_files import LogDirectory
     from ._log_reading import Record
-    from ._log_settings import LogLabel
 
 
 @final
@@ -113,7 +112,7 @@ class FoundLog:
     used: list[LogFile] = attrs.field(factory=list)
     """With records, the oldest first. Only the last one is open, if the log does not go on after it."""
     ahead: list[LogFile] = attrs.field(factory=list)
-    """Made ahead, open, and without records."""
+    """Preallocated, without records. Only the first few are open."""
     unborn: int | None = None
     """A file that was being made."""
     torn: LogFile | None = None
@@ -140,7 +139,7 @@ def read_log(place: LogDirectory, replay: Replay, *, write: bool = False) -> Fou
         for number in numbers:
             file = place.files.open(place.file_path(number), write=write)
             try:
-                is_open = _read_file(file, number, place.label, found, number == numbers[-1])
+                is_open = _read_file(file, number, place, found, number == numbers[-1])
             except BaseException:
                 file.close()
                 raise
@@ -153,9 +152,9 @@ def read_log(place: LogDirectory, replay: Replay, *, write: bool = False) -> Fou
     return found
 
 
-def _read_file(file: OpenFile, number: int, label: LogLabel, found: FoundLog, is_last: bool) -> bool:
+def _read_file(file: OpenFile, number: int, place: LogDirectory, found: FoundLog, is_last: bool) -> bool:
     """Read a file, and say whether it is to stay open."""
-    header = open_header(file, number, label)
+    header = open_header(file, number, place.label)
     if header is None:
         if not is_last:
             raise LogDamaged(file.path, 0, "its header is missing")
@@ -167,7 +166,7 @@ def _read_file(file: OpenFile, number: int, label: LogLabel, found: FoundLog, is
         if file.read(PIECE, HEADER_SIZE).strip(b"\0"):
             path = file.path.with_name(f"log.{before.number}")
             raise LogDamaged(path, before.used, f"the records before those of {file.path.name!r} are missing")
-        found.ahead.append(log)
+        place.add_ahead(found.ahead, log)
         return True
     scan = Scan(file, header.seed)
     for record in scan.records():

@@ -20,9 +20,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
-MANY_FILES: Final = 8
-"""The number of preallocated files from which new ones are made larger than `file_size`."""
-
 RETRY: Final = 1.0
 """Seconds until a full disk is asked for room again."""
 
@@ -114,10 +111,7 @@ class Upkeep:
 
     async def _add(self, call: Caller) -> None:
         size = max(self._file_size, self._needed + JOB_SIZE + LEAST_USED)
-        ahead, is_retry = self._notes.ahead, self._retry > -inf
-        if len(ahead) >= MANY_FILES and not is_retry:
-            # The space reserved for deletions grows with the backlog, and each preallocated file holds a descriptor.
-            size = max(size, min(sum(file.size for file in ahead) // 4, 2**31))
+        is_retry = self._retry > -inf
         file = await call(self._place.make, self._last_number + 1, size, is_retry)
         if file is None:
             self.is_full = True
@@ -126,7 +120,8 @@ class Upkeep:
         else:
             self._last_number = file.number
             self._retry = -inf
-            self._notes.add(file)
+            self._place.add_ahead(self._notes.ahead, file)
+            self._notes.recount()
         self._changed.unpark_all()
         self._notes.wake()  # there may be room to move jobs, or a reason
 

@@ -95,9 +95,9 @@ class Session(Actor[SessionEvent]):
         except (ConnectionEnds, ActorStopped, OSError, trio.BrokenResourceError, trio.ClosedResourceError):
             pass
         except ActorCrashed as error:
-            _log.warning("a connection is closed, since its command may have been carried out or not: %s", error)
-        except Exception:
-            _log.exception("a connection has failed, and is closed")
+            _log.warning("Closing client %s because the outcome of its command is unknown: %s", wire.peer, error)
+        except Exception as error:  # raising would crash the frontend and disconnect every other client
+            context.system.count_crash(context.cell_, error)
         finally:
             if self._parser.missing:
                 traffic.count((_ANNOUNCED,))

@@ -109,7 +109,8 @@ class TubeWorker(Worker[TubeJob]):
                     if outage.is_reported:
                         outage.is_reported = False
                         _log.info("Worker %s reconnected to %s.", path, self._address, extra={"actor": path})
-                while client is not None and not run.is_stopping:
+                while not run.is_stopping:
+                    assert client is not None, "only a stop cancels the connect"
                     if (job := await _reserve(run, client)) is not None:
                         await self._process(run, client, job)
                     failures = 0

@@ -110,6 +110,9 @@ async def test_idle_clients_and_a_large_backlog_leave_descriptors_for_the_log(tm
         status, log = await program.end()
     assert (status, log.count("\n")) == (0, 1), log
     assert "Connection limit" in log
+    async with running("-b", tmp_path, "-s", 65536, max_files=50) as program, await program.connect() as client:
+        await client.exchange(20 * (b"put 0 0 60 60000\r\n%b\r\n" % bytes(60_000)), 20)
+        assert (await client.stats())["current-jobs-ready"] == 40_020
 
 
 @pytest.mark.parametrize("code", [errno.EMFILE, errno.EINVAL])

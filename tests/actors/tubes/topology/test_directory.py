@@ -118,7 +118,7 @@ def test_stored_jobs_are_not_served_by_another_topology(full: Path) -> None:
     ):
         error = refused(full, TopologyDiffers, wanted)
         assert (error.file, error.what, error.found, error.wanted) == (file, what, found, other)
-        assert str(error).startswith(f"{str(file)!r} has {what} {found}, and {what} {other} is wanted")
+        assert str(error).startswith(f"{str(file)!r} has {what} {found} (expected {other})")
 
 
 def without_topology(path: Path) -> None:

@@ -39,7 +39,7 @@ def test_show_says_where_a_tube_is(capsys: pytest.CaptureFixture[str], tmp_path:
     ]
     status, _, errors = tubes(capsys, "show", "-b", tmp_path, "--slots", 4, "emails")
     assert status == 2
-    assert "has slots 5, and slots 4 is wanted" in errors
+    assert "has slots 5 (expected 4)" in errors
     assert everything(tmp_path) == before
 
 

@@ -102,7 +102,7 @@ async def test_a_server_that_must_not_start_does_not_listen(place: Path) -> None
     for flags in (("--slots", "3"), ()):
         refused = await trio.run_process(command(place, *flags), cwd=ROOT, capture_stderr=True, check=False)
         if flags:
-            assert "has slots 4, and slots 3 is wanted" in refused.stderr.decode()
+            assert "has slots 4 (expected 3)" in refused.stderr.decode()
             (place / "data" / "topology.json").rename(place / "topology.json")
         else:
             assert f"{str(place / 'data' / 'topology.json')!r} is missing" in refused.stderr.decode()

@@ -98,7 +98,7 @@ def test_another_hash_function_is_refused_with_both(key: str, found: object, wan
         decode_topology(FILE, changed(**{key: found}))
     error = caught.value
     assert (error.file, error.what, error.found, error.wanted) == (FILE, key, found, wanted)
-    assert str(error).startswith(f"'/data/topology.json' has {key} {found}, and {key} {wanted} is wanted")
+    assert str(error).startswith(f"'/data/topology.json' has {key} {found} (expected {wanted})")
 
 
 @pytest.mark.row("tubes:C5")
