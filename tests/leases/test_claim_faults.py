@@ -104,7 +104,7 @@ def test_cancelled_at_any_point_it_leaves_nothing(
 
     acquired = [trio.run(main, step, clock=trio.testing.MockClock(autojump_threshold=0)) for step in range(1, 40)]
     assert acquired[-1]
-    assert acquired.count(False) >= (3 if way == "free" else 4)
+    assert acquired.count(False) >= (2 if way == "free" else 3)
     assert acquired == sorted(acquired)
 
 

@@ -61,7 +61,7 @@ class Sent:
 
         async def noted(calls: Calls, path: str, body: bytes, *, kind: CallKind, **options) -> bytes:
             if path == TXN:
-                assert not is_a_read(json.loads(body)), f"{operation}: {body.decode()}"
+                assert not is_a_read(json.loads(body)), f"{options}: {body.decode()}"
             self.paths.append(path)
             self.kinds.add(kind)
             await self.before(json.loads(body))

@@ -240,9 +240,9 @@ async def test_what_a_failed_commit_reads_comes_with_its_answer(
     calls: list[tuple[str, str]] = []
     invoke = Calls.invoke
 
-    async def noted(self: Calls, path: str, body: bytes, *, kind: CallKind, operation: str) -> bytes:
+    async def noted(self: Calls, path: str, body: bytes, *, kind: CallKind, **options) -> bytes:
         calls.append((path, kind))
-        return await invoke(self, path, body, kind=kind, operation=operation)
+        return await invoke(self, path, body, kind=kind, **options)
 
     async with open_etcd(etcd_debian.url("failed", rpc="gateway")) as store:
         revision = await store.put("a", b"here", lease=NO_LEASE)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections import Counter
 from collections.abc import Collection
 
@@ -392,8 +391,8 @@ async def test_stopping_ends_a_call_that_hangs_at_once() -> None:
     async with running(KeepaliveSettings(cadence=0.01, jitter=0.0)) as manager:
         handle = await manager.register(1, 1, backend, probe=False)
         await eventually(lambda: backend.in_flight)
-        start = time.perf_counter()
-    assert time.perf_counter() - start < 0.1
+        failures = manager.snapshot().failures
+    assert manager.snapshot().failures == failures, "the call was canceled; it did not time out"
     assert backend.in_flight == 0
     assert handle.reason is None
     assert not manager.running

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
@@ -162,8 +161,8 @@ async def test_stopping_ends_a_renewal_that_hangs_at_once(store: CoordinationSto
         handle = await manager.grant(recorder, TTL)  # type: ignore[arg-type]
         recorder.state = "hung"
         await eventually(lambda: manager.snapshot().calls_in_flight)
-        start = time.perf_counter()
-    assert time.perf_counter() - start < 0.1
+        failures = manager.snapshot().failures
+    assert manager.snapshot().failures == failures, "the call was canceled; it did not time out"
     assert handle.reason is None
 
 
