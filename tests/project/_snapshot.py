@@ -124,6 +124,8 @@ def api():
                 found[name]["values"] = [f"{member.name}={member.value!r}" for member in value]
             for member in member_names(value):
                 method = getattr(value, member, None)
+                if isinstance(method, property) and "-> 'Callable[[]," in str(inspect.signature(method.fget)):
+                    method = method.fget  # `instance.member()` works as it does for a method without arguments.
                 is_method = inspect.isfunction(method) or inspect.ismethod(method)
                 if is_method and issubclass(value, Actor) and requires_private_object(method):
                     continue  # A private message handler, or a hook that only the framework calls.
