@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any, final, get_args, get_origin, get_type_hints
 
 from ._actor import Actor, is_actor
@@ -15,12 +14,12 @@ from ._mailbox import Mailbox
 from ._message import is_shielded
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractContextManager
+    from collections.abc import Awaitable, Callable
 
     from lifecycle import StopMode, TaskGroup
 
     from ._cell import Cell
+    from ._tracing import Tracer
 
 
 class Body:
@@ -89,18 +88,24 @@ class FunctionBody(Body):
 
     async def run(self, cell: Cell, fresh: bool) -> None:
         cell.accepts = cell.system.accepted_by(self.factory)
-        with _open_inbox(cell, fresh=True) as inbox:
-            await self.factory(inbox, *self.args)
+        await _call_with_inbox(cell, True, self.factory, self.args)
 
 
-def _open_inbox(cell: Cell, fresh: bool) -> AbstractContextManager[Any]:
+def _call_with_inbox(
+    cell: Cell, fresh: bool, body: Callable[..., Awaitable[None]], args: tuple[Any, ...]
+) -> Awaitable[None]:
     inbox: Inbox[Any] = Inbox(cell, fresh)
     tracer = cell.system.tracer
-    if tracer is None:
-        return nullcontext(inbox)
+    return body(inbox, *args) if tracer is None else _call_traced(tracer, cell, inbox, body, args)
+
+
+async def _call_traced(
+    tracer: Tracer, cell: Cell, inbox: Inbox[Any], body: Callable[..., Awaitable[None]], args: tuple[Any, ...]
+) -> None:
     from ._traced import TracedInbox
 
-    return TracedInbox(tracer, cell, inbox)
+    with TracedInbox(tracer, cell, inbox) as traced:
+        await body(traced, *args)
 
 
 class ClassBody(Body):
@@ -148,8 +153,7 @@ class ClassBody(Body):
         target = cell.target
         assert target is not None
         if "__call__" in target.hooks_:
-            with _open_inbox(cell, fresh) as inbox:
-                await target(inbox)
+            await _call_with_inbox(cell, fresh, target, ())
             return
         if fresh and "started" in target.hooks_:
             await target.started()

@@ -294,7 +294,7 @@ class Cell(TaskRecord):
 
     async def wait_ready(self) -> None:
         """Wait until the first start has succeeded, or the actor has ended."""
-        while not self.is_ready and self.exit is None:
+        while self.instance == "never_started" and self.exit is None:
             await self.wait_change()
 
     async def wait_ended(self) -> Exit:

@@ -78,8 +78,11 @@ def _enter_tree(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
 async def await_ready(cell: Cell) -> None:
     """Wait until the cell is ready. A failed start raises `StartFailed`; a cancelled one leaves nothing behind."""
     try:
-        with Wait(lambda: [] if cell.is_ready else [(cell,)]):
+        if CURRENT.get() is None:  # only an actor can be part of a deadlock
             await cell.wait_ready()
+        else:
+            with Wait(lambda: [] if cell.is_ready else [(cell,)]):
+                await cell.wait_ready()
     except BaseException:
         if cell.exit is None:
             cell.links.endings.append(_log_failed_start)

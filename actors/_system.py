@@ -226,9 +226,9 @@ class System(Spawner):
         """The message classes that a function actor's annotation names."""
         body = getattr(body, "__func__", body)  # a bound method is a new object each time
         try:
-            if body not in self._accepted:
-                self._accepted[body] = accepted_types(body)
             return self._accepted[body]
+        except KeyError:
+            return self._accepted.setdefault(body, accepted_types(body))
         except TypeError:  # not hashable, or no weak references
             return accepted_types(body)
 
