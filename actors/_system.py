@@ -191,11 +191,13 @@ class System(Spawner):
 
         They are not crashes: the code may have caught them, as in a retry loop that sleeps in its `except` block.
         """
-        for cancelled in leaves(raised):
-            error = interrupted_error(cancelled)
-            if error is None:
-                continue
-            cancelled.__context__ = None  # or the task group would report it again
+        members = leaves(raised)
+        errors = {id(error): error for error in map(interrupted_error, (raised, *members)) if error is not None}
+        for member in members:
+            errors.pop(id(member), None)  # still propagating, so it will be reported as a crash
+            if isinstance(member, trio.Cancelled):
+                member.__context__ = None  # or the task group would report it again
+        for error in errors.values():
             self.interrupted_errors += 1
             if self.census is not None:
                 self.census.interrupted_error(cell)

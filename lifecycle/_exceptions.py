@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE
+from traceback import walk_tb
 from typing import cast
 
 import trio
@@ -37,12 +37,15 @@ def interrupted_error(cancelled: BaseException) -> Exception | None:
     """
     for leaf in leaves(cancelled):
         error = leaf.__context__ if isinstance(leaf, trio.Cancelled) else None
+        unwound = [cancelled, leaf]
         while isinstance(error, trio.Cancelled):
+            unwound.append(error)
             error = error.__context__
         if isinstance(error, Exception) and not isinstance(error, trio.WouldBlock) and error.__traceback__:
             handler = error.__traceback__.tb_frame
-            # Skip Trio's own control flow, and an exception that the caller of trio.run() is handling.
-            in_task = handler.f_code.co_flags & (CO_COROUTINE | CO_ASYNC_GENERATOR)
+            # Skip Trio's own control flow, and exceptions of other code: Trio creates `Cancelled` on the stack of
+            # the task that cancels, so the context may be whatever that task was handling.
+            in_task = any(frame is handler for exc in unwound for frame, _ in walk_tb(exc.__traceback__))
             if in_task and not handler.f_globals.get("__name__", "").startswith("trio."):
                 return error
     return None

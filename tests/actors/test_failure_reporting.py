@@ -57,6 +57,17 @@ async def test_exception_replaced_by_cancellation_is_logged(actor_system, caplog
     assert (logged(caplog), actor_system.interrupted_errors) == ([ref.path], 1)
 
 
+async def test_exception_of_the_cancelling_task_is_not_attributed_to_the_actor(actor_system):
+    ref = await actor_system.spawn(Doer)
+    ref.tell(sleeps(100))
+    await settled()
+    try:
+        raise Crash
+    except Crash:
+        await ref.kill()
+    assert actor_system.interrupted_errors == 0
+
+
 async def test_cancelled_lock_wait_is_not_an_error(actor_system):
     ref = await actor_system.spawn(Doer)
     with trio.move_on_after(1):
