@@ -76,6 +76,8 @@ class Owner(Actor[OwnerMessage | Terminated]):
         self._guests: dict[AnyRef, Guest] = {}
         self._generation = 0
         self._alarm = trio.CancelScope()
+        self._waiting_for_space: set[Later[Answer]] = set()
+        """Kept alive here so that a crash fails them with its cause. A dropped `Later` would raise `NoReply`."""
         self._held: deque[tuple[int, Callable[[], object], Guest | None, float]] = deque()
         """Replies that wait for the log: its position, the send function, the job holder, and since when."""
 
@@ -151,6 +153,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         if not commands or room.is_there(guest, commands[0]):
             return self._finish(msg, self._carry_out(guest, room.while_there(guest, commands), msg.late), guest)
         later = self.defer(msg)
+        self._waiting_for_space.add(later)
         self.context.start_soon(self._work_later, room, guest, msg, later)
         return later
 
@@ -352,3 +355,4 @@ class Owner(Actor[OwnerMessage | Terminated]):
             answer = self._carry_out(known, room.while_there(known, msg.commands), msg.late)
         self._settle()
         self._when_durable(partial(later.set, answer), known)
+        self._waiting_for_space.remove(later)

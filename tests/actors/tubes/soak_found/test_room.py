@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from actors.testing import FailingFiles, open_test_system
+from actors.testing import FailingFiles, eventually, open_test_system
 from actors.tubes import TubeDisconnected, _fence
 from tests.actors.tubes.server._servers import serving
 
@@ -71,3 +71,5 @@ async def test_nobody_is_told_that_the_disk_is_full_when_it_has_failed(
                 replies += await client.exchange(b"put 0 0 9 9000\r\n%b\r\n" % bytes(9000) * 40, 40)
         assert {reply.split()[0] for reply in replies} <= {b"INSERTED"}
         assert len(disk.calls) >= at
+        await eventually(lambda: served.starts == [0, 0], within=30)
+        assert system.crashes == 1, "only the owner crashes, not the session that waited for it"
