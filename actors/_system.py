@@ -178,13 +178,13 @@ class System(Spawner):
         """A shielded scope that ends by itself, at the shutdown deadline at the latest."""
         return self.group.tree.cleanup(self.group, self.within_ if within is None else within)
 
-    def count_crash(self, cell: Cell, exc: Exception) -> None:
+    def count_crash(self, cell: Cell, exc: Exception, event: str = "crashed") -> None:
         """Count and log an unhandled exception. Every exception from the code of an actor is reported here."""
         self.crashes += 1
         if self.census is not None:
             self.census.crashed(cell)
         if cell.is_ready:  # a failed start raises StartFailed in the spawner instead
-            self.log_(cell, logging.ERROR, "crashed: %r", exc, error=exc)
+            self.log_(cell, logging.ERROR, "%s: %r", event, exc, error=exc)
 
     def count_interrupted_(self, cell: Cell, raised: BaseException) -> None:
         """Count and log the exceptions that the cancellation `raised` has replaced.

@@ -67,6 +67,7 @@ class Worker(ABC, Generic[J]):
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         """Handle jobs until the actor is asked to stop, then wait for the running handlers."""
         run = WorkerRun(inbox.context)
+        message: object
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._serve, run)
             async for message in inbox:  # ends when the actor is asked to stop
@@ -82,9 +83,8 @@ class Worker(ABC, Generic[J]):
         context = run.context
         try:
             await self._handler(job)
-        except Exception:
-            path = context.path
-            self._log.exception("Worker %s failed on %s (delivery %d)", path, label, delivery, extra={"actor": path})
+        except Exception as error:
+            context.system.count_crash(context.cell_, error, f"failed on {label} (delivery {delivery})")
             return self._backoff.delay(delivery, context.system.random)
         finally:
             context.cell_.handled += 1  # jobs bypass the mailbox, but count as this actor's traffic

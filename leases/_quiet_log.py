@@ -23,8 +23,8 @@ class QuietLog:
 
     __slots__ = ("_about", "_log", "_said", "_suppressed")
 
-    def __init__(self, area: str, **about: object) -> None:
-        self._log = logging.getLogger(f"tenure.leases.{area}")
+    def __init__(self, area: str | logging.Logger, **about: object) -> None:
+        self._log = logging.getLogger(f"tenure.leases.{area}") if isinstance(area, str) else area
         self._about = about
         self._said: dict[str, float] = {}
         self._suppressed: dict[str, int] = {}

@@ -53,7 +53,8 @@ def _facts(channel: ChannelSnapshot) -> Iterator[str]:
         if settings.capacity_bytes is not None:
             room += f" and {size(settings.capacity_bytes)}"
         where = "in all" if settings.scope == "channel" else "in each sub-channel"
-        yield f"{settings.kind} with room for {room} {where}; lives for {settings.ttl} s when nobody uses it"
+        retention = "none" if settings.retention is None else f"{settings.retention:.0f} s"
+        yield f"{settings.kind}, capacity {room} {where}; ttl {settings.ttl} s, retention {retention}"
     yield (
         f"{channel.messages:,} messages ({size(channel.size)}) are not done, {channel.in_hand:,} of them in hand"
         + _if(channel.oldest, "; the first came {} ago")

@@ -17,6 +17,7 @@ __all__ = [
     "ChannelOptions",
     "ChannelSettings",
     "ChannelSnapshot",
+    "ChannelWorker",
     "ClientClosed",
     "CloseFailed",
     "Consumer",
@@ -93,6 +94,7 @@ if TYPE_CHECKING:
     )
     from ._survey_local import ConsumerSnapshot, FeedSnapshot, ProducerSnapshot, Tally
     from ._survey_reader import channels
+    from ._worker import ChannelWorker
 else:
     from lifecycle._lazy import lazily
 
@@ -117,6 +119,7 @@ else:
         "_survey": "MemberSnapshot OffsetSnapshot SubChannelSnapshot DeadLettersSnapshot DamagedRecord ChannelSnapshot",
         "_survey_local": "ProducerSnapshot FeedSnapshot ConsumerSnapshot Tally",
         "_survey_reader": "channels",
+        "_worker": "ChannelWorker",
     }
 
     __getattr__, __dir__ = lazily(globals(), _PLACES)

@@ -1,60 +1,53 @@
-"""Being part of a channel: finding it or making it, and contributing to the leases that keep it."""
+"""One membership in a channel: the leases that it renews, and how it leaves."""
 
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import TYPE_CHECKING, Final, Literal
 
 import attrs
 import trio
 
-from leases import (
-    NO_LEASE,
-    Compare,
-    CompareFailed,
-    Delete,
-    IdAllocator,
-    IdsContended,
-    LeaseNotFound,
-    LeasesError,
-    OutcomeUnknown,
-    Put,
-)
-from lifecycle._struct import replace
+from leases import LeaseNotFound, LeasesError, ManagerClosed, StoreClosed
 
-from ._errors import ChannelBroken, ChannelNotFound, ConsumerPresent
-from ._keys import DEAD, ChannelKeys, ids_name, name_key
-from ._records import Meta, Role, Sub, encode_json, read
+from ._keys import DEAD
+from ._records import Meta, read
+from ._retention import ensure_lease, revoke_lease
+from ._retry import Retry
 
 if TYPE_CHECKING:
-    from leases import Action, KeyValue, LeaseHandle, LeaseStore
+    from collections.abc import Awaitable, Callable, Iterable
 
-    from ._settings import ChannelSettings
+    from leases import LeaseHandle
+
+    from ._keys import ChannelKeys
+    from ._records import Role
     from ._stores import Stores
 
 FIRST_SUB: Final = "1"
-"""The sub-channel that every channel begins with."""
+"""The sub-channel that every channel starts with."""
 
 LEAVE_WITHIN: Final = 1.0
-"""Seconds for taking back what belongs to one producer or consumer."""
+"""Seconds that leaving a channel may take."""
 
-_DIGITS: Final = 19  # of a channel's id, at most
-_TRIES: Final = 8  # times that a channel may come and go while somebody joins it
+MAX_ORPHANS: Final = 100_000
+"""Payloads remembered for deletion. Channel maintenance finds the rest after their producer has left."""
 
 RoleName = Literal["producer", "consumer", "reader"]
-"""What one can be in a channel. A reader has its dead letters."""
+"""A member's role. A reader consumes the dead letters."""
+
+LeaseName = Literal["member", "channel", "payloads"]
 
 _log = logging.getLogger("tenure.mq")
 
 
 @attrs.define(eq=False)
 class Attachment:
-    """One producer's, or consumer's, part in a channel. `member` names it: the id of its own lease, in hexadecimal.
+    """One member of a channel. `member` is the id of its lease in hexadecimal, and `created` the revision at which it
+    joined. `handles` are the leases that it renews."""
 
-    `own` is that lease; `shared` are the handles of the channel's leases, if this one contributes to them. `revision`
-    is when its record in the roster was last written, `created` when it was written first.
-    """
-
+    stores: Stores
     channel: int
     keys: ChannelKeys
     meta: Meta
@@ -62,293 +55,186 @@ class Attachment:
     member: str
     record: Role
     created: int
-    own: LeaseHandle
-    shared: tuple[LeaseHandle, ...]
-    revision: int = attrs.field(init=False)
-    dead_letters: int = 0  # how many this one has written
-    orphans: list[str] = attrs.field(factory=list[str])  # payloads that could not be deleted
-
-    def __attrs_post_init__(self) -> None:
-        self.revision = self.created
+    handles: dict[LeaseName, LeaseHandle]
+    dead_letters: int = 0  # how many this member has written
+    orphans: list[str] = attrs.field(factory=list[str])  # payloads still to be deleted
 
     @property
     def name(self) -> str:
-        """What people call the channel."""
+        """The channel's name and id, for messages."""
         return str(self.channel) if self.meta.name is None else f"{self.meta.name!r} ({self.channel})"
 
     @property
+    def lease(self) -> int:
+        """The id of the member lease."""
+        return int(self.member, 16)
+
+    @property
     def key(self) -> str:
-        """The key of its record in the roster."""
-        return _record_key(self.keys, self.role, self.member)
+        """The key of the member's record."""
+        return record_key(self.keys, self.role, self.member)
 
     @property
     def only_sub(self) -> str | None:
-        """The one sub-channel that this consumer reads, if it takes no share in all."""
+        """The one sub-channel that this consumer reads, if it takes no part in rebalancing."""
         if self.role == "reader":
             return DEAD
         return FIRST_SUB if self.role == "consumer" and self.meta.kind == "mpsc" else None
 
-    def let_go(self) -> None:
-        """Contribute to nothing any more. Sync, no I/O, deletes nothing: the rest goes by the TTL."""
-        for handle in (self.own, *self.shared):
+    def retry(self, action: str) -> Retry:
+        """Return new backoff state for an operation on this channel."""
+        return Retry(self.stores, self.name, action)
+
+    # ---------------------------------------------------------------- leases
+
+    async def keep_channel_alive(self) -> None:
+        """Keep the channel's two leases alive through store outages, each independently of the other."""
+        if "channel" in self.handles:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self.keep_alive, "channel")
+                nursery.start_soon(self.keep_alive, "payloads")
+
+    async def keep_alive(self, name: LeaseName) -> None:
+        """Return when the store confirms that a lease is gone, or the client is closed.
+
+        The lease manager gives a lease up after one TTL without a renewal. The lease often survives that (etcd restarts
+        all TTLs after an outage, and retention makes them longer), so it is registered again.
+        """
+        stores, retry = self.stores, self.retry(f"renew the {name} lease")
+        store = stores.payloads if name == "payloads" else stores.control
+        while (lost := self.handles.get(name)) is not None:
+            await lost.lost.wait()
+            try:
+                if name == "payloads" and not await self.restore_payloads():
+                    return
+                handle = await stores.manager.register(lost.lease_id, self.meta.ttl, store, label=lost.label)
+            except (StoreClosed, ManagerClosed):
+                return
+            except LeasesError as error:
+                if isinstance(error, LeaseNotFound) and name != "payloads":
+                    return
+                await retry.wait(error)
+            else:
+                retry.reset()
+                lost.release()
+                if name in self.handles:
+                    self.handles[name] = handle
+                else:
+                    handle.release()
+
+    async def restore_payloads(self) -> bool:
+        """Make sure that the payload lease exists; see `restore_payload_lease`."""
+        lease = self.meta.payload_lease
+        if (await self.stores.payloads.keep_alive([lease])).get(lease):
+            return True
+        return await restore_payload_lease(self.stores, self.keys, self.meta)
+
+    def release_member_lease(self) -> None:
+        """Stop renewing the member lease."""
+        if (handle := self.handles.pop("member", None)) is not None:
             handle.release()
 
-    async def delete_orphans(self, stores: Stores) -> None:
-        """Payloads that nobody will get take up room that others need. Raises what the store raises."""
+    def let_go(self) -> None:
+        """Stop renewing all leases. Deletes nothing."""
+        while self.handles:
+            self.handles.popitem()[1].release()
+
+    # ---------------------------------------------------------------- payload cleanup
+
+    def add_orphans(self, names: Iterable[str]) -> None:
+        """Remember payloads that no message refers to."""
+        self.orphans += names
+        del self.orphans[MAX_ORPHANS:]
+
+    async def delete_orphans(self) -> None:
+        """Delete the remembered payloads. After a store error they are kept for the next call."""
         names, self.orphans = self.orphans, []
         try:
             if names:
-                await stores.payloads.delete(self.meta.payload_lease, names)
-        except BaseException:
-            self.orphans += names
-            raise
+                await self.stores.payloads.delete(self.meta.payload_lease, names)
+                names = []
+        except LeasesError as error:
+            self.retry("delete payloads").warn(error)
+        finally:
+            self.add_orphans(names)
 
-    async def leave(self, stores: Stores) -> None:
-        """Take back, in one pass of a second at most, all that is bound to the lease of its own: at one revision. What
-        fails is one warning, and goes by the TTL."""
-        lease = self.own.lease_id
-        self.own.release()  # or its next renewal would find it gone
-        problem = f"no answer within {LEAVE_WITHIN:g} s"
-        with trio.move_on_after(LEAVE_WITHIN, shield=True):
+    # ---------------------------------------------------------------- leaving
+
+    async def leave(self) -> None:
+        """Revoke the member lease, and renew the channel's leases so that their full lifetime starts now.
+
+        Shielded, and limited to twice `LEAVE_WITHIN`. Failures are logged as one warning; the lease then expires.
+        """
+        stores, meta = self.stores, self.meta
+        steps: dict[str, Callable[[], Awaitable[object]]] = {f"remove {self.key!r}": self._revoke}
+        if "channel" in self.handles:
+            steps["renew the channel lease"] = partial(stores.control.keep_alive, [meta.shared_lease])
+            steps["renew the payload lease"] = partial(stores.payloads.keep_alive, [meta.payload_lease])
+        self.release_member_lease()  # or its next renewal would report it as lost
+        problems = dict.fromkeys(steps, f"no reply within {LEAVE_WITHIN:g} s")
+
+        async def attempt(step: str) -> None:
             try:
-                await stores.control.revoke(lease)
-                problem = ""
-            except LeaseNotFound:
-                problem = ""
+                await steps[step]()
             except LeasesError as error:
-                problem = str(error)
+                problems[step] = str(error)
+            else:
+                del problems[step]
+
+        with trio.move_on_after(LEAVE_WITHIN, shield=True):
+            for step in steps:
+                await attempt(step)
         self.let_go()
-        if problem:
+        with trio.move_on_after(0 if problems else LEAVE_WITHIN, shield=True):
+            if meta.retention is None:
+                await self._warn_if_expiring()
+            await self.delete_orphans()
+        if problems:
             _log.warning(
-                "the key %r, and what else lease %d covers, stays until the lease ends: %s",
-                self.key,
-                lease,
-                problem,
-                extra={"channel": self.channel, "key": self.key, "lease": lease},
+                "Left channel %s, but could not %s",
+                self.name,
+                "; ".join(f"{step}: {problem}" for step, problem in problems.items()),
+                extra={"channel": self.channel, "key": self.key, "lease": self.lease},
             )
 
+    async def _revoke(self) -> None:
+        await revoke_lease(self.stores.control, self.lease)
 
-async def attach(
-    stores: Stores,
-    target: str | int,
-    role: RoleName,
-    settings: ChannelSettings,
-    *,
-    weight: int = 1,
-    keep_shared_leases: bool = True,
-) -> Attachment:
-    """Take part in a channel: the one of a name, which is made if it is not there, or the one of an id.
+    async def _warn_if_expiring(self) -> None:
+        control, keys = self.stores.control, self.keys
+        try:
+            if await control.count(keys.producer("")) or await control.count(keys.consumer("")):
+                return
+            if not await control.count(keys.logs):
+                return
+        except LeasesError as error:
+            _log.warning("Cannot check whether channel %s still holds messages: %s", self.name, error)
+            return
+        _log.warning(
+            "The last member has left channel %s, which still holds messages. They will be deleted in %d s unless a "
+            "member joins. Set retention= to keep them longer.",
+            self.name,
+            self.meta.ttl,
+            extra={"channel": self.channel},
+        )
 
-    Raises ChannelNotFound (only by id), ChannelDiffers, ChannelBroken, ConsumerPresent, and what the stores raise. If
-    it raises, or is cancelled, nothing is held, and nothing stays without a lease.
+
+async def restore_payload_lease(stores: Stores, keys: ChannelKeys, meta: Meta) -> bool:
+    """Grant a lost payload lease again, so that only the messages whose payloads were lost are affected.
+
+    Returns False if the channel no longer uses the lease, because it was deleted or migrated.
     """
-    settings.check_ttl(stores.control.limits)
-    settings.check_ttl(stores.payloads.limits)
-    for _ in range(_TRIES):
-        attempt = _Attempt(stores, role, settings, weight, keep_shared_leases)
-        try:
-            found = target if isinstance(target, int) else await _channel_of(stores, target)
-            if found is not None:
-                attached = await attempt.join(found)
-                if attached is None and isinstance(target, int):
-                    raise ChannelNotFound(str(target))
-            else:
-                assert isinstance(target, str), "an id is always found"
-                attached = await attempt.make(target)
-            if attached is not None:
-                return attached
-        except BaseException:
-            attempt.undo()
-            raise
-        attempt.undo()
-    raise ChannelBroken(str(target), f"it was made and deleted {_TRIES} times meanwhile")
+    item = await stores.control.get(keys.meta)
+    if item is None or read(Meta, stores.control.uid, item).payload_lease != meta.payload_lease:
+        return False
+    if await ensure_lease(stores.payloads, meta.payload_lease, meta):
+        message = "%s has lost the payloads of channel %r. Messages that were stored there will become dead letters."
+        stores.warnings.warning(f"{keys.root} payloads lost", message, stores.payloads.uid, meta.name or keys.root)
+    return True
 
 
-async def _channel_of(stores: Stores, name: str) -> int | None:
-    """Which channel has a name. One that is not there any more is forgotten: somebody has deleted it by hand."""
-    item = await stores.control.get(name_key(stores.cluster, name))
-    if item is None:
-        return None
-    if not item.value.isdigit() or len(item.value) > _DIGITS:
-        raise ChannelBroken(repr(name), f"{item.key!r} does not hold the id of a channel; delete or mend it")
-    channel = int(item.value)
-    if await stores.control.get(ChannelKeys.of(stores.cluster, channel).meta) is not None:
-        return channel
-    await stores.control.transact([Compare.unmodified(item.key, item.mod_revision)], [Delete(item.key)])
-    return None
-
-
-class _Attempt:
-    """One attempt to take part, and what it holds until it has succeeded."""
-
-    def __init__(
-        self, stores: Stores, role: RoleName, settings: ChannelSettings, weight: int, keep_shared: bool
-    ) -> None:
-        self._stores = stores
-        self._role: RoleName = role
-        self._settings = settings
-        self._keep_shared = keep_shared
-        self._record = Role(instance=stores.instance, since=stores.clock.now(), weight=weight)
-        self._handles: list[LeaseHandle] = []
-        self._granted: list[tuple[LeaseStore, int]] = []
-
-    def undo(self) -> None:
-        """Hold nothing more. What was granted is revoked by the lease manager."""
-        for handle in self._handles:
-            handle.release()
-        for store, lease in self._granted:
-            self._stores.manager.leftovers.revoke(store, lease)
-
-    async def make(self, name: str) -> Attachment | None:
-        """Make the channel of a name, and take part. None if somebody else has made it meanwhile."""
-        stores, control = self._stores, self._stores.control
-        channel = await self._new_id(name)
-        if channel is None:
-            return None
-        keys = ChannelKeys.of(stores.cluster, channel)
-        least = max(control.limits.min_ttl, stores.payloads.limits.min_ttl)
-        ttl = self._settings.meta(name, 0, 0, "", least).ttl
-        shared = await self._grant(control, ttl, f"channel {channel}")
-        payload = await self._grant(stores.payloads, ttl, f"payloads of channel {channel}")
-        meta = self._settings.meta(name, shared.lease_id, payload.lease_id, stores.payloads.uid, least)
-        meta = replace(meta, since=self._record.since)
-        named = name_key(stores.cluster, name)
-        writes: list[Action] = [
-            Put(named, b"%d" % channel, lease=shared.lease_id),
-            Put(keys.meta, encode_json(meta), lease=shared.lease_id),
-            Put(keys.sub(FIRST_SUB), encode_json(Sub()), lease=shared.lease_id),
-        ]
-        return await self._enter(channel, keys, meta, (shared, payload), [Compare.absent(named)], writes)
-
-    async def join(self, channel: int) -> Attachment | None:
-        """Take part in a channel that is there. None if it is not, or not any more."""
-        stores = self._stores
-        keys = ChannelKeys.of(stores.cluster, channel)
-        item = await stores.control.get(keys.meta)
-        if item is None:
-            return None
-        meta = read(Meta, stores.control.uid, item)
-        self._settings.check(str(channel), meta)
-        if meta.payload_store != stores.payloads.uid:
-            problem = f"its payloads are in {meta.payload_store}, and this client uses {stores.payloads.uid}"
-            raise ChannelBroken(str(channel), problem)
-        shared = await self._contribute(stores.control, meta.shared_lease, meta.ttl, f"channel {channel}")
-        if shared is None:
-            return None
-        payload = await self._contribute(
-            stores.payloads, meta.payload_lease, meta.ttl, f"payloads of channel {channel}"
-        )
-        if payload is None:
-            await self._give_up(keys, item)
-            return None
-        return await self._enter(
-            channel, keys, meta, (shared, payload), [Compare.unmodified(keys.meta, item.mod_revision)], []
-        )
-
-    # ---------------------------------------------------------------- steps
-
-    async def _new_id(self, name: str) -> int | None:
-        """The id of a new channel. None if very many want one, and somebody has made that of the name meanwhile."""
-        control, cluster = self._stores.control, self._stores.cluster
-        try:
-            return await IdAllocator(control, ids_name(cluster), lease=NO_LEASE, block=1).next()
-        except IdsContended as error:
-            contended = error
-        if await control.get(name_key(cluster, name)) is None:
-            raise contended
-        return None
-
-    async def _enter(
-        self,
-        channel: int,
-        keys: ChannelKeys,
-        meta: Meta,
-        shared: tuple[LeaseHandle, ...],
-        compares: list[Compare],
-        writes: list[Action],
-    ) -> Attachment | None:
-        """Write the record of the role, under a lease of its own, which is granted last: so that none of its time is
-        used up by what comes before."""
-        own = await self._grant(self._stores.control, meta.ttl, f"{self._role} of channel {channel}")
-        member = f"{own.lease_id:016x}"
-        key = _record_key(keys, self._role, member)
-        record = member.encode() if self._role == "reader" else encode_json(self._record)
-        writes = [*writes, Put(key, record, lease=own.lease_id)]
-        if (owner := _only_owner(keys, meta, self._role)) is not None:
-            compares = [*compares, Compare.absent(owner)]
-            if owner != key:
-                writes.append(Put(owner, member.encode(), lease=own.lease_id))
-        revision = await self._write(compares, writes, key)
-        if not revision:
-            await self._check_consumer(channel, keys, meta)
-            return None
-        self._granted.clear()
-        if not self._keep_shared:
-            for handle in shared:
-                handle.release()
-            shared = ()
-        return Attachment(channel, keys, meta, self._role, member, self._record, revision, own, shared)
-
-    async def _write(self, compares: list[Compare], writes: list[Action], key: str) -> int:
-        """The revision at which it was written; 0 if the store is other than it was."""
-        try:
-            return (await self._stores.control.commit(compares, writes)).revision
-        except CompareFailed:
-            return 0
-        except trio.Cancelled:
-            self._may_be_shared()
-            raise
-        except OutcomeUnknown as error:
-            self._may_be_shared()
-            unknown = error
-        item = await self._stores.control.get(key)  # which nobody else writes
-        if item is None:
-            raise unknown
-        return item.create_revision
-
-    def _may_be_shared(self) -> None:
-        """Others may be in the channel by now: only the lease of its own is revoked, the rest is left to the TTL."""
-        del self._granted[:-1]
-
-    async def _check_consumer(self, channel: int, keys: ChannelKeys, meta: Meta) -> None:
-        key = _only_owner(keys, meta, self._role)
-        owner = None if key is None else await self._stores.control.get(key)
-        if owner is not None:
-            item = await self._stores.control.get(keys.consumer(owner.value.decode()))
-            instance = "another" if item is None else read(Role, self._stores.control.uid, item).instance
-            raise ConsumerPresent(str(channel), instance)
-
-    async def _grant(self, store: LeaseStore, ttl: int, label: str) -> LeaseHandle:
-        handle = await self._stores.manager.grant(store, ttl, label=label)
-        self._handles.append(handle)
-        self._granted.append((store, handle.lease_id))
-        return handle
-
-    async def _contribute(self, store: LeaseStore, lease: int, ttl: int, label: str) -> LeaseHandle | None:
-        try:
-            handle = await self._stores.manager.register(lease, ttl, store, label=label)
-        except LeaseNotFound:
-            return None
-        self._handles.append(handle)
-        return handle
-
-    async def _give_up(self, keys: ChannelKeys, meta: KeyValue) -> None:
-        """The payloads of a channel are gone, and the rest is there. If nobody uses it, it may go too."""
-        control = self._stores.control
-        if await control.count(f"{keys.roster}producers/") or await control.count(f"{keys.roster}consumers/"):
-            raise ChannelBroken(keys.root, "its payload lease has ended, and it has members yet")
-        await control.transact([Compare.unmodified(meta.key, meta.mod_revision)], [Delete(meta.key)])
-
-
-def _record_key(keys: ChannelKeys, role: RoleName, member: str) -> str:
-    """The key that stands for somebody's part in a channel."""
+def record_key(keys: ChannelKeys, role: RoleName, member: str) -> str:
+    """Return the key of a member's record."""
     if role == "reader":
         return keys.owner(DEAD)
     return keys.producer(member) if role == "producer" else keys.consumer(member)
-
-
-def _only_owner(keys: ChannelKeys, meta: Meta, role: RoleName) -> str | None:
-    """The claim without which one cannot take part."""
-    if role == "reader":
-        return keys.owner(DEAD)
-    return keys.owner(FIRST_SUB) if role == "consumer" and meta.kind == "mpsc" else None

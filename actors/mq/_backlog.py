@@ -8,28 +8,38 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from ._changes import Changes
-from ._line import Entry, Item, Line, size_of
-from ._queue import Queue
-from ._records import Offsets, Total
+from lifecycle._struct import replace
+
+from ._changes import Changes, rewritten_size
+from ._keys import DEAD
+from ._line import Entry, Item, Line, LogRecord, Page, size_of
+from ._pages import MAX_SPAN, MIN_SPAN, category, index_batch
+from ._queue import Queue, due_time
+from ._records import Offsets, Origin, Total, Traits
 
 if TYPE_CHECKING:
-    from collections.abc import Container
+    from collections.abc import Callable, Iterable
 
     from ._records import Batch
 
 AHEAD: Final = 256
 """So many numbers of a producer are marked as handed over at once, before the first of them is."""
 
+MAX_RETRIES_IN_PLACE: Final = 256
+MAX_DONE_IN_PLACE: Final = 4096
+"""A producer's offsets record lists each nack delay, and each acknowledgment within an unfinished batch. Beyond these
+counts, a message that is nacked with a delay moves to a new batch, so that the record stays small."""
+
 
 @attrs.frozen
 class BacklogLimits:
     """At most `window` messages are in hand at a time; each is to be settled within `ack_within` seconds; after
-    `max_deliveries` that failed it is a dead letter."""
+    `max_deliveries` that failed it is a dead letter. About `resident` waiting messages are kept in memory."""
 
     window: int = 256
     ack_within: float = 1800.0
     max_deliveries: int = 10
+    resident: int = 1024
 
 
 class Backlog:
@@ -47,7 +57,17 @@ class Backlog:
     part of it one transaction has room for.
     """
 
-    def __init__(self, limits: BacklogLimits) -> None:
+    def __init__(self, limits: BacklogLimits, sub: str = "1") -> None:
+        self.sub: str = sub
+        self.on_page_wanted: Callable[[Page], None] = lambda _: None
+        """Called once for each page to be read. The answer is a call of `loaded`, immediately or later."""
+        self.is_blocked: bool = False
+        """Set when `take` has to wait for a settlement: the window is full, or a suspect is on trial."""
+        self.has_skipped: bool = False
+        """Set when `take` has expired, held or postponed a message, which may need a write or a timer."""
+        self.pages: dict[Page, None] = {}  # that are not loaded
+        self.stored: int = 0
+        """How many settlements have been written; see `position`."""
         self.limits: BacklogLimits = limits
         self.lines: dict[str, Line] = {}
         self.entries: dict[str, Entry] = {}
@@ -66,7 +86,11 @@ class Backlog:
         self._trial: Item | None = None  # the suspect that is tried
         self._next_trial: Item | None = None  # the same, while it may be handed over
         self._suspects: list[Item] = []  # those that wait until it is settled
-        self._settled: deque[Item] = deque()  # done or dead, in this order
+        self._settled: deque[Item | Line] = deque()  # finished messages, and the lines of failed ones, in order
+        self._planned: int = 0  # how many were taken from `_settled`
+        self._forgotten: list[str] = []
+        self._paged_out: int = 0  # messages that do not count as resident
+        self._awaited: Page | None = None
         self._changed: dict[Line, None] = {}  # what else is to be written
         self._held: list[Item] = []  # messages that wait for that
         self._unmarked: int = 0  # how many do, also of those that are being written about
@@ -78,39 +102,81 @@ class Backlog:
         """How far a producer's messages were done when this consumer took over."""
         self.lines[producer] = Line(producer, offsets)
 
-    def arrived(
-        self, key: str, producer: str, first: int, batch: Batch, now: float, *, was_there: bool = False
-    ) -> None:
-        """A batch was put, or was there when this consumer took over. One that is known changes nothing."""
+    def arrived(self, key: str, producer: str, first: int, batch: Batch, now: float) -> None:
+        """Add a batch that was just put, or that existed when this consumer took over."""
         if key in self.entries:
             return
+        record = LogRecord(key, producer, first, batch)
+        line = self._line_for(record)
+        has_memory = self.left.count - self._paged_out < self.limits.resident
+        if batch.bundle or not has_memory:
+            self._page_out(line, record, now, cache=has_memory)
+            return
+        if line.open_pages:
+            line.open_pages = {}
+        items, add, size = self._items_of(line, record, not self.is_loaded), self._queue.add, 0
+        for item in items:
+            size += item.size
+            add(item, now)
+        self.left.count += len(items)
+        self.left.size += size
+
+    def discard(self, record: LogRecord) -> int:
+        """Settle a whole batch without delivering it. Return how many of its messages were unfinished."""
+        items = self._items_of(self._line_for(record), record, False)
+        for item in items:
+            self.left.count += 1
+            self.left.size += item.size
+            self._done(item)
+        return len(items)
+
+    def _line_for(self, record: LogRecord) -> Line:
+        _, producer, first, batch = record
         line = self.lines.get(producer)
         if line is None:
-            # What it had put before, if anything, is done, and nothing is stored about it any more.
+            # Anything that the producer put earlier is finished, and its offsets were deleted.
             line = self.lines[producer] = Line(producer, Offsets(next=first, count=first, size=batch.before))
-            self._changed[line] = None  # its first messages will want a mark
+            self._changed[line] = None  # its first messages will need a high-water mark
+        if batch.stream and line.stream != batch.stream:
+            earlier = [one for one in self.lines.values() if one.stream == batch.stream]
+            line.stream = batch.stream
+            if earlier:
+                line.lanes, line.rank = earlier[0].lanes, max(one.rank for one in earlier) + 2**64
+                for lane in line.lanes.values():
+                    lane.line = line
         line.weight = batch.weight
-        count = len(batch.bodies)
-        entry = self.entries[key] = Entry(key, line, first, count, count, batch.at, batch.fate, batch.bundle)
-        total = batch.before
-        for number, body in enumerate(batch.bodies, first):
-            size = size_of(body)
-            total += size
-            if number in line.done:
-                entry.left -= 1
-                continue
-            item = Item(entry, number, body, size)
-            self.left.count += 1
-            self.left.size += size
-            if number < line.suspect_below and (was_there or not self.is_loaded):
-                item.is_suspect = True
-                line.suspects += 1
-            if line.failures or line.trials:
-                item.failures = line.failures_of(number)
-            if batch.traits is not None:
-                item.traits = batch.traits.get(number - first)
-            self._queue.add(item, now)
-        line.came(first + count, total)
+        size = sum([len(body) if isinstance(body, bytes) else body.size for body in batch.bodies])
+        line.came(first + len(batch.bodies), batch.before + size)
+        return line
+
+    def _items_of(self, line: Line, record: LogRecord, inherited: bool, page: Page | None = None) -> list[Item]:
+        """Create the unfinished messages of a batch: all of them, or those that belong to `page`."""
+        key, _, first, batch = record
+        bodies, done = batch.bodies, line.done
+        numbers = [number for number in range(first, first + len(bodies)) if number not in done]
+        entry = self.entries.get(key) or Entry(
+            key, line, first, len(bodies), len(numbers), batch.at, batch.fate, batch.bundle
+        )
+        if page is not None and (batch.traits is not None or page.priority or page.due):
+            wanted = (page.priority, page.due > 0)
+            numbers = [
+                one for one in numbers if page.number <= one < page.end and category(batch, one - first) == wanted
+            ]
+        items = [Item(entry, number, body := bodies[number - first], size_of(body)) for number in numbers]
+        if items:
+            self.entries[key] = entry
+        if inherited or batch.traits is not None or batch.origins is not None:
+            for item in items:
+                index = item.number - first
+                item.traits = None if batch.traits is None else batch.traits.get(index)
+                item.origin = None if batch.origins is None else batch.origins[index]
+                item.recount()
+                if (inherited and item.number < line.suspect_below) or (
+                    item.origin is not None and item.origin.is_suspect
+                ):
+                    item.is_suspect = True
+                    line.suspects += 1
+        return items
 
     def vanished(self, key: str) -> None:
         """A batch is no longer in the store. If it was not done, somebody has deleted it: what is left of it counts as
@@ -119,30 +185,136 @@ class Backlog:
         if entry is not None:
             entry.is_gone = True
 
+    def finished_producers(self) -> list[str]:
+        """Return the producers that have no unfinished batch."""
+        busy = {entry.line for entry in self.entries.values()}
+        return [producer for producer, line in self.lines.items() if line not in busy and not line.pages]
+
     def forget(self, producer: str) -> None:
-        """A producer is gone, all of its messages are done, and the store has forgotten it."""
+        """Delete the offsets of one of the `finished_producers` with the next commit."""
         line = self.lines.pop(producer, None)
         if line is not None:
             self._changed.pop(line, None)
+            self._forgotten.append(producer)
 
-    def reconcile(self, keys: Container[str]) -> None:
-        """Changes were passed over: only batches of these keys are still there."""
-        for key in [key for key in self.entries if key not in keys]:
-            self.vanished(key)
+    @property
+    def is_empty(self) -> bool:
+        """Whether the store holds no known batch."""
+        return not self.entries and not self.pages
+
+    @property
+    def ready(self) -> int:
+        """How many messages are due and not in flight."""
+        return self.left.count - len(self.in_hand) - self._queue.delayed
+
+    # ---------------------------------------------------------------- paging
+
+    def _page_out(self, line: Line, record: LogRecord, now: float, *, cache: bool) -> None:
+        """Queue pages for a batch. With `cache` there is memory for it, and only its bundle is missing."""
+        # Each producer may have a page in memory, so pages shrink when there are many producers.
+        span = 0 if cache else max(MIN_SPAN, min(MAX_SPAN, self.limits.resident // len(self.lines)))
+        for page, count, size in index_batch(line, record, span, not self.is_loaded):
+            self.left.count += count
+            self.left.size += size
+            self._paged_out += count
+            if page.count == count:
+                self._add_page(page, now)
+            elif page.is_postponed:
+                self._queue.delayed += count
+            if cache and not page.is_postponed:
+                page.cached, page.blocks_others = [record], False
+                self._want(page)
+
+    def _add_page(self, page: Page, now: float) -> None:
+        self.pages[page] = None
+        page.line.pages += 1
+        page.line.suspects += page.has_suspects
+        if page.due > now:
+            self._queue.postpone(page, page.due)
+        else:
+            self._queue.put_back(page)
+
+    def _want(self, page: Page) -> None:
+        if not page.is_wanted:
+            page.is_wanted = True
+            self._paged_out -= page.count
+            self.on_page_wanted(page)
+
+    def loaded(self, page: Page, records: Iterable[LogRecord], now: float) -> None:
+        """Supply the batches of a page. Messages that were deleted from the store in the meantime count as finished."""
+        line = page.line
+        items = page.items = [item for one in records for item in self._items_of(line, one, page.inherited, page)]
+        page.cached, page.blocks_others = None, False
+        del self.pages[page]
+        line.pages -= 1
+        line.suspects -= page.has_suspects
+        if missing := page.count - len(items):
+            size = page.size - sum(item.size for item in items)
+            self.left.count -= missing
+            self.left.size -= size
+            for total in (self.freed, line.offsets):
+                total.count += missing
+                total.size += size
+            self._changed[line] = None
+        if page.is_held:
+            self._expand(page, now)
+            self._queue.go_on(page)
+
+    def _next(self, now: float) -> Item | None:
+        """Take the next message from the queue, loading pages on the way."""
+        while self._awaited is None or not self._awaited.blocks_others:
+            page = self._queue.take()
+            if not isinstance(page, Page):
+                return page
+            self.has_skipped = True
+            self._queue.refund_turn(page)
+            self._queue.hold(page)  # loading from an embedded store may report new batches
+            self._want(page)
+            if (following := self._queue.page_after(page)) is not None:
+                self._want(following)
+            if page.items is None:
+                page.is_held, self._awaited = True, page
+            else:
+                self._expand(page, now)
+                self._queue.go_on(page)
+        return None
+
+    def _expand(self, page: Page, now: float) -> None:
+        items, page.items = page.items or [], []
+        if page.due or page.line.offsets.due:
+            for item in items:
+                if due_time(item) > now:
+                    self._postpone(item, page, now)
+            items = [item for item in items if due_time(item) <= now]
+        self._queue.put_front(page, items)
+
+    def _postpone(self, item: Item, page: Page, now: float) -> None:
+        """Queue a message that was loaded before it is due. If memory is short, only a placeholder is kept."""
+        due, first = due_time(item), item.entry.first
+        if not page.due or item.is_suspect or self.left.count - self._paged_out < 2 * self.limits.resident:
+            self._queue.postpone(item, due)
+            return
+        single = Page(page.line, page.priority, due, item.entry.at, page.inherited, item.number, first)
+        single.end, single.last_batch, single.count, single.size = item.number + 1, first, 1, item.size
+        self._paged_out += 1
+        self._add_page(single, now)
 
     # ---------------------------------------------------------------- handing over
 
     def take(self, now: float) -> Item | None:
         """The next message, in hand from now on; None if there is none, or none may be handed over now."""
         if self._unmarked or len(self.in_hand) >= self.limits.window:
+            self.is_blocked = True
             return None  # whose turn it is waits for its mark: if others went on, weights would not hold
         if self._next_trial is not None:
             trial, self._next_trial = self._next_trial, None
             if self._may_go(trial, now):
                 return self._hand_over(trial, now)
-        while (item := self._queue.take()) is not None:
+        while (item := self._next(now)) is not None:
             if self._may_go(item, now):
                 return self._hand_over(item, now)
+            self.has_skipped = True
+        self.is_blocked = self._trial is not None
         return None
 
     def _hand_over(self, item: Item, now: float) -> Item:
@@ -204,9 +376,38 @@ class Backlog:
             self._done(item)
         elif not self._has_failed(item):
             if delay > 0:
-                self._queue.postpone(item, now + delay)
+                self._retry_at(item, now + delay)
             else:
                 self._put_back(item)
+
+    def _retry_at(self, item: Item, due: float) -> None:
+        line = item.entry.line
+        if self.sub == DEAD or (len(line.offsets.due) < MAX_RETRIES_IN_PLACE and len(line.done) < MAX_DONE_IN_PLACE):
+            line.offsets.due[item.number] = due
+            self._queue.postpone(item, due)
+        else:
+            item.traits = replace(item.traits or Traits(), due=due)
+            self._move(item, self.sub)
+
+    def give_away(self, count: int, target: str, now: float) -> None:
+        """Move up to `count` of the messages that would be delivered next to the sub-channel `target`."""
+        if (trial := self._next_trial) is not None:
+            self._cancel_trial()
+            self._queue.put_back(trial)
+        suspects, self._suspects = self._suspects, []
+        self._release(suspects)
+        for _ in range(count):
+            if (item := self._next(now)) is None:
+                return
+            if item.entry.is_gone:
+                self._done(item)
+            else:
+                self._move(item, target)
+
+    def _move(self, item: Item, target: str) -> None:
+        item.origin = Origin(item.id_in(self.sub), item.put_at, item.failures, item.returns, item.is_suspect)
+        item.move_to = target
+        self._done(item)
 
     def untake(self, item: Item) -> None:
         """A message in hand was not handed over after all: it comes again, and nothing has failed."""
@@ -225,28 +426,27 @@ class Backlog:
         item.deadline = now + self.limits.ack_within
         self.in_hand[item] = None
 
-    def restate(self) -> None:
-        """How many are in hand is to be written, if that is not what was written last. If all that is left is delayed
-        it is written anyway: so nobody takes this consumer for one that is stuck."""
-        is_idle = 0 < self.left.count == self._queue.delayed
-        if (is_idle or len(self.in_hand) != self.freed.in_hand) and self.lines:
+    def restate(self, *, is_working: bool = False) -> None:
+        """Write the in-flight count if it has changed. Write it anyway if handlers are working or all messages are
+        delayed, so that other consumers do not take this one for stalled."""
+        is_alive = is_working or 0 < self.left.count == self._queue.delayed
+        if (is_alive or len(self.in_hand) != self.freed.in_hand) and self.lines:
             self._changed[next(iter(self.lines.values()))] = None
 
-    def expect(self, producer: str) -> None:
-        """More of a producer is there, and has not come: what is suspected of it stays so."""
-        line = self.lines.get(producer)
-        if line is not None:
-            line.suspects += 1
+    def close(self, *, failed: bool = False) -> None:
+        """Return the messages in flight and clear the high-water marks, so that the next owner suspects nothing.
 
-    def close(self) -> None:
-        """This consumer hands nothing over any more. What is in hand goes back, and counts as failed; the marks are
-        taken back, so that nothing is suspected. `changes` has it all."""
+        The deliveries count toward `max_deliveries` only if the consumer has `failed`.
+        """
         for item in self.in_hand:
-            self._fail(item)
+            if failed:
+                self._fail(item)
+            else:
+                returns = item.entry.line.offsets.returns
+                returns[item.number] = returns.get(item.number, 0) + 1
+                self._changed[item.entry.line] = None
         self.in_hand.clear()
-        if self._trial is not None:  # counted, and not handed over
-            self._trial.entry.line.count_trial(self._trial.number, -1)
-            self._trial = self._next_trial = None
+        self._cancel_trial()
         for line in self.lines.values():
             line.is_closed = True
             if line.offsets.handed:
@@ -271,26 +471,52 @@ class Backlog:
     @property
     def has_changes(self) -> bool:
         """Whether there is something to be written."""
-        return bool(self._settled or self._changed or self._failed_changes)
+        return bool(self._settled or self._changed or self._failed_changes or self._forgotten)
+
+    @property
+    def position(self) -> int:
+        """How many settlements there have been. They are all written when `stored` reaches this number."""
+        return self._planned + len(self._settled)
+
+    def unplanned(self) -> list[Item]:
+        """Return the settled messages that are not part of a transaction in flight and have not been written."""
+        failed = [] if self._failed_changes is None else self._failed_changes.items
+        return [*failed, *(item for item in self._settled if isinstance(item, Item))]
 
     @property
     def is_held_up(self) -> bool:
         """Whether messages wait for it."""
         return bool(self._held or (self._failed_changes is not None and self._failed_changes.held))
 
-    def changes(self, most: int) -> Changes:
+    def changes(self, most: int, max_bytes: float = inf) -> Changes:
         """What is to be written next, in about so many keys. `written` or `not_written` is called before the next."""
         changes, self._failed_changes = self._failed_changes or Changes(), None
-        while self._settled and changes.keys < most:
-            item = self._settled.popleft()
-            changes.add(item)
-            self.freed.count += 1
-            self.freed.size += item.size
-            self.unwritten -= item.is_last
-        while self._changed and changes.keys < most:
+        settled = self._settled
+        while self._forgotten and changes.keys < most:  # first, in case the producer has come back since
+            changes.forgotten.append(self._forgotten.pop())
+        is_full = changes.keys >= most
+        while settled and not is_full and changes.size < max_bytes:
+            item, size = settled[0], changes.size
+            if isinstance(item, Line):
+                changes.add_line(item)
+            elif (item.reason or item.move_to) and size and size + rewritten_size(item) > max_bytes:
+                break
+            else:
+                changes.add(item)
+                if not item.move_to:  # a moved message keeps its capacity
+                    self.freed.count += 1
+                    self.freed.size += item.size
+                if item.is_last:
+                    self.unwritten -= 1
+                    changes.size += len(item.entry.key)
+            settled.popleft()
+            self._planned += 1
+            is_full = changes.size != size and changes.keys >= most  # each new key adds to the size
+        changes.position = self._planned
+        while self._changed and changes.keys < most and changes.size < max_bytes:
             line = next(iter(self._changed))
             del self._changed[line]
-            changes.changed[line] = None
+            changes.add_line(line)
         if self._held:
             self._let_go(changes)
         changes.lines = [(line, line.to_write(AHEAD)) for line in changes.changed]
@@ -300,6 +526,9 @@ class Backlog:
         """It is stored."""
         for line, offsets in changes.lines:
             line.marked = offsets.handed
+        for entry in changes.entries:
+            self.entries.pop(entry.key, None)
+        self.stored = changes.position
         self._unmarked = len(self._held)
         self._release(changes.held)
 
@@ -329,8 +558,17 @@ class Backlog:
         self._trial = item
         line = item.entry.line
         line.count_trial(item.number, 1)
-        item.failures = line.failures.get(item.number, 0) + line.trials[item.number]
+        item.recount()
+        item.failures -= 1  # this trial has not failed yet
         self._hold(item, self._held)
+
+    def _cancel_trial(self) -> None:
+        """Take back the count of a trial that did not crash this consumer. The message stays a suspect."""
+        trial, self._trial, self._next_trial = self._trial, None, None
+        if trial is not None:
+            trial.entry.line.count_trial(trial.number, -1)
+            trial.recount()
+            self._changed[trial.entry.line] = None
 
     def _clear(self, item: Item) -> None:
         """A suspect was settled by a consumer that has survived it."""
@@ -365,11 +603,11 @@ class Backlog:
         self.failed += 1
         line, number = item.entry.line, item.number
         line.failures[number] = line.failures.get(number, 0) + 1
-        self._changed[line] = None
+        self._settled.append(line)
         if item.is_suspect:
             line.count_trial(number, -1)
             self._clear(item)
-        item.failures = line.failures_of(number)
+        item.recount()
 
     def _done(self, item: Item) -> None:
         entry = item.entry

@@ -93,9 +93,13 @@ class Children:
         """It is no child any more."""
         self._registrations.pop(registration, None)
 
+    def begin_closing(self) -> None:
+        """Refuse new children."""
+        self.state = "closing" if self.state == "open" else self.state
+
     async def close(self, patience: float) -> None:
         """Close all children. Children that are being made have so many seconds to be ready. Raises CloseFailed."""
-        self.state = "closing" if self.state == "open" else self.state
+        self.begin_closing()
         async with self._closing:
             failures: list[Exception] = []
 

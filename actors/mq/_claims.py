@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import logging
 from functools import partial
+from itertools import count
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -13,18 +15,13 @@ from leases import (
     CompareFailed,
     Get,
     KeyValue,
-    LeaseNotFound,
     LeasesError,
-    OutcomeUnknown,
     Put,
-    StoreBusy,
     StoreError,
-    StoreFull,
-    StoreUnavailable,
 )
 
-from ._pause import Pause
 from ._records import Sub, encode_json
+from ._roster import sub_order
 from ._share import share_of
 
 if TYPE_CHECKING:
@@ -38,8 +35,11 @@ if TYPE_CHECKING:
     from ._roster import Roster
     from ._stores import Stores
 
-PATIENCE: Final = 5.0
-"""Seconds that messages in hand have to be settled when their sub-channel goes to another consumer."""
+HANDOVER_WITHIN: Final = 1.0
+"""Seconds that a consumer without a sub-channel waits for another to release one, before it creates its own."""
+
+RETRY_UNREADABLE_AFTER: Final = 60.0
+"""Seconds before a sub-channel with corrupt offsets is claimed again."""
 
 _log = logging.getLogger("tenure.mq")
 
@@ -56,6 +56,7 @@ class Claims:
         self._receiver: Receiver = receiver
         self._news: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._has_news: bool = True
+        self._create_at: float = inf
 
     def wake(self) -> None:
         """The roster has changed."""
@@ -63,23 +64,24 @@ class Claims:
         self._news.unpark_all()
 
     async def run(self, view: PrefixView) -> None:
-        """Keep the share, as the roster's `view` tells it."""
+        """Keep the share, as the roster's `view` tells it. Returns only if an exclusive sub-channel is lost."""
         if self._attachment.only_sub is not None:
             await self._read_only(self._attachment.only_sub)
             return
-        pause = Pause()
+        retry = self._attachment.retry("claim a sub-channel")
         async with trio.open_nursery() as nursery:
             while True:
-                while not self._has_news:  # noqa: ASYNC110 (woken by the roster)
-                    await self._news.park()
+                if not self._has_news:
+                    with trio.move_on_at(self._create_at):
+                        await self._news.park()
                 self._has_news = False
                 try:
                     revision = await self._step(nursery)
-                except (StoreUnavailable, StoreBusy, StoreFull, OutcomeUnknown):
+                except LeasesError as error:
                     self._has_news = True
-                    await pause.wait()
+                    await retry.wait(error)
                     continue
-                pause.reset()
+                retry.reset()
                 if revision:
                     self._has_news = True
                     await view.until(partial(_has_reached, revision=revision))
@@ -88,28 +90,35 @@ class Claims:
 
     async def _read_only(self, sub: str) -> None:
         """Read a sub-channel that was claimed when the channel was joined: without it there is nothing to do."""
-        feed = self._receiver.open_feed(sub, self._attachment.created)
-        await self._read(feed)
-        self._receiver.close(feed.lost)
+        await self._read(self._receiver.open_feed(self._attachment, sub, self._attachment.created))
 
     async def _step(self, nursery: trio.Nursery) -> int:
         """Do one thing that is due. The revision at which it was done, or 0 if nothing is due."""
         me, roster = self._attachment.member, self._roster
-        subs = sorted((sub for sub in roster.subs if sub not in self.set_aside), key=_order)
+        subs = sorted((sub for sub in roster.subs if sub not in self.set_aside), key=sub_order)
         share = share_of(
             me,
             [one.member for one in sorted(roster.consumers.values(), key=lambda one: one.since)],
             {sub: self._owner_of(sub) for sub in subs},
             max((int(sub) for sub in (*roster.subs, *roster.owners, *roster.damaged_subs) if sub.isdigit()), default=0),
         )
-        for sub in share.claim:
+        now, create_at, self._create_at = trio.current_time(), self._create_at, inf
+        # A claim whose reply was lost is this consumer's, whether or not it is part of its share.
+        unread = [sub for sub in subs if roster.owners.get(sub) == me]
+        for sub in (sub for sub in (*unread, *share.claim) if sub not in self._receiver.feeds):
             return await self._claim(nursery, sub, is_new=False)
         for sub in share.create:
             return await self._claim(nursery, sub, is_new=True)
-        feeds = [feed for feed in self._receiver.feeds.values() if not feed.is_leaving]
-        leaving = len(self._receiver.feeds) - len(feeds)
-        for feed in sorted(feeds, key=lambda feed: len(feed.backlog.entries))[: max(0, share.surplus - leaving)]:
-            feed.leave(PATIENCE)
+        if not self._receiver.feeds:
+            if now >= create_at:
+                used = {*roster.subs, *roster.owners, *roster.damaged_subs}
+                return await self._claim(nursery, next(str(n) for n in count(1) if str(n) not in used), is_new=True)
+            self._create_at = min(create_at, now + HANDOVER_WITHIN)
+        # A sub-channel with messages in flight stays: releasing it would deliver them a second time.
+        feeds = [feed for feed in self._receiver.feeds.values() if not feed.is_leaving and not feed.delivered]
+        leaving = sum(feed.is_leaving for feed in self._receiver.feeds.values())
+        for feed in sorted(feeds, key=lambda feed: feed.backlog.left.count)[: max(0, share.surplus - leaving)]:
+            feed.leave()
         return 0
 
     def _owner_of(self, sub: str) -> str | None:
@@ -124,7 +133,7 @@ class Claims:
         keys, meta = attachment.keys, attachment.meta
         owner = keys.owner(sub)
         compares = [Compare.absent(owner), Compare.created_at(attachment.key, attachment.created)]
-        actions: list[Action] = [Put(owner, attachment.member.encode(), lease=attachment.own.lease_id)]
+        actions: list[Action] = [Put(owner, attachment.member.encode(), lease=attachment.lease)]
         if is_new:
             compares.append(Compare.absent(keys.sub(sub)))
             actions.append(Put(keys.sub(sub), encode_json(Sub()), lease=meta.shared_lease))
@@ -138,9 +147,7 @@ class Claims:
                 await trio.sleep(0.02)  # the roster is about to say who was faster
                 self._has_news = True
                 return 0
-        except LeaseNotFound:
-            return 0  # it is known, or will be in a moment, that the lease is lost
-        nursery.start_soon(self._read, self._receiver.open_feed(sub, revision))
+        nursery.start_soon(self._own, self._receiver.open_feed(attachment, sub, revision))
         return revision
 
     def _claimed_before(self, answers: Sequence[object]) -> int:
@@ -149,6 +156,13 @@ class Claims:
         mine = self._attachment.member.encode()
         return item.mod_revision if isinstance(item, KeyValue) and item.value == mine else 0
 
+    async def _own(self, feed: Feed) -> None:
+        await self._read(feed)
+        if feed.sub in self.set_aside:
+            await trio.sleep(RETRY_UNREADABLE_AFTER)
+            del self.set_aside[feed.sub]
+            self.wake()
+
     async def _read(self, feed: Feed) -> None:
         """Read a sub-channel to the end of owning it. Cancelled, the feed stays: its consumer finishes it."""
         try:
@@ -156,12 +170,13 @@ class Claims:
         except StoreError as error:
             self.set_aside[feed.sub] = error
             _log.error(
-                "sub-channel %s of channel %s is set aside: %s",
+                "Cannot read sub-channel %s of channel %s: %s",
                 feed.sub,
                 self._attachment.name,
                 error,
                 extra={"channel": self._attachment.channel, "sub": feed.sub},
             )
+            feed.end(str(error))
             await feed.give_up()
         self._receiver.drop_feed(feed)
         self.wake()
@@ -169,7 +184,3 @@ class Claims:
 
 def _has_reached(view: PrefixView, revision: int) -> bool:
     return view.revision >= revision
-
-
-def _order(sub: str) -> tuple[int, str]:
-    return (int(sub) if sub.isdigit() else 0, sub)

@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, TypedDict, TypeVar, Unpack
+from typing import TYPE_CHECKING, Final, TypedDict, TypeVar, Unpack
+from weakref import WeakSet
+
+import trio
 
 from .._child import Child
+from .._current import current_cell
 from .._errors import ActorStopped, StartFailed
+from .._outlast import LOOK_EVERY, others_end
+from . import _admin
 from ._children import Children
 from ._consumer import Consumer
 from ._endpoint import ConsumerActor, ProducerActor
@@ -32,6 +38,9 @@ if TYPE_CHECKING:
 
 M = TypeVar("M")
 
+CLOSE_MARGIN: Final = 0.25
+"""Seconds before the shutdown deadline at which the client stops waiting for handlers."""
+
 
 class ChannelOptions(TypedDict, total=False):
     """What may be asked of a channel; see `ChannelSettings`."""
@@ -44,6 +53,7 @@ class ChannelOptions(TypedDict, total=False):
     max_deliveries: int | None
     max_dead_letters: int | None
     dead_letter_policy: DeadLetterPolicy | None
+    retention: float | None
 
 
 class KvClient:
@@ -51,6 +61,8 @@ class KvClient:
 
     A channel is named by text, and made when nobody has it yet, or by its id, and then must be there. What may be asked
     of it stands at `ChannelSettings`; if it is there and is not so, ChannelDiffers is raised, and nothing is changed.
+
+    `None` creates a channel without a name; others open it by its id.
 
     Producers and consumers are actors under this client's, each with a lease of its own, and live until they are
     closed, dropped, or the client is closed.
@@ -64,6 +76,10 @@ class KvClient:
         self.figures: Figures = Figures()
         """The numbers of its producers and consumers, for `ChannelMetrics`."""
         self._surveyor: Surveyor = Surveyor(stores.control, stores.cluster, stores.clock.now)
+        self._system = supervision.ref.box_.cell.system
+        self._subscribers: WeakSet[Subscriber] = WeakSet()
+        self.workers_: Children = Children(stores.instance)  # drained before the consumers close
+        supervision.before_stop_(self._outlast_users)
 
     def __repr__(self) -> str:
         return f"<KvClient {self._stores.instance} of {self._stores.control.uid}, {self._children.state}>"
@@ -87,7 +103,7 @@ class KvClient:
 
     async def open_producer(
         self,
-        channel: str | int,
+        channel: str | int | None = None,
         *,
         weight: int = 1,
         keep_shared_leases: bool = True,
@@ -103,14 +119,14 @@ class KvClient:
         """
         wanted = ChannelSettings.of(settings)
         publisher = Publisher(self._stores, channel, wanted, weight=weight, keep_shared_leases=keep_shared_leases)
-        child = Child(ProducerActor, publisher, restart="temporary")
+        child = Child(ProducerActor, publisher, restart="transient")
         producer = await Producer(publisher).open_(self._children, lambda: self._start(child))
         self.figures.follow(publisher)
         return producer
 
     async def open_consumer(
         self,
-        channel: str | int,
+        channel: str | int | None = None,
         *,
         dead_letters: bool = False,
         prefetch: int = 16,
@@ -128,8 +144,8 @@ class KvClient:
         before it is handed over: it is lost if the process dies then, and never comes twice. With `dead_letters` it
         reads those of the channel, instead of its messages; one consumer can at a time.
 
-        A consumer that has messages, and does none for `stall_after` seconds of another one that has nothing to do, is
-        replaced by that one, and closed.
+        An idle consumer takes undelivered messages from busy ones. It evicts a consumer that has a backlog but, for
+        `stall_after` seconds, neither works on it nor gives it away.
 
         Raises as `open_producer`, and ConsumerPresent: the channel is for one consumer, and has one.
         """
@@ -141,8 +157,11 @@ class KvClient:
         subscriber = Subscriber(
             self._stores, channel, wanted, options, role=role, keep_shared_leases=keep_shared_leases
         )
-        child = Child(ConsumerActor, subscriber, restart="temporary")
+        child = Child(ConsumerActor, subscriber, restart="transient")
         consumer = await Consumer(subscriber).open_(self._children, lambda: self._start(child))
+        self._subscribers.add(subscriber)
+        if self._system.stopping.is_set():
+            self._stop_deliveries()
         if not dead_letters:  # they were counted when they became such
             self.figures.follow(subscriber)
         return consumer
@@ -150,7 +169,7 @@ class KvClient:
     @asynccontextmanager
     async def producer(
         self,
-        channel: str | int,
+        channel: str | int | None = None,
         *,
         weight: int = 1,
         keep_shared_leases: bool = True,
@@ -164,7 +183,7 @@ class KvClient:
     @asynccontextmanager
     async def consumer(
         self,
-        channel: str | int,
+        channel: str | int | None = None,
         *,
         dead_letters: bool = False,
         prefetch: int = 16,
@@ -210,6 +229,35 @@ class KvClient:
         """One channel, by its name or id; see `channels`. Raises ChannelNotFound, and what the store raises."""
         return await self._surveyor.channel(channel)
 
+    # ---------------------------------------------------------------- administration
+
+    async def delete(self, channel: str | int) -> None:
+        """Delete a channel with its messages, dead letters and payloads. Its producers and consumers close.
+
+        Raises ChannelNotFound, ChannelBroken (this client lacks the channel's payload store) and store errors. After an
+        error or a cancellation it is safe to call again.
+        """
+        await _admin.delete(self._stores, channel)
+
+    async def purge(self, channel: str | int, *, dead_letters: bool = False) -> int:
+        """Delete a channel's unacknowledged messages, or its `dead_letters`, and return how many there were.
+
+        Members stay open. Messages in flight are deleted too, so settling them raises DeliveryOver.
+
+        Raises ChannelNotFound, ChannelBroken, ConsumerPresent (a consumer is reading the dead letters) and store
+        errors. After an error or a cancellation some messages may be deleted; it is safe to call again.
+        """
+        return await _admin.purge(self._stores, channel, dead_letters=dead_letters)
+
+    async def redrive(self, channel: str | int) -> int:
+        """Move dead letters back into the channel, as many as its capacity allows, and return how many were moved.
+
+        Each becomes a new message with the same payload and headers, normal priority, no TTL and no failed deliveries.
+
+        Raises like `purge`. Each move is atomic, so after an error or a cancellation it is safe to call again.
+        """
+        return await _admin.redrive(self._stores, channel)
+
     async def _start(self, child: Child[M]) -> Ref[M]:
         try:
             return await self._supervision.start(child)
@@ -226,5 +274,28 @@ class KvClient:
         """Close all producers and consumers, then what keeps leases alive. If one of them cannot be closed, CloseFailed
         is raised, the rest of the client goes on, and it can be called again. May be called at any time, and
         repeated."""
+        if self._system.stopping.is_set() and current_cell() is None:
+            await self._wait_for_actors()
+        await self.workers_.close(self._close_within)
         await self._children.close(self._close_within)
         await self._supervision.stop()
+
+    async def _outlast_users(self) -> None:
+        """During a system shutdown, keep the client's actors running until their users have finished."""
+        if self._system.stopping.is_set():
+            await self._wait_for_actors()
+            while self._is_needed() and any(one.has_deliveries for one in self._subscribers):  # noqa: ASYNC110
+                await trio.sleep(LOOK_EVERY)
+
+    async def _wait_for_actors(self) -> None:
+        self._stop_deliveries()
+        await trio.lowlevel.checkpoint()
+        await others_end(self._system, self._is_needed, lambda: self._system.deadline.work, rank=1)
+
+    def _stop_deliveries(self) -> None:
+        for subscriber in sorted(self._subscribers, key=lambda one: one.attachment.created):
+            subscriber.drain("the actor system is shutting down")
+
+    def _is_needed(self) -> bool:
+        has_time = trio.current_time() < self._system.deadline.work - CLOSE_MARGIN
+        return has_time and self._children.state == "open" and len(self._children) > 0

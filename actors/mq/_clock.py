@@ -9,6 +9,7 @@ import trio
 
 _ASK_EVERY = 30.0
 _APART = 1.0
+_CLOCK = trio.lowlevel.RunVar["DayClock | None"]("tenure_wall_clock", default=None)
 
 
 @final
@@ -26,6 +27,13 @@ class DayClock:
         self._asked = self._ticks()
         self._real = monotonic()
         self._offset = time() - self._asked
+
+    @classmethod
+    def of_run(cls) -> DayClock:
+        """Return the clock of this Trio run. Clients share it, so that they agree on the time under a virtual clock."""
+        clock = _CLOCK.get() or cls()
+        _CLOCK.set(clock)
+        return clock
 
     def now(self) -> float:
         """The time of day."""

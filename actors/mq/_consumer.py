@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Self, final
 
 import trio
 
+from lifecycle import leaves
+
+from .._current import current_cell
+from .._outlast import LOOK_EVERY
 from ._errors import ChannelClosed, NoMessage
 from ._facade import Endpoint
 
@@ -15,8 +20,6 @@ if TYPE_CHECKING:
     from ._message import Message
     from ._subscriber import Subscriber
     from ._survey_local import ConsumerSnapshot
-
-MOST_AT_ONCE = 10_000
 
 
 @final
@@ -45,7 +48,9 @@ class Consumer(Endpoint):
     async def get(self) -> Message:
         """The next message. Waits for one: bound it by a cancel scope; cancelled, it has taken none. Raises
         ChannelClosed."""
-        return await self._subscriber.receiver.get()
+        message = await self._subscriber.receiver.get()
+        self._subscriber.traffic.handled += 1
+        return message
 
     def get_nowait(self) -> Message:
         """The next message, if it is at hand. Sync. Raises NoMessage, ChannelClosed, and SettingRefused with
@@ -53,6 +58,7 @@ class Consumer(Endpoint):
         message = self._subscriber.receiver.take_nowait()
         if message is None:
             raise NoMessage(self._subscriber.attachment.name)
+        self._subscriber.traffic.handled += 1
         return message
 
     async def get_many(self, most: int, *, linger: float = 0.0) -> list[Message]:
@@ -68,26 +74,46 @@ class Consumer(Endpoint):
                         if message is None and linger <= 0:
                             break
                         messages.append(await receiver.get(settle=False) if message is None else message)
-            except trio.Cancelled:
+            except (trio.Cancelled, ChannelClosed):
                 receiver.put_back(messages)
                 raise
             if messages := list(await receiver.settle(messages)):
+                self._subscriber.traffic.handled += len(messages)
                 return messages
 
     async def flush(self) -> None:
-        """Return when all that was settled is written. A checkpoint."""
-        for feed in list(self._subscriber.receiver.feeds.values()):
-            await feed.flush()
+        """Wait until all earlier acks and nacks are written to the store. A checkpoint; cancelling it cancels no write.
+
+        Raises DeliveryOver if an ack since the last flush could not be written, because the consumer lost its lease or
+        its sub-channel. That message may be delivered again.
+        """
+        await self._subscriber.receiver.flush()
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Message:
-        """The next message. The loop ends when the consumer is closed by its user; if it has closed itself, since a
-        lease was lost, it raises ChannelClosed."""
+        """Return the next message. Iteration ends when the consumer is closed or its actor system shuts down.
+
+        Raises ChannelClosed if the channel has expired or was deleted, or the consumer was evicted.
+        """
         try:
-            return await self._subscriber.receiver.get()
+            message = await self._subscriber.receiver.get()
         except ChannelClosed:
-            if self._is_leaving:
-                raise StopAsyncIteration from None
-            raise
+            if not self._subscriber.is_draining:
+                raise
+        else:
+            self._subscriber.traffic.handled += 1
+            return message
+        # Supervisors stop their children in turn. An actor that returned before its turn would be restarted.
+        cell = current_cell()
+        while cell is not None and cell.system.stopping.is_set() and cell.ending is None and not self.is_closed:  # noqa: ASYNC110
+            await trio.sleep(LOOK_EVERY)
+        raise StopAsyncIteration
+
+    async def _prepare_close(self) -> None:
+        # Without this, a message that makes its handler raise would be retried forever.
+        error = sys.exception()
+        if error is not None and any(isinstance(one, Exception) for one in leaves(error)):
+            self._subscriber.has_failed = True
+        self._subscriber.drain("it was closed")

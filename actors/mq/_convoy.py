@@ -5,7 +5,6 @@ Each for itself, they would compete for the channel's room, and all but one woul
 
 from __future__ import annotations
 
-import random
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -16,35 +15,27 @@ from leases import (
     Get,
     InstantStore,
     LeaseNotFound,
-    OutcomeUnknown,
+    LeasesError,
     StoreBusy,
-    StoreError,
-    StoreFull,
     StoreUnavailable,
 )
 
-from ._ledger import CHANNEL_ENDED
-from ._outbox import MOST_BYTES
-from ._pause import Pause
+from ._engine import CHANNEL_ENDED
+from ._retry import REFUSALS
 from ._room import Room, Taking
 
 if TYPE_CHECKING:
     from leases import Action, Answer
     from leases.payload import Parts
 
+    from ._attachment import Attachment
     from ._courier import Courier
-    from ._keys import ChannelKeys
     from ._outbox import Shipment
-    from ._records import Meta
     from ._stores import Stores
 
 SHORTEST_WAY: Final = 0.01
 LONGEST_WAY: Final = 1.0
 """Seconds that a client lets others put their messages, at most: as many as the store takes, and more each time."""
-
-MOST_KEYS: Final = 60
-"""Keys that one transaction compares, or writes, for the messages of several producers; there are those of the room
-besides."""
 
 LOOK_EVERY: Final = 1.0
 """Seconds between two looks at what was freed, at least."""
@@ -56,6 +47,7 @@ class Load:
     def __init__(self, room: Room) -> None:
         self.shipments: dict[Courier, Shipment] = {}
         self.taking: Taking = Taking(room)
+        self._limits = room.limits
         self._compares: dict[str, Compare] = {}
         self._writes: int = 0
         self._weight: int = 0
@@ -80,9 +72,9 @@ class Load:
         """Whether there is room for it in the transaction, and it knows the same sub-channels as the rest."""
         compares = self._compares
         return (
-            self._weight + shipment.weight <= MOST_BYTES
-            and self._writes + len(shipment.actions) <= MOST_KEYS
-            and len(compares) + len(shipment.compares) <= MOST_KEYS
+            self._weight + shipment.weight <= self._limits.size
+            and self._writes + len(shipment.actions) <= self._limits.keys
+            and len(compares) + len(shipment.compares) <= self._limits.keys
             and all(compares.get(one.key, one) == one for one in shipment.compares)
         )
 
@@ -98,8 +90,10 @@ class Convoy:
     """Carries the messages of producers that share what is known of the room. Whoever has the `turn` calls `carry`, for
     all."""
 
-    def __init__(self, stores: Stores, keys: ChannelKeys, meta: Meta) -> None:
-        self.room: Room = Room(stores.control.uid, keys, meta)
+    def __init__(self, stores: Stores, attachment: Attachment) -> None:
+        keys, meta = attachment.keys, attachment.meta
+        self.room: Room = Room(stores.control.uid, keys, meta, stores.limits, stores.random)
+        self._retry = attachment.retry("put messages")
         self.turn: trio.Lock = trio.Lock()
         self.followers: int = 0
         """How many see to it that the room is known."""
@@ -126,7 +120,7 @@ class Convoy:
         return self._stuck_at == self.room.news
 
     async def carry(self) -> bool:
-        """One transaction, however long the store cannot do it. False if there is nothing that can be put.
+        """Attempt one transaction. False if there is nothing that can be put.
 
         What became of it is told to each courier. Cancelled, and without an answer, each finds it out for itself.
         """
@@ -171,7 +165,8 @@ class Convoy:
             while page.more:
                 page = await self._stores.control.range(self._prefix, limit=1000, after=items[-1].key)
                 items += page.items
-        except StoreError:
+        except LeasesError as error:
+            self._retry.warn(error)
             return  # it will be found out by trying
         room.see(items, page.revision)
 
@@ -188,9 +183,13 @@ class Convoy:
         for ready in found.values():
             bundles |= ready.parts
         if bundles:
+            for courier in load.shipments:
+                await courier.delete_discarded()  # the bundles of failed attempts
             try:
                 await self._stores.payloads.put(self._lease, bundles)
-            except StoreError:
+            except LeasesError as error:
+                self._retry.warn(error)
+                next(iter(load.shipments)).discard_payloads(bundles)  # some may have been stored
                 return
             for shipment, ready in found.items():
                 shipment.payloads = list(ready.parts)
@@ -198,28 +197,31 @@ class Convoy:
                     shipment.actions[place] = write
 
     async def _send(self, load: Load) -> None:
-        pause, began = Pause(), trio.current_time()
+        began = trio.current_time()
         compares, actions = load.transaction()
         reads = [Get(compare.key) for compare in compares]
-        while True:
-            try:
-                result = await self._stores.control.commit(compares, actions, reads)
-            except CompareFailed as error:
-                answers = {compare.key: answer for compare, answer in zip(compares, error.answers, strict=True)}
-                await self._refused(load, compares, answers, trio.current_time() - began)
-                return
-            except (StoreUnavailable, StoreBusy):
-                await pause.wait()
-            except LeaseNotFound:
-                for courier, shipment in load.shipments.items():
-                    courier.refused(shipment, {}, CHANNEL_ENDED)
-                return
-            except (OutcomeUnknown, StoreFull):
-                self._lose(load)
-                return
-            else:
-                self._done(load, result.revision)
-                return
+        try:
+            result = await self._stores.control.commit(compares, actions, reads)
+        except CompareFailed as error:
+            answers = {compare.key: answer for compare, answer in zip(compares, error.answers, strict=True)}
+            await self._refused(load, compares, answers, trio.current_time() - began)
+        except (StoreUnavailable, StoreBusy) as error:
+            # Requeue before the backoff, so that a put that ends during an outage is known not to be stored.
+            for courier, shipment in load.shipments.items():
+                courier.refused(shipment, {})
+            await self._retry.wait(error)
+        except LeaseNotFound:
+            for courier, shipment in load.shipments.items():
+                courier.refused(shipment, {}, CHANNEL_ENDED)
+        except REFUSALS as error:
+            for courier, shipment in load.shipments.items():
+                courier.rejected(shipment, error)
+        except LeasesError as error:  # the transaction may have been applied
+            await self._retry.wait(error)
+            self._lose(load)
+        else:
+            self._retry.reset()
+            self._done(load, result.revision)
 
     def _done(self, load: Load, revision: int) -> None:
         self._conflicts = 0
@@ -244,7 +246,7 @@ class Convoy:
         self._conflicts += 1
         if self._conflicts % 2 == 0:
             way = max(took, SHORTEST_WAY) * 2 ** (self._conflicts // 2 - 1)
-            await trio.sleep(random.uniform(0.0, min(way, LONGEST_WAY)))
+            await trio.sleep(self._stores.random.uniform(0.0, min(way, LONGEST_WAY)))
 
     def _lose(self, load: Load) -> None:
         """Nobody knows whether it was done."""

@@ -13,22 +13,18 @@ from leases import (
     Get,
     KeyValue,
     LeaseNotFound,
-    OutcomeUnknown,
+    LeasesError,
     Put,
-    StoreBusy,
     StoreError,
-    StoreFull,
-    StoreUnavailable,
 )
 from lifecycle._struct import replace
 
 from ._bundles import bundle
 from ._errors import ChannelClosed, PutInterrupted
-from ._pause import Pause
 from ._records import Offsets, encode_json, encode_packed, read
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from leases import Answer, InstantStore
     from leases.payload import Parts
@@ -38,7 +34,7 @@ if TYPE_CHECKING:
     from ._room import Room, Taking
     from ._stores import Stores
 
-GONE: Final = "its record in the channel is gone: its lease has ended, or somebody has deleted it"
+GONE: Final = "its member lease has expired, or its record was deleted"
 
 
 @attrs.frozen
@@ -53,7 +49,7 @@ class Courier:
     """Gives shipments to a `Convoy`, or puts them at once where that can be done. Those who wait for their messages are
     told when they are put.
 
-    `on_gone` is called with the reason when nothing can be put any more, `on_lost` when `settle` is to be called.
+    `on_gone` is called with the reason when nothing can be put any more, `on_lost` when the send loop has work.
     """
 
     def __init__(self, stores: Stores, attachment: Attachment, outbox: Outbox, room: Room) -> None:
@@ -128,7 +124,15 @@ class Courier:
 
     def _take_back(self, shipment: Shipment) -> None:
         self._outbox.take_back(shipment)
-        self._attachment.orphans.extend(shipment.payloads)
+        self._attachment.add_orphans(shipment.payloads)
+
+    def discard_payloads(self, names: Iterable[str]) -> None:
+        """Schedule payloads that no batch refers to for deletion."""
+        self._attachment.add_orphans(names)
+
+    async def delete_discarded(self) -> None:
+        """Delete the payloads that no batch refers to."""
+        await self._attachment.delete_orphans()
 
     def bundle(self, shipment: Shipment, most: int) -> Bundled:
         """Of its batches, those with more than so many bytes for the control store as payloads."""
@@ -156,8 +160,22 @@ class Courier:
             self.unload(shipment)
             if gone:
                 self.on_gone(gone)
-            else:
+            elif answers:
                 self._learn(shipment, answers)
+            self.on_lost()  # another producer may have carried the shipment while this one's loop was parked
+
+    def rejected(self, shipment: Shipment, error: Exception) -> None:
+        """Fail a write that the store refused, and all messages queued behind it, so that none overtakes it."""
+        if self._on_its_way is shipment:
+            self.unload(shipment)
+            self.refuse_waiting(error)
+
+    def refuse_waiting(self, error: Exception) -> None:
+        """Fail all messages that have not been sent."""
+        for parcel in self._outbox.waiting:
+            parcel.state = "withdrawn"
+            self.refuse(parcel, error)
+        self._outbox.waiting.clear()
 
     def lost(self, shipment: Shipment) -> None:
         """Nobody knows whether it was put."""
@@ -170,7 +188,6 @@ class Courier:
         shipment = self._on_its_way
         if shipment is not None:
             await self._settle(shipment)
-            self._on_its_way = None
         self.is_lost = False
 
     def _learn(self, shipment: Shipment, answers: Mapping[str, Answer]) -> None:
@@ -196,33 +213,45 @@ class Courier:
         there may be done with already: then its consumer has counted it.
         """
         batch, offsets, first = self._outbox.evidence(shipment)
-        pause = Pause()
+        retry, reads = self._attachment.retry("determine the outcome of a put"), [Get(batch), Get(offsets)]
         while True:
             try:
-                result = await self._stores.control.commit([self._own()], [self._touch(), Get(batch), Get(offsets)])
+                result = await self._stores.control.commit([self._own()], [self._touch(), *reads], reads)
+            except CompareFailed as error:  # the member is gone, which fences the transaction too
+                is_member, (put, done) = False, error.answers
                 break
-            except (CompareFailed, LeaseNotFound):
-                self._fail(shipment)
-                self.on_gone(GONE)
-                return
-            except (OutcomeUnknown, StoreUnavailable, StoreBusy, StoreFull):
-                await pause.wait()
-        if self._on_its_way is not shipment:  # the answer came after all
+            except LeasesError as error:
+                await retry.wait(error)
+            else:
+                is_member, (_, put, done) = True, result.answers
+                self._outbox.revision = result.revision
+                break
+        if self._on_its_way is not shipment:  # the reply arrived after all
             return
-        self._outbox.revision = result.revision
-        _, put, done = result.answers
-        counted = read(Offsets, self._stores.control.uid, done).next if isinstance(done, KeyValue) else 0
-        if put is not None or counted > first:
+        self._on_its_way = None
+        # Consumers delete the offsets of departed producers, so for these a missing record proves nothing.
+        acknowledged = self._next_in(done) if isinstance(done, KeyValue) else 0 if is_member else None
+        if put is not None or (acknowledged or 0) > first:
             self._done(shipment, 0)
+        elif acknowledged is None:
+            self._fail(shipment)
         else:
             self._take_back(shipment)
+        if not is_member or (put is None and acknowledged is None):  # its message numbers cannot be used again
+            self.on_gone(GONE)
+
+    def _next_in(self, item: KeyValue) -> int | None:
+        try:
+            return read(Offsets, self._stores.control.uid, item).next
+        except StoreError:
+            return None
 
     def _own(self) -> Compare:
         return Compare.created_at(self._attachment.key, self._attachment.created)
 
     def _touch(self) -> Put:
         attachment = self._attachment
-        return Put(attachment.key, encode_json(attachment.record), lease=attachment.own.lease_id)
+        return Put(attachment.key, encode_json(attachment.record), lease=attachment.lease)
 
     # ---------------------------------------------------------------- those who wait
 
@@ -250,7 +279,7 @@ class Courier:
                 _wake(parcel)
 
     def _fail(self, shipment: Shipment) -> None:
-        error = ChannelClosed(self._attachment.name, "producer", "it ended while the message was on its way")
+        error = ChannelClosed(self._attachment.name, "producer", "it left the channel while the put was in flight")
         error.__cause__ = PutInterrupted("unknown")
         for parcel in shipment.parcels:
             self.refuse(parcel, error)

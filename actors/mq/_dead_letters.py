@@ -10,13 +10,9 @@ from leases import (
     Delete,
     Get,
     KeyValue,
-    LeaseNotFound,
-    OutcomeUnknown,
+    LeasesError,
     Put,
-    StoreBusy,
     StoreError,
-    StoreFull,
-    StoreUnavailable,
 )
 
 from ._keys import DEAD, PAGE
@@ -39,34 +35,34 @@ class DeadLetterLimit:
     """For a consumer that has written some: drops what is too many, by the channel's policy. Each is counted."""
 
     def __init__(self, stores: Stores, attachment: Attachment) -> None:
+        self.written: list[str] = []  # keys of the dead letters added since the limit was last enforced
         self._stores: Stores = stores
         self._attachment: Attachment = attachment
         self._prefix: str = attachment.keys.log(DEAD)
         self._oldest: list[str] = []  # as they were at the last look, the first of them last
 
-    async def keep(self, written: Sequence[str]) -> list[str]:
-        """These keys were written. The payloads that nobody needs any more. What cannot be dropped now is left for the
-        next time."""
-        newest, unneeded = list(written), list[str]()
-        most = self._attachment.meta.max_dead_letters
+    async def enforce(self) -> None:
+        """Drop the surplus, if dead letters were `written`. After a store error the next call tries again."""
+        attachment, control = self._attachment, self._stores.control
+        newest, self.written = self.written, []
         try:
-            while (surplus := await self._stores.control.count(self._prefix) - most) > 0:
-                count = min(surplus, AT_ONCE)
-                if self._attachment.meta.dead_letter_policy == "drop_oldest":
-                    self._oldest = self._oldest or await self._look()
-                    dropped, self._oldest = self._oldest[-count:], self._oldest[:-count]
-                else:
-                    dropped, newest = newest[-count:], newest[:-count]
-                if not dropped:
-                    break
+            while newest and (surplus := await control.count(self._prefix) - attachment.meta.max_dead_letters) > 0:
+                count = min(surplus, AT_ONCE, self._stores.limits.keys)
+                candidates = newest
+                if attachment.meta.dead_letter_policy == "drop_oldest":
+                    candidates = self._oldest = self._oldest or await self._look()
                 try:
-                    unneeded += await self._drop(dropped)
-                except CompareFailed:  # some are gone, or another consumer does the same: look again
+                    attachment.add_orphans(await self._drop(candidates[-count:]))
+                    del candidates[-count:]
+                except CompareFailed:  # some are gone, or another consumer is dropping too
                     self._oldest = []
-                    newest = [key for key in (*newest, *dropped) if await self._stores.control.get(key) is not None]
-        except (StoreUnavailable, StoreBusy, StoreFull, OutcomeUnknown, LeaseNotFound):
-            pass
-        return unneeded
+                    if candidates is newest:
+                        newest = [key for key in newest if await control.get(key) is not None]
+            newest = []
+        except LeasesError as error:
+            attachment.retry("drop surplus dead letters").warn(error)
+        finally:
+            self.written[:0] = newest[-KNOWN:]
 
     async def _look(self) -> list[str]:
         control, found, more = self._stores.control, list[KeyValue](), True

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING, ClassVar
 
 import attrs
 import trio
+
+from leases import LeasesError
 
 from .._actor import Actor
 from .._handlers import handles
@@ -22,45 +25,52 @@ if TYPE_CHECKING:
     from ._publisher import Outgoing, Publisher
     from ._subscriber import Subscriber
 
+_log = logging.getLogger("tenure.mq")
+
 
 @attrs.frozen
 class PutMessages(Request[None]):
-    """Put messages into the channel, in their order. Answered when they are put."""
+    """Put `messages` into the channel, in order. An ask returns when they are stored, and raises like `Producer.put`.
 
-    shield: ClassVar[bool] = True
+    Requests are written one at a time, so batch messages for throughput. Cancelling an ask cancels the put. A tell that
+    cannot be put is logged and becomes a dead letter of the actor system.
+    """
+
+    shield: ClassVar[bool] = False
 
     messages: Sequence[Outgoing]
 
 
 @attrs.frozen
 class GetMessage(Request["Message"]):
-    """Get the next message. Answered with it."""
+    """Ask for the next message. A cancelled ask takes none."""
 
-    shield: ClassVar[bool] = True
+    shield: ClassVar[bool] = False
 
 
 async def _start(actor: Actor[PutMessages] | Actor[GetMessage], engine: Engine) -> None:
-    """Begin: the actor is ready when the engine is."""
-    ready = trio.Event()
+    """Run the engine beside the actor's mailbox. After a restart the engine rejoins in the background."""
+    cell = actor.context.cell_
 
     async def drive() -> None:
-        await engine.run(ready.set)
-        actor.context.stop()  # it has closed itself
+        await engine.run()
+        actor.context.stop()
 
     engine.on_abandoned = actor.context.stop
+    engine.traffic = cell
     await engine.open()
     try:
         actor.context.start_soon(drive)
-        await ready.wait()
-    except BaseException:  # whoever has not begun is not told to end
-        with trio.CancelScope(shield=True):  # it takes some seconds at most
-            await engine.close("it could not begin")
+        await engine.wait_started()
+    except BaseException:
+        if cell.generation == 1 or cell.ending is not None:  # stopping() is not called after a failed start
+            with trio.CancelScope(shield=True):  # closing has its own timeouts
+                await engine.close("it failed to start")
         raise
 
 
 class ProducerActor(Actor[PutMessages]):
-    """Carries a producer. Told to end, it takes nothing more, finds out what became of messages on their way, and
-    leaves the channel."""
+    """The actor behind a `Producer`. It is restarted after a crash, and leaves the channel when it stops."""
 
     def __init__(self, publisher: Publisher) -> None:
         self.publisher = publisher
@@ -72,25 +82,30 @@ class ProducerActor(Actor[PutMessages]):
         await self.publisher.close("it was closed")
 
     @handles(PutMessages)
-    def put(self, msg: PutMessages) -> Later[None]:
+    async def put(self, msg: PutMessages) -> Later[None]:
         """See `PutMessages`."""
-        later = self.context.later(msg)
-
-        async def put() -> None:
-            try:
-                await self.publisher.put(msg.messages)
-            except ChannelError as error:
-                later.fail(error)
-            else:
-                later.set(None)
-
-        self.context.start_soon(put)
-        return later
+        context = self.context
+        envelope = context.cell_.in_hand
+        is_told = envelope is None or envelope[2] is None
+        try:
+            await self.publisher.put(msg.messages, persist=is_told)
+        except (ChannelError, LeasesError) as error:
+            if is_told:
+                _log.error("Producer %s could not put %d messages: %s", context.path, len(msg.messages), error)
+                context.cell_.dead(msg, None, "refused")
+            reply = context.later(msg)
+            reply.fail(error)
+        else:
+            reply = context.later(msg)
+            reply.set(None)
+        return reply
 
 
 class ConsumerActor(Actor[GetMessage]):
-    """Carries a consumer. Told to end, it hands nothing over any more, writes what was settled, and leaves the channel:
-    other consumers go on at once with the rest."""
+    """The actor behind a `Consumer`. It is restarted after a crash. When it stops, it writes pending acknowledgments
+    and leaves the channel, and other consumers take over immediately."""
+
+    interrupt_on_stop_: ClassVar[bool] = True  # a GetMessage may wait forever
 
     def __init__(self, subscriber: Subscriber) -> None:
         self.subscriber = subscriber
@@ -99,23 +114,22 @@ class ConsumerActor(Actor[GetMessage]):
         await _start(self, self.subscriber)
 
     async def stopping(self, reason: Exit) -> None:
+        if not reason.failed:
+            self.subscriber.drain("it was closed")
         await self.subscriber.close("it was closed")
 
     @handles(GetMessage)
-    def get(self, msg: GetMessage) -> Later[Message]:
+    async def get(self, msg: GetMessage) -> Later[Message]:
         """See `GetMessage`."""
-        later = self.context.later(msg)
-
-        async def get() -> None:
-            try:
-                message = await self.subscriber.receiver.get()
-            except ChannelError as error:
-                later.fail(error)
-            else:
-                if later.abandoned:
-                    self.subscriber.receiver.put_back((message,))
-                else:
-                    later.set(message)
-
-        self.context.start_soon(get)
-        return later
+        receiver = self.subscriber.receiver
+        try:
+            message = await receiver.get()
+        except ChannelError as error:
+            reply = self.context.later(msg)
+            reply.fail(error)
+            return reply
+        reply = self.context.later(msg)
+        if reply.abandoned:
+            receiver.put_back((message,))
+        reply.set(message)
+        return reply

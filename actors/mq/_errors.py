@@ -110,7 +110,7 @@ class ChannelBroken(ChannelError):
     problem: str
 
     def __str__(self) -> str:
-        return f"channel {self.channel} cannot be joined: {self.problem}; close all who use it, and it can be made anew"
+        return f"Cannot use channel {self.channel}: {self.problem}; correct the cause, or delete the channel"
 
 
 @attrs.define(eq=False)

@@ -25,7 +25,6 @@ class Endpoint:
         self._actor: Ref[Any] | None = None
         self._registration: Registration | None = None
         self._closing: trio.Lock = trio.Lock()
-        self._is_leaving: bool = False
         self._finalizer = weakref.finalize(self, _abandon, engine, trio.lowlevel.current_trio_token())
         self._finalizer.atexit = False
 
@@ -52,7 +51,7 @@ class Endpoint:
 
     @property
     def member(self) -> str:
-        """What names this producer or consumer in its channel, and no other."""
+        """What names this producer or consumer in its channel, and no other. It changes after a rejoin."""
         return self._engine.attachment.member
 
     @property
@@ -67,15 +66,22 @@ class Endpoint:
         by its TTL. May be called any number of times, at the same time too: there is one end. If it raises, it has not
         closed, and can be called again. A checkpoint; cancelled, the end goes on.
         """
-        self._is_leaving = True
         self._finalizer.detach()  # whoever drops it now does not disturb its end
         if self._actor is not None and not self._engine.is_closed:
-            await self._actor.stop()  # before any other step: so the end begins also for who is cancelled already
+            try:
+                await self._prepare_close()
+            finally:  # closing continues even if the caller is cancelled
+                self._actor.box_.cell.end("stop")
+                self._engine.shut("it was closed")
+            await self._actor.stop()
         async with self._closing:
             if self._actor is not None and not self._engine.is_closed:  # its actor could not: this is the next attempt
                 await self._engine.close("it was closed")
             if self._registration is not None:
                 self._registration.unregister()
+
+    async def _prepare_close(self) -> None:
+        """Do what must precede the actor's stop."""
 
     async def __aenter__(self) -> Self:
         return self

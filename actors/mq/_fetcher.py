@@ -6,22 +6,20 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from leases import LeasesError, StoreClosed
+from leases import LeasesError, NewerFormat, RecordDamaged
 
 from ._errors import PayloadDamaged
-from ._pause import Pause
 from ._payload import Unpacked, unpack
 from ._records import Stored
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from leases.payload import Parts, PayloadStore
+    from leases.payload import Parts
 
     from ._attachment import Attachment
     from ._feed import Feed
     from ._line import Item, Line
-    from ._stores import Stores
 
 MOST_BYTES: Final = 1024 * 1024
 """Bytes that one call fetches, unless a single message has more. Small ones come together, since a call costs more than
@@ -33,17 +31,18 @@ Taken = tuple["Feed", "Item"]
 class Slot:
     """A message that was taken, and is not handed over yet. `content` is there when it is fetched."""
 
-    __slots__ = ("content", "feed", "item")
+    __slots__ = ("content", "feed", "hand", "item")
 
     def __init__(self, feed: Feed, item: Item) -> None:
         self.feed: Feed = feed
         self.item: Item = item
+        self.hand: int = item.hand
         self.content: Unpacked | None = None
 
     @property
     def is_in_hand(self) -> bool:
         """Whether its sub-channel still knows of it."""
-        return self.item in self.feed.backlog.in_hand
+        return self.item.hand == self.hand and self.item in self.feed.backlog.in_hand
 
     def extend(self) -> None:
         """It has its whole time again."""
@@ -60,15 +59,11 @@ class Fetcher:
 
     def __init__(
         self,
-        stores: Stores,
-        attachment: Attachment,
         ahead: int,
         ack_within: float,
         next_item: Callable[[], Taken | None],
         on_ready: Callable[[], None],
     ) -> None:
-        self._stores: Stores = stores
-        self._lease: int = attachment.meta.payload_lease
         self._ahead: int = ahead
         self._ack_within: float = ack_within
         self._next_item: Callable[[], Taken | None] = next_item
@@ -103,13 +98,14 @@ class Fetcher:
         self._put_back(self._slots)
         self._slots = []
 
+    def count(self, feed: Feed) -> int:
+        """Return how many of a feed's messages are prefetched."""
+        return sum(slot.feed is feed and slot.is_in_hand for slot in self._slots)
+
     def recall(self, feed: Feed, first: Item | None = None) -> None:
         """What was taken ahead goes back to a feed: all of it, or what is to come after a message that comes again."""
         recalled = [
-            slot
-            for slot in self._slots
-            if slot.feed is feed
-            and (first is None or (slot.item.entry.line is first.entry.line and slot.item.number > first.number))
+            slot for slot in self._slots if slot.feed is feed and (first is None or (_follows(slot.item, first)))
         ]
         if recalled:
             self._slots = [slot for slot in self._slots if slot not in recalled]
@@ -123,11 +119,11 @@ class Fetcher:
                 slot.feed.backlog.untake(slot.item)
 
     def _pop(self) -> Slot | None:
-        waiting: set[Line] = set()
+        waiting: set[str] = set()
         for place, slot in enumerate(self._slots):
             if slot.content is None:
-                waiting.add(slot.item.entry.line)
-            elif slot.item.entry.line not in waiting:
+                waiting.add(slot.item.entry.line.stream)
+            elif slot.item.entry.line.stream not in waiting:
                 if slot.is_in_hand:
                     return self._slots.pop(place)
                 self._slots = [slot for slot in self._slots if slot.is_in_hand]  # a sub-channel was lost
@@ -157,28 +153,38 @@ class Fetcher:
     async def _fetch(self, part: list[Slot]) -> None:
         """Fetch messages of one producer by one call."""
         names = [slot.item.body.name for slot in part if isinstance(slot.item.body, Stored)]
-        found = await fetched(self._stores.payloads, self._lease, names)
-        if found is None:
-            return
+        found = await fetch_payloads(part[0].feed.attachment, names)
         for slot, name in zip(part, names, strict=True):
             if slot not in self._slots:
                 continue  # it went back meanwhile
-            slot.content = content_of(slot.feed, slot.item, found.get(name))
+            slot.content = content_of(slot.feed, slot.item, found.get(name)) if slot.is_in_hand else None
             if slot.content is None:
                 self._slots.remove(slot)
         self._on_ready()
 
 
-async def fetched(payloads: PayloadStore, lease: int, names: Sequence[str]) -> dict[str, Parts] | None:
-    """Payloads, however long the store cannot be asked; None if it is closed."""
-    pause = Pause()
-    while True:
+async def fetch_payloads(attachment: Attachment, names: Sequence[str]) -> dict[str, Parts]:
+    """Fetch payloads, retrying store errors. Lost ones are missing from the result, and so are unreadable ones."""
+    retry, attempts_left = attachment.retry("fetch payloads"), 3
+    while attempts_left:
         try:
-            return await payloads.get(lease, names)
-        except StoreClosed:
-            return None
-        except LeasesError:
-            await pause.wait()
+            return await attachment.stores.payloads.get(attachment.meta.payload_lease, names)
+        except (RecordDamaged, NewerFormat) as error:
+            if len(names) > 1:  # find the bad ones, so that only their messages become dead letters
+                found: dict[str, Parts] = {}
+                for name in names:
+                    found |= await fetch_payloads(attachment, [name])
+                return found
+            attempts_left -= 1
+            await retry.wait(error)
+        except LeasesError as error:
+            await retry.wait(error)
+    return {}
+
+
+def _follows(item: Item, first: Item) -> bool:
+    line, other = item.entry.line, first.entry.line
+    return line.lanes is other.lanes and line.rank + item.number > other.rank + first.number
 
 
 def _parts(group: list[Slot]) -> Iterator[list[Slot]]:

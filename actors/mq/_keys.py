@@ -59,6 +59,15 @@ class ChannelKeys:
         """Who reads a sub-channel. The revision at which the key was written is the fencing token."""
         return f"{self.root}/roster/owners/{sub}"
 
+    def idle(self, sub: str) -> str:
+        """The key by which the owner of a sub-channel asks other consumers for messages."""
+        return f"{self.root}/roster/idle/{sub}"
+
+    @property
+    def logs(self) -> str:
+        """The prefix of all messages, including dead letters."""
+        return f"{self.root}/log/"
+
     def log(self, sub: str, producer: str = "") -> str:
         """The prefix of the messages in a sub-channel, or of those that one producer has put there."""
         return f"{self.root}/log/{sub}/{producer}/" if producer else f"{self.root}/log/{sub}/"
@@ -92,6 +101,19 @@ class ChannelKeys:
     def dropped(self) -> str:
         """How many dead letters were dropped, since there were too many."""
         return f"{self.root}/dropped"
+
+
+def moved_line(producer: str, mover: str) -> str:
+    """Return the name that replaces `producer` in the keys of moved messages.
+
+    These keys stay under the producer's prefix, because payload cleanup looks there for references.
+    """
+    return f"{producer}/moved-{mover}"
+
+
+def producer_of(line: str) -> str:
+    """Return the producer's member id from a plain or a `moved_line` name."""
+    return line.partition("/")[0]
 
 
 def name_key(cluster: str, name: str) -> str:
@@ -129,7 +151,7 @@ CHANNEL_KEYS: Final = KeyTable(
             holds="what a channel is: its settings and its leases",
             leases=(SHARED,),
             owner=None,
-            operator="KvClient",  # if its payloads have ended, and nobody uses it
+            operator="KvClient",  # KvClient.delete
             loss="nobody can join the channel any more; those that have go on",
         ),
         KeyRule(
@@ -178,6 +200,30 @@ CHANNEL_KEYS: Final = KeyTable(
             owner=None,
             operator="Consumer",
             loss="the counts of failed deliveries, and what is done of batches that are not done",
+        ),
+        KeyRule(
+            "channels/{cluster}/{channel}/log/{sub}/{producer}/{moved}/{first}",
+            holds="messages that were moved here from another batch or from the dead letters",
+            leases=(SHARED,),
+            owner=None,
+            operator="Consumer",
+            loss="these messages",
+        ),
+        KeyRule(
+            "channels/{cluster}/{channel}/offsets/{sub}/{producer}/{moved}",
+            holds="which of the moved messages are acknowledged",
+            leases=(SHARED,),
+            owner=None,
+            operator="Consumer",
+            loss="the counts of failed deliveries, and the acknowledgments within unfinished batches",
+        ),
+        KeyRule(
+            "channels/{cluster}/{channel}/roster/idle/{sub}",
+            holds="an idle consumer's request for backlog",
+            leases=(MEMBER,),
+            owner="Consumer",
+            operator="Consumer",
+            loss="nothing: the consumer asks again",
         ),
         KeyRule(
             "channels/{cluster}/{channel}/room/taken/{scope}",

@@ -2,23 +2,34 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from lifecycle._struct import Struct
 
 from ._records import Offsets, Stored
 
 if TYPE_CHECKING:
+    import trio
+
     from ._queue import Lane
-    from ._records import Fate, Traits
+    from ._records import Batch, Fate, Origin, Traits
+
+
+class LogRecord(NamedTuple):
+    """A decoded key of a sub-channel's log. `first` is the number of the batch's first message."""
+
+    key: str
+    producer: str
+    first: int
+    batch: Batch
 
 
 class Line:
     """The messages of one producer, and how far they are done."""
 
     __slots__ = (
-        "done", "failures", "is_closed", "lanes", "marked", "offsets", "producer", "reached", "suspect_below",
-        "suspects", "trials", "weight",
+        "done", "failures", "indexed", "is_closed", "lanes", "marked", "next_batch", "offsets", "open_pages", "pages",
+        "producer", "rank", "reached", "stream", "suspect_below", "suspects", "trials", "weight",
     )  # fmt: skip
 
     def __init__(self, producer: str, offsets: Offsets | None = None) -> None:
@@ -34,6 +45,12 @@ class Line:
         self.lanes: dict[int, Lane] = {}  # by priority
         self.weight: int = 1
         self.is_closed: bool = False
+        self.stream: str = producer  # the sessions of one producer have the same stream, and share their lanes
+        self.rank: int = 0  # added to a message's number to order it within those lanes
+        self.pages: int = 0  # that are not loaded yet
+        self.open_pages: dict[tuple[int, bool], Page] = {}  # those that may take the next batch, by category
+        self.next_batch: int = 0  # the number that follows the last indexed batch
+        self.indexed: int = 0  # how many batches were indexed
 
     def came(self, count: int, size: int) -> None:
         """So many messages and bytes have been put in all."""
@@ -66,6 +83,9 @@ class Line:
         offsets.size += item.size
         if self.failures:
             self.failures.pop(number, None)
+            offsets.due.pop(number, None)
+        if offsets.returns:
+            offsets.returns.pop(number, None)
         if self.trials:
             self.trials.pop(number, None)
         if not item.is_last:
@@ -115,11 +135,73 @@ class Item(Struct, eq=False):
     hand: int = 0
     deadline: float = 0.0
     reason: str = ""  # why it is a dead letter
+    returns: int = 0  # deliveries that an orderly close cut short
+    origin: Origin | None = None  # set if it has moved, or is about to
+    move_to: str = ""  # the sub-channel that it is about to move to
+    acked_by: trio.lowlevel.Task | None = None
 
     @property
     def deliveries(self) -> int:
-        """How often it was handed over, the delivery under way included, as far as is known."""
-        return self.failures + 1
+        """The number of known deliveries, including the current one."""
+        return self.failures + self.returns + 1
+
+    @property
+    def line(self) -> Line:
+        """The progress record of its producer."""
+        return self.entry.line
+
+    @property
+    def priority(self) -> int:
+        """Higher priorities are delivered first."""
+        return 0 if self.traits is None else self.traits.priority
+
+    @property
+    def put_at(self) -> float:
+        """When it was first put, in seconds since the epoch."""
+        return self.entry.at if self.origin is None else self.origin.at
+
+    def id_in(self, sub: str) -> str:
+        """Return its id, given the sub-channel that it is in now. A move does not change the id."""
+        return f"{sub}/{self.entry.line.producer}/{self.number}" if self.origin is None else self.origin.id
+
+    def recount(self) -> None:
+        """Set `failures` and `returns` from the offsets and the history that moved with the message."""
+        line, origin = self.entry.line, self.origin
+        self.failures = line.failures_of(self.number) + (0 if origin is None else origin.failures)
+        self.returns = line.offsets.returns.get(self.number, 0) + (0 if origin is None else origin.returns)
+
+
+class Page(Struct, eq=False):
+    """A placeholder in the ready queue for `count` messages of `size` bytes that are not in memory.
+
+    They are the unfinished messages of one producer and category with numbers in `range(number, end)`. A page takes its
+    turn like a message and is then replaced by its messages, so paging does not change the delivery order.
+    """
+
+    line: Line
+    priority: int
+    due: float  # of its earliest message; 0 if its messages have no delay
+    at: float  # when its first batch was put
+    inherited: bool  # whether its batches existed when this consumer took over
+    number: int
+    first_batch: int
+    end: int = 0
+    last_batch: int = 0
+    batches: int = 1  # from the first to the last
+    ordinal: int = 0  # `Line.indexed` at its first batch
+    count: int = 0
+    size: int = 0
+    cached: list[LogRecord] | None = None  # its batches, if only their bundles have to be fetched
+    items: list[Item] | None = None  # set once it is loaded
+    is_wanted: bool = False  # whether loading has begun
+    is_postponed: bool = False  # whether it waits for `due`
+    is_held: bool = False  # whether its turn came before it was loaded
+    blocks_others: bool = True  # whether other producers then wait too, to keep weights and priorities exact
+
+    @property
+    def has_suspects(self) -> bool:
+        """Whether the previous owner may have delivered some of its messages."""
+        return self.inherited and self.number < self.line.suspect_below
 
 
 def size_of(body: bytes | Stored) -> int:

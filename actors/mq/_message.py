@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from trio.lowlevel import current_task
+
 from ._errors import DeliveryOver
+from ._keys import producer_of
 
 if TYPE_CHECKING:
     from ._feed import Feed
@@ -51,17 +54,17 @@ class Message:
     @property
     def id(self) -> str:
         """Names the message, and no other in its channel: the same at each delivery."""
-        return f"{self._feed.sub}/{self._item.entry.line.producer}/{self._item.number}"
+        return self._item.id_in(self._feed.sub)
 
     @property
     def producer(self) -> str:
         """The member that has put it. Messages of one producer, in one sub-channel, come in their order."""
-        return self._item.entry.line.producer
+        return producer_of(self._item.entry.line.producer)
 
     @property
     def put_at(self) -> float:
         """When it was put, in seconds since the epoch by the clock of its producer."""
-        return self._item.entry.at
+        return self._item.put_at
 
     @property
     def fate(self) -> Fate | None:
@@ -72,6 +75,7 @@ class Message:
         """It is done. That is written within some milliseconds, together with others; if the process dies before, the
         message comes again. `Consumer.flush` waits for it. No checkpoint."""
         feed, item = self._in_hand()
+        item.acked_by = current_task()
         feed.backlog.ack(item)
         feed.settled()
 
@@ -79,7 +83,7 @@ class Message:
         """It failed, and comes again: at once, before the later ones of its producer, or in `delay` seconds. After
         `max_deliveries` that failed it is a dead letter. No checkpoint."""
         feed, item = self._in_hand()
-        feed.nack(item, delay)
+        feed.nack(item, float(delay))
 
     def put_back(self) -> None:
         """It was not looked at: it comes again, as if it had not been delivered. Sync."""

@@ -5,18 +5,22 @@ from __future__ import annotations
 import os
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING
+from random import Random
+from typing import TYPE_CHECKING, Final
 
 import trio
 
 from leases import CoordinatedPayloads, InstantStore, LeaseManager, WatchHub, open_payloads, open_store
 
+from .._backoff import Backoff
 from .._block import open_system
 from .._child import Child
+from .._errors import NameTaken
 from .._supervision import one_for_one
 from ..keepalive import LeaseKeepalive, WatchFollower
 from ._client import KvClient
 from ._clock import DayClock
+from ._limits import TransactionLimits
 from ._stores import Stores
 
 if TYPE_CHECKING:
@@ -24,12 +28,18 @@ if TYPE_CHECKING:
 
     from leases import CoordinationStore, PayloadStore, StoreLimits
 
+    from .._supervised import Supervision
     from .._system import System
 
 
 INLINE_BATCH = 16 * 1024
 """Bytes of messages that are put together and are in the control store, where that is another than the payload
 store."""
+
+_STRATEGY: Final = one_for_one(max_restarts=1000, within=5.0, backoff=Backoff(0.01, max=2.0))
+"""The limit is high because all endpoints of a client share it, and one fault may crash them all."""
+
+_CLIENTS_OPENED: Final = trio.lowlevel.RunVar[int]("tenure_channel_clients", default=0)
 
 
 @asynccontextmanager
@@ -53,36 +63,57 @@ async def open_kv_client(
 
     Its actors are in `system`, or in a system of their own. At the end of the block everything that it opened is
     closed, and then the stores, if they were given as URLs.
+
+    Pass `system` for graceful shutdown: when it stops, consumers stop delivering, and the client keeps working until
+    running handlers and other actors have finished.
     """
     instance = f"{socket.gethostname()}:{os.getpid()}" if instance is None else instance
     async with AsyncExitStack() as stack:
         store = await stack.enter_async_context(open_store(control, limits=limits))
         min_ttl = store.limits.min_ttl if isinstance(payload, str) else None
         payloads = await stack.enter_async_context(open_payloads(payload or store, min_ttl=min_ttl))
-        manager = LeaseManager(name=f"kv {instance}")
+        if system is None:
+            system = await stack.enter_async_context(open_system(name=f"kv {instance}"))
+        seed = _seed(system) if isinstance(store, InstantStore) else None
+        manager, hub = LeaseManager(name=f"kv {instance}", seed=seed), WatchHub(store, seed=seed)
+        random = Random(None if seed is None else seed + 1)
+        inline = min(inline, TransactionLimits.of(store.limits).size)
         elsewhere = not isinstance(store, InstantStore) and not isinstance(payloads, CoordinatedPayloads)
         together = INLINE_BATCH if elsewhere else None
-        stores = Stores(store, payloads, manager, WatchHub(store), DayClock(), cluster, instance, inline, together)
-        if system is not None:
-            async with _client(stores, system, close_within) as client:
-                yield client
-            return
-        async with open_system(name=f"kv {instance}") as own, _client(stores, own, close_within) as client:
+        stores = Stores(
+            store, payloads, manager, hub, DayClock.of_run(), cluster, instance, inline, together, random=random
+        )
+        async with _client(stores, system, close_within) as client:
             yield client
+
+
+def _seed(system: System) -> int:
+    """Return a seed that repeats with the system's, but differs for each client of one Trio run.
+
+    It is only for embedded stores: member ids come from it, and must never repeat in a store that outlives the run.
+    """
+    _CLIENTS_OPENED.set(_CLIENTS_OPENED.get() + 1)
+    return _CLIENTS_OPENED.get() << 65 | system.random.getrandbits(64)
+
+
+async def _supervise(stores: Stores, system: System) -> Supervision:
+    children = Child(LeaseKeepalive, stores.manager, name="leases"), Child(WatchFollower, stores.hub, name="watches")
+    name, number = f"kv {stores.instance}", 1
+    while True:
+        try:
+            return await system.supervise(_STRATEGY, *children, name=name if number == 1 else f"{name} ({number})")
+        except NameTaken:  # by another client of this process
+            number += 1
 
 
 @asynccontextmanager
 async def _client(stores: Stores, system: System, close_within: float) -> AsyncGenerator[KvClient, None]:
-    supervision = await system.supervise(
-        one_for_one(),
-        Child(LeaseKeepalive, stores.manager, name="leases"),
-        Child(WatchFollower, stores.hub, name="watches"),
-        name=f"kv {stores.instance}",
-    )
+    supervision = await _supervise(stores, system)
     client = KvClient(stores, supervision, close_within)
     try:
         yield client
         await client.aclose()
     finally:
+        client.children.begin_closing()
         with trio.CancelScope(shield=True):  # the stores are closed after that; it takes some seconds at most
             await supervision.stop()

@@ -8,9 +8,11 @@ from zlib import crc32
 
 from leases import Compare, Get, Put
 
+from ._limits import MESSAGE_OVERHEAD
 from ._line import size_of
 from ._records import FORMAT, Batch, Traits, encode_packed
 from ._room import Taking
+from ._roster import sub_order
 
 if TYPE_CHECKING:
     from collections.abc import Container
@@ -35,9 +37,6 @@ PLENTY: Final = 8192
 
 PLENTY_BYTES: Final = 64 * 1024 * 1024
 """The same in bytes."""
-
-MOST_BYTES: Final = 512 * 1024
-"""Bytes of messages in one transaction, unless a single one is larger."""
 
 ParcelState = Literal["waiting", "sent", "put", "withdrawn"]
 
@@ -92,6 +91,8 @@ class Outbox:
         self.revision: int = 0
         """When the producer's own record was last written. Every transaction compares it: so nothing is put by a
         producer that is gone, or by a transaction that arrives after it was given up."""
+        self.stream: str = ""
+        """The first member id of a producer that has rejoined; consumers keep its messages in order."""
         self._keys = keys
         self._lease = meta.shared_lease
         self._roster = roster
@@ -109,8 +110,15 @@ class Outbox:
         subs = [
             sub for sub in self._roster.subs.values() if sub.is_open and self._avoided.get(sub.name) != sub.revision
         ]
-        read = [sub for sub in subs if sub.name in self._roster.owners]
-        self._targets = read or subs
+        owners = self._roster.owners
+        subs = [sub for sub in subs if sub.name in owners] or subs
+        if not self._room.per_sub:
+            # One sub-channel per owner, so that a lone consumer sees the producer's order and surplus ones drain.
+            lowest: dict[str | None, SubChannel] = {}
+            for sub in sorted(subs, key=lambda sub: sub_order(sub.name)):
+                lowest.setdefault(owners.get(sub.name), sub)
+            subs = list(lowest.values())
+        self._targets = subs
 
     @property
     def has_target(self) -> bool:
@@ -126,8 +134,9 @@ class Outbox:
         return count >= PLENTY and size >= PLENTY_BYTES
 
     def conditions(self) -> list[Compare]:
-        """What the next transaction will compare, but for the room."""
+        """Return compares that hold only if the next transaction would succeed."""
         compares = [Compare.unmodified(self._keys.sub(sub.name), sub.revision) for sub in self._targets]
+        compares += {self._room.is_current(sub.name): None for sub in self._targets}
         return [Compare.unmodified(self._role, self.revision), *compares]
 
     def plan(self, now: float, taking: Taking | None = None) -> Shipment | None:
@@ -198,12 +207,13 @@ class Outbox:
         """Take messages that there is room for out of those that wait, each for the sub-channel whose turn it is."""
         chosen: dict[str, tuple[SubChannel, list[Parcel]]] = {}
         left = self._left(taking)
+        max_bytes, max_targets = self._room.limits.size, min(MOST_TARGETS, self._room.limits.keys - 1)
         while self.waiting and len(shipment.parcels) < MOST_AT_ONCE:
             parcel = self.waiting[0]
-            weight = len(parcel.body) if isinstance(parcel.body, bytes) else 0  # else it is in the payload store
-            if shipment.weight and shipment.weight + weight > MOST_BYTES:
+            weight = MESSAGE_OVERHEAD + (len(parcel.body) if isinstance(parcel.body, bytes) else 0)
+            if shipment.weight and shipment.weight + weight > max_bytes:
                 break
-            target = self._next(parcel, left, None if len(chosen) < MOST_TARGETS else chosen)
+            target = self._next(parcel, left, None if len(chosen) < max_targets else chosen)
             if target is None:
                 break
             self.waiting.popleft()
@@ -246,7 +256,7 @@ class Outbox:
             bodies.append(parcel.body)
             if parcel.traits is not None:
                 traits[place] = parcel.traits
-        batch = Batch(FORMAT, now, self.weight, bodies, traits or None, None, self._sizes.get(name, 0))
+        batch = Batch(FORMAT, now, self.weight, bodies, traits or None, None, self._sizes.get(name, 0), "", self.stream)
         shipment.counts[name] = len(parcels)
         shipment.sizes[name] = size
         shipment.compares.append(Compare.unmodified(keys.sub(name), sub.revision))

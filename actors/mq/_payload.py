@@ -38,7 +38,9 @@ FORMAT = 1
 """The number of the form in which heads are written."""
 
 Headers: TypeAlias = Mapping[str, Scalar]
+"""Message headers: a flat mapping of names to scalars."""
 Payload: TypeAlias = Buffer | Mapping[str, Scalar | Buffer | Tensor]
+"""A message body: a bytes-like object, or a flat mapping of names to scalars, buffers and arrays."""
 
 
 Content: TypeAlias = "bytes | dict[str, Scalar | Buffer]"

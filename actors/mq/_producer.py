@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
+
+import trio
 
 from ._facade import Endpoint
 from ._publisher import Outgoing
@@ -15,6 +17,10 @@ if TYPE_CHECKING:
     from ._payload import Headers, Payload
     from ._publisher import Publisher
     from ._survey_local import ProducerSnapshot
+
+
+DRAIN_WITHIN: Final = 5.0
+"""Seconds that `aclose` waits for the mailbox of `ref` to drain."""
 
 
 @final
@@ -67,12 +73,20 @@ class Producer(Endpoint):
         from -1000 to 1000; higher ones are delivered first, 0 is normal. Messages of one producer, one priority and one
         sub-channel are delivered in their order, unless they have a delay.
 
-        Raises ChannelClosed, PayloadRefused, PayloadTooLarge, SettingRefused. A checkpoint.
+        Raises ChannelClosed, PayloadRefused, PayloadTooLarge, SettingRefused, and store errors that need an operator
+        (such as LoginRefused or PermissionRefused). Other store errors are logged and retried. A checkpoint.
         """
         await self._publisher.put_one(payload, headers, ttl, delay, priority)
+        self._publisher.traffic.handled += 1
 
     async def put_many(self, messages: Iterable[Outgoing | bytes]) -> None:
         """Put messages, in their order, together: a call for each is slower. See `put`."""
-        await self._publisher.put(
-            [message if isinstance(message, Outgoing) else Outgoing(message) for message in messages]
-        )
+        outgoing = [message if isinstance(message, Outgoing) else Outgoing(message) for message in messages]
+        await self._publisher.put(outgoing)
+        self._publisher.traffic.handled += len(outgoing)
+
+    async def _prepare_close(self) -> None:
+        """Give the messages that `ref` has accepted some time to reach the channel."""
+        if self._actor is not None and self._actor.box_.cell.load():
+            with trio.move_on_after(DRAIN_WITHIN):
+                await self._actor.drain()

@@ -7,30 +7,29 @@ from typing import TYPE_CHECKING, Final
 import attrs
 import trio
 
-from leases import InstantStore, LeaseNotFound, StoreBusy, StoreFull, StoreUnavailable, ValueTooLarge
+from leases import InstantStore, LeaseNotFound, LeasesError, ValueTooLarge
+from leases._running import running
 
 from .._backoff import is_number
-from ._attachment import attach
 from ._convoy import Convoy
-from ._engine import Engine
-from ._errors import PayloadTooLarge, SettingRefused
-from ._ledger import CHANNEL_ENDED
+from ._engine import CHANNEL_ENDED, Engine
+from ._errors import ChannelClosed, PayloadTooLarge, PutInterrupted, SettingRefused
 from ._outbox import Outbox, Parcel
-from ._pause import Pause
 from ._payload import pack
 from ._records import Stored, Traits
+from ._retry import REFUSALS
 from ._roster import Roster
 from ._sender import Sender
 from ._settings import check_whole
-from ._survey_local import producer_snapshot
+from ._survey_local import ProducerSnapshot
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Iterable, Sequence
 
+    from ._attachment import Attachment
     from ._payload import Headers, Packed, Payload
     from ._settings import ChannelSettings
     from ._stores import Stores
-    from ._survey_local import ProducerSnapshot
 
 FINISH_WITHIN: Final = 1.0
 """Seconds for finding out what became of a message that was on its way when the producer ended."""
@@ -65,80 +64,135 @@ def traits_of(ttl: float | None, delay: float, priority: int, now: float) -> Tra
 
 
 class Publisher(Engine):
-    """Puts messages. See `Engine` for how it begins and ends."""
+    """The engine of a producer. A put that a session could not write continues in the next one."""
 
     def __init__(
-        self, stores: Stores, target: str | int, settings: ChannelSettings, *, weight: int, keep_shared_leases: bool
+        self,
+        stores: Stores,
+        target: str | int | None,
+        settings: ChannelSettings,
+        *,
+        weight: int,
+        keep_shared_leases: bool,
     ) -> None:
         check_whole(weight, "weight")
-        super().__init__(stores)
-        self._target: str | int = target
-        self._settings: ChannelSettings = settings
-        self._weight: int = weight
-        self._keep_shared: bool = keep_shared_leases
+        super().__init__(stores, target, "producer", settings, keep_shared_leases)
+        self.weight = weight
         self._tickets: int = 0
         self._storing: set[trio.CancelScope] = set()
         self._sender: Sender | None = None
-
-    @property
-    def sender(self) -> Sender:
-        """What puts messages. There once it runs."""
-        assert self._sender is not None, "it runs"
-        return self._sender
-
-    @property
-    def weight(self) -> int:
-        """Its share of a busy consumer's turns."""
-        return self._weight
+        self._awaiting_session: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
+        self._stream: str = ""  # the member id of the first session
+        self._past_put: int = 0  # totals of earlier sessions
+        self._past_bytes: int = 0
 
     def snapshot(self) -> ProducerSnapshot:
-        """Its numbers."""
-        self.sender.catch_up()
-        return producer_snapshot(self.attachment, self.sender)
+        """Return the producer's counters."""
+        sender, attachment = self._sender, self.attachment
+        assert sender is not None, "the first session has started"
+        sender.catch_up()
+        return ProducerSnapshot(
+            channel=attachment.channel,
+            name=attachment.meta.name,
+            put=self._past_put + sender.put,
+            size=self._past_bytes + sender.put_bytes,
+            waiting=sender.waiting + len(self._awaiting_session),
+            closed=None if self.closed is None else self.closed.reason,
+        )
 
     async def weigh(self, weight: int) -> None:
-        """Have another weight, also for what was put before. A checkpoint."""
+        """Change the weight, also for messages that were put earlier. A checkpoint."""
         check_whole(weight, "weight")
-        self._weight = weight
-        await self.sender.weigh(weight)
+        sender = await self._current_sender()
+        self.weight = weight
+        await sender.weigh(weight)
 
     # ---------------------------------------------------------------- putting
 
-    async def put(self, outgoing: Iterable[Outgoing]) -> None:
-        """Put messages, in their order; large ones are stored first, all at once.
+    async def put(self, outgoing: Iterable[Outgoing], *, persist: bool = False) -> None:
+        """Put messages in order; see `Producer.put`.
 
-        A channel, or a payload store, without room makes it wait. Raises ChannelClosed, PayloadRefused,
-        PayloadTooLarge.
+        `persist` is for messages whose sender cannot be given an error. Refused writes are then retried, and so are
+        writes whose outcome is unknown, at the risk of a duplicate.
         """
         now = self._stores.clock.now()
-        messages = list(outgoing)
-        await self._put([pack(one.payload, one.headers) for one in messages], [one.traits(now) for one in messages])
-
-    async def _put(self, contents: Sequence[Packed], traits: Sequence[Traits | None]) -> None:
-        stored: dict[str, Packed] = {}
-        parcels = [Parcel(self._body(content, stored), trait) for content, trait in zip(contents, traits, strict=True)]
-        if not parcels:
+        messages = [(pack(one.payload, one.headers), one.traits(now)) for one in outgoing]
+        if messages:
+            await self._put(messages, persist)
+        else:
             await trio.lowlevel.checkpoint()
-            return
-        try:
-            if stored:
-                await self._store_while_open(stored)
-            await self.sender.ship(parcels)
-        except BaseException:
-            unsent = [parcel.body.name for parcel in parcels if parcel.is_unsent and isinstance(parcel.body, Stored)]
-            self.attachment.orphans.extend(unsent)
-            raise
 
     async def put_one(
         self, payload: Payload, headers: Headers | None, ttl: float | None, delay: float, priority: int
     ) -> None:
-        """The same for one message, with less to do for a small one."""
+        """Put one message, by a shorter path if it is small."""
         content = pack(payload, headers)
         traits = traits_of(ttl, delay, priority, self._stores.clock.now())
-        if content.buffers or len(content.head) > self._stores.inline:
-            await self._put([content], [traits])
-        else:
-            await self.sender.ship((Parcel(self._body(content, {}), traits),))
+        if self._sender is not None and not content.buffers and len(content.head) <= self._stores.inline:
+            parcel = Parcel(self._body(content, {}), traits)
+            try:
+                await self._sender.ship((parcel,))
+                return
+            except ChannelClosed:
+                if not parcel.is_unsent:
+                    raise
+        await self._put([(content, traits)], False)
+
+    async def _put(self, messages: Sequence[tuple[Packed, Traits | None]], persist: bool) -> None:
+        retry, total = None, len(messages)
+        parcels: list[Parcel] = []
+
+        def outcome() -> PutInterrupted:
+            is_unsent = len(messages) == total and all(parcel.is_unsent for parcel in parcels)
+            return PutInterrupted("not put" if is_unsent else "unknown")
+
+        while True:
+            try:
+                sender = await self._current_sender()
+            except (trio.Cancelled, ChannelClosed) as error:
+                raise error from outcome()
+            if parcels:  # of the last attempt, whose outcome is final by now
+                for parcel in parcels:
+                    if parcel.state == "sent" and parcel.error is not None and not persist:
+                        raise parcel.error
+                messages = [one for one, parcel in zip(messages, parcels, strict=True) if parcel.state != "put"]
+            stored: dict[str, Packed] = {}
+            parcels = [Parcel(self._body(content, stored), traits) for content, traits in messages]
+            try:
+                await self._send(sender, parcels, stored)
+                return
+            except trio.Cancelled as cancelled:
+                raise cancelled from outcome()
+            except ChannelClosed:
+                continue  # only the session has ended, unless the next round raises
+            except LeasesError as error:
+                if not persist:
+                    raise
+                retry = retry or self.attachment.retry("put messages")
+                await retry.wait(error)
+
+    async def _current_sender(self) -> Sender:
+        """Return the sender of the running session, waiting for a rejoin if needed. Raises ChannelClosed."""
+        while self.closed is None:
+            if self._sender is not None and self._sender.closed is None:
+                return self._sender
+            await self._awaiting_session.park()
+        raise attrs.evolve(self.closed)
+
+    async def _send(self, sender: Sender, parcels: Sequence[Parcel], stored: dict[str, Packed]) -> None:
+        attachment = self.attachment
+        try:
+            if stored:
+                with trio.CancelScope() as scope:  # cancelled when the session ends; ship() then raises
+                    self._storing.add(scope)
+                    try:
+                        await self._store(attachment, stored)
+                    finally:
+                        self._storing.remove(scope)
+            await sender.ship(parcels)
+        except BaseException:
+            attachment.add_orphans(one.body.name for one in parcels if one.is_unsent and isinstance(one.body, Stored))
+            raise
 
     def _body(self, content: Packed, stored: dict[str, Packed]) -> bytes | Stored:
         size = content.size
@@ -152,82 +206,90 @@ class Publisher(Engine):
         stored[name] = content
         return Stored(name, size)
 
-    async def _store_while_open(self, stored: dict[str, Packed]) -> None:
-        with trio.CancelScope() as scope:
-            self._storing.add(scope)
-            try:
-                await self._store(stored)
-            finally:
-                self._storing.remove(scope)
-        if scope.cancelled_caught and self.sender.closed is not None:
-            raise self.sender.closed
-
-    async def _store(self, stored: dict[str, Packed]) -> None:
-        """Store payloads, however long there is no room for them."""
-        store, lease, pause = self._stores.payloads, self.attachment.meta.payload_lease, Pause()
+    async def _store(self, attachment: Attachment, stored: dict[str, Packed]) -> None:
+        """Store payloads, retrying while the payload store is full or failing."""
+        retry, is_lease_lost = attachment.retry("store payloads"), False
         values = {name: (content.head, *content.buffers) for name, content in stored.items()}
         while True:
-            if self.sender.closed is not None:
-                raise self.sender.closed
             try:
-                await self.attachment.delete_orphans(self._stores)
-                await store.put(lease, values)
+                if is_lease_lost and not await attachment.restore_payloads():
+                    self.interrupt(CHANNEL_ENDED)
+                await attachment.delete_orphans()
+                await self._stores.payloads.put(attachment.meta.payload_lease, values)
                 return
             except ValueTooLarge as error:
-                raise PayloadTooLarge(self.attachment.name, error.size, error.limit) from error
-            except LeaseNotFound:
-                self.sender.close("the payload lease of the channel has ended, and its messages with it")
-            except (StoreUnavailable, StoreBusy, StoreFull):
-                await pause.wait()
+                raise PayloadTooLarge(attachment.name, error.size, error.limit) from error
+            except REFUSALS:
+                raise
+            except LeasesError as error:
+                is_lease_lost = isinstance(error, LeaseNotFound)
+                await retry.wait(error)
 
-    # ---------------------------------------------------------------- the actor's side
+    # ---------------------------------------------------------------- sessions
 
-    async def open(self) -> None:
-        """Take part in the channel. Raises what `attach` raises."""
-        self._attachment = await attach(
-            self._stores,
-            self._target,
-            "producer",
-            self._settings,
-            weight=self._weight,
-            keep_shared_leases=self._keep_shared,
-        )
-
-    async def run(self, ready: Callable[[], None]) -> None:
-        """Put what is to be put, until it is closed; `ready` is called when messages are taken."""
+    async def _serve(self) -> None:
         attachment, stores = self.attachment, self._stores
-        async with stores.hub.view(attachment.keys.roster) as view:
+
+        async def keep_member_lease() -> None:
+            # The store fences every put, so the session can outlast an outage for as long as the lease does.
+            await attachment.keep_alive("member")
+            self.interrupt("its member lease has expired")
+
+        async with stores.hub.view(attachment.keys.roster) as view, running(keep_member_lease):
             roster = Roster(stores.control.uid, attachment.keys.roster, view)
-            convoy = stores.convoys.get(attachment.channel) or Convoy(stores, attachment.keys, attachment.meta)
-            if not isinstance(stores.control, InstantStore):
-                stores.convoys[attachment.channel] = convoy
-            outbox = Outbox(attachment.keys, attachment.meta, roster, convoy.room, attachment.member, self._weight)
-            outbox.revision = attachment.revision
-            sender = self._sender = Sender(stores, attachment, outbox, convoy)
+            sender = self._new_sender(roster)
 
             def changed() -> None:
-                if roster.is_over:
-                    sender.close(CHANNEL_ENDED)
-                else:
-                    sender.wake()
+                sender.wake()
+                if problem := self._membership_problem(roster, view.revision):
+                    self.interrupt(problem)
 
             roster.on_change = changed
             changed()
-            self.close_when_lost(sender.close)
-            ready()
+            self._started.set()
+            self._awaiting_session.unpark_all()
             try:
-                with trio.CancelScope() as running:  # the end does not wait for a store that does not answer
-                    sender.on_closed = running.cancel
-                    await sender.run()
-            finally:
-                roster.close()
+                await sender.run()
+            except LeasesError as error:  # such as a corrupt capacity record, which rejoining does not repair
+                sender.fail_waiting(error)
+                raise
 
-    async def wind_up(self, reason: str) -> None:
-        """Take no messages any more, and find out what has become of those on their way."""
+    def _new_sender(self, roster: Roster) -> Sender:
+        attachment, stores = self.attachment, self._stores
+        convoy = stores.convoys.get(attachment.meta.shared_lease) or Convoy(stores, attachment)
+        if not isinstance(stores.control, InstantStore):
+            stores.convoys[attachment.meta.shared_lease] = convoy
+        outbox = Outbox(attachment.keys, attachment.meta, roster, convoy.room, attachment.member, self.weight)
+        outbox.revision, outbox.stream = attachment.created, self._stream
+        self._stream = self._stream or attachment.member
+        if self._sender is not None:
+            convoy.room.forget()  # the store may have been restored since
+            self._past_put += self._sender.put
+            self._past_bytes += self._sender.put_bytes
+        self._sender = Sender(stores, attachment, outbox, convoy)
+        self._sender.on_closed = self.interrupt
+        return self._sender
+
+    def shut(self, reason: str) -> None:
+        super().shut(reason)
+        self._suspend(reason)
+        self._awaiting_session.unpark_all()
+
+    def _suspend(self, reason: str) -> None:
         if self._sender is not None:
             self._sender.close(reason)
-            for scope in self._storing:
-                scope.cancel()
-            with trio.move_on_after(FINISH_WITHIN):
-                await self._sender.finish()
+        for scope in self._storing:
+            scope.cancel()
+
+    async def _finish_session(self) -> None:
+        if self._sender is not None:
+            await self._sender.finish()
             self._sender.abandon()
+
+    async def _wind_up(self) -> None:
+        if self._sender is not None:
+            try:
+                with trio.move_on_after(FINISH_WITHIN):
+                    await self._sender.finish()
+            finally:
+                self._sender.abandon()

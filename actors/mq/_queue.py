@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from heapq import heappop, heappush
 from math import inf
 from typing import TYPE_CHECKING
 
+from ._line import Page
 from ._rotation import Rotation
 
 if TYPE_CHECKING:
@@ -17,25 +19,30 @@ class Queue:
     """Of one producer, messages of one priority come in order; producers take turns by their weights; higher priorities
     come first. What has a delay is in none of that until it is due."""
 
-    __slots__ = ("_last", "_later", "_order", "_turns")
+    __slots__ = ("_last", "_later", "_order", "_turns", "delayed")
 
     def __init__(self) -> None:
         self._turns: dict[int, Rotation[Lane]] = {0: Rotation()}  # by priority, the highest first
         self._last: Lane | None = None  # whose turn it was
-        self._later: list[tuple[float, int, Item]] = []  # by when they are due
+        self._later: list[tuple[float, int, Item | Page]] = []  # by when they are due
         self._order: int = 0
+        self.delayed: int = 0
+        """How many messages are not due yet."""
 
     def add(self, item: Item, now: float) -> None:
         """A message has arrived, after all others of its producer."""
-        if item.traits is not None and item.traits.due > now:
-            self.postpone(item, item.traits.due)
-            return
-        lane = self._lane(item)
+        traits, line = item.traits, item.entry.line
+        if traits is not None or item.failures:
+            due = due_time(item)
+            if due > now:
+                self.postpone(item, due)
+                return
+        lane = (line.lanes.get(0) if traits is None else None) or self._lane(item)
         lane.ready.append(item)
         if not lane.is_queued:
             lane.queue()
 
-    def take(self) -> Item | None:
+    def take(self) -> Item | Page | None:
         """Take the next message out."""
         if self._last is not None and self._last.ready:
             self._last.queue()  # only now: its producer may have to wait for what was taken
@@ -47,20 +54,41 @@ class Queue:
                 return lane.ready.popleft()
         return None
 
-    def put_back(self, item: Item) -> None:
+    def refund_turn(self, page: Page) -> None:
+        """Give back the turn that `page` has just used: only messages count toward a producer's weight."""
+        lane = self._lane(page)
+        lane.turn -= 1.0 / lane.weight
+
+    def page_after(self, page: Page) -> Page | None:
+        """Return the page that directly follows one that was just taken, if there is one."""
+        ready = self._lane(page).ready
+        return ready[0] if ready and isinstance(ready[0], Page) else None
+
+    def put_front(self, page: Page, items: list[Item]) -> None:
+        """Replace a page that was taken with its messages."""
+        lane = self._lane(page)
+        if items and lane.ready and _position(lane.ready[0]) < _position(items[-1]):
+            for item in reversed(items):
+                self.put_back(item)
+        else:
+            lane.ready.extendleft(reversed(items))
+            lane.queue()
+
+    def put_back(self, item: Item | Page) -> None:
         """It comes again, in its place: before all that its producer has put later."""
         lane = self._lane(item)
-        ready, place = lane.ready, 0
-        while place < len(ready) and ready[place].number < item.number:
-            place += 1
-        ready.insert(place, item)
+        ready, position = lane.ready, _position(item)
+        if not ready or _position(ready[-1]) < position:
+            ready.append(item)
+        else:
+            ready.insert(bisect_left(ready, position, key=_position), item)
         lane.queue()
 
-    def hold(self, item: Item) -> None:
+    def hold(self, item: Item | Page) -> None:
         """A message that was taken out has to wait for something, and the later ones with it, until `go_on`."""
         self._lane(item).waits += 1
 
-    def go_on(self, item: Item) -> None:
+    def go_on(self, item: Item | Page) -> None:
         """The later ones need not wait for it any more."""
         lane = self._lane(item)
         lane.waits -= 1
@@ -68,15 +96,11 @@ class Queue:
 
     # ---------------------------------------------------------------- time
 
-    def postpone(self, item: Item, due: float) -> None:
+    def postpone(self, item: Item | Page, due: float) -> None:
         """It does not come before it is due."""
         self._order += 1
         heappush(self._later, (due, self._order, item))
-
-    @property
-    def delayed(self) -> int:
-        """How many messages are not due yet."""
-        return len(self._later)
+        self._count_delayed(item, 1)
 
     def next_time(self) -> float:
         """When the next message is due that is not yet."""
@@ -86,15 +110,22 @@ class Queue:
         """It is so late now. Whether anything is due by that."""
         moved = False
         while self._later and self._later[0][0] <= now:
-            self.put_back(heappop(self._later)[2])
+            item = heappop(self._later)[2]
+            self._count_delayed(item, -1)
+            self.put_back(item)
             moved = True
         return moved
 
     # ---------------------------------------------------------------- inside
 
-    def _lane(self, item: Item) -> Lane:
-        line = item.entry.line
-        priority = 0 if item.traits is None else item.traits.priority
+    def _count_delayed(self, item: Item | Page, sign: int) -> None:
+        if isinstance(item, Page):
+            item.is_postponed = sign > 0
+            sign *= item.count
+        self.delayed += sign
+
+    def _lane(self, item: Item | Page) -> Lane:
+        line, priority = item.line, item.priority
         lane = line.lanes.get(priority)
         if lane is None:
             if priority not in self._turns:
@@ -112,7 +143,7 @@ class Lane:
         self.line: Line = line
         self.turns: Rotation[Lane] = turns
         self.turn: float = 0.0
-        self.ready: deque[Item] = deque()
+        self.ready: deque[Item | Page] = deque()
         self.is_queued: bool = False  # whether it is in the rotation
         self.waits: int = 0  # for how many of its messages the later ones have to wait
 
@@ -126,3 +157,12 @@ class Lane:
         if self.ready and not self.waits and not self.is_queued:
             self.is_queued = True
             self.turns.put(self)
+
+
+def due_time(item: Item) -> float:
+    """Return when a message's put delay and nack delay are both over, in seconds since the epoch."""
+    return max(0.0 if item.traits is None else item.traits.due, item.entry.line.offsets.due.get(item.number, 0.0))
+
+
+def _position(item: Item | Page) -> int:
+    return item.line.rank + item.number

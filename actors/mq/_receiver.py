@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, get_args
+from weakref import WeakKeyDictionary
 
 import attrs
 import trio
 
-from leases import InstantPayloads, InstantStore
+from leases import InstantPayloads, InstantStore, LeasesError
 
 from .._backoff import is_number
 from ._backlog import BacklogLimits
-from ._errors import ChannelClosed, SettingRefused
+from ._errors import ChannelClosed, DeliveryOver, SettingRefused
 from ._feed import Feed
 from ._fetcher import Fetcher, content_of
 from ._message import Message
@@ -21,7 +21,7 @@ from ._settings import check_whole
 from ._survey_local import Tally
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Sequence
 
     from ._attachment import Attachment
     from ._fetcher import Taken
@@ -57,14 +57,18 @@ class ConsumerOptions:
 class Receiver:
     """Takes messages from any number of feeds, in turn. `run` is needed where payloads are not at hand."""
 
-    def __init__(self, stores: Stores, attachment: Attachment, options: ConsumerOptions) -> None:
+    def __init__(self, stores: Stores, options: ConsumerOptions) -> None:
         self.feeds: dict[str, Feed] = {}
         self.closed: ChannelClosed | None = None
-        self.on_closed: Callable[[], None] = lambda: None
+        self.activity: trio.Event = trio.Event()
+        """Set when the consumer may have become idle or busy; work sharing replaces it after each check."""
+        self.ran_empty: bool = False
+        """Set when the application asked for a message in vain although its window had space."""
         self.got: int = 0
         self.past: Tally = Tally()  # of feeds that have ended
         self._stores: Stores = stores
-        self._attachment: Attachment = attachment
+        self._lost_ack: str = ""  # the id of a message whose ack was lost, until a flush has reported it
+        self._lost_acks: WeakKeyDictionary[trio.lowlevel.Task, str] = WeakKeyDictionary()  # the same, by acking task
         self._options: ConsumerOptions = options
         self._order: list[Feed] = []
         self._turn: int = 0
@@ -75,18 +79,17 @@ class Receiver:
         payloads, control = stores.payloads, stores.control
         self._control: InstantStore | None = control if isinstance(control, InstantStore) else None
         self._instant: InstantPayloads | None = payloads if isinstance(payloads, InstantPayloads) else None
-        self._fetcher: Fetcher = Fetcher(
-            stores, attachment, options.prefetch, options.ack_within, self._next_item, self.wake
-        )
+        self._fetcher: Fetcher = Fetcher(options.prefetch, options.ack_within, self._next_item, self.wake)
 
     # ---------------------------------------------------------------- feeds
 
-    def open_feed(self, sub: str, token: int) -> Feed:
+    def open_feed(self, attachment: Attachment, sub: str, token: int) -> Feed:
         """A feed for a sub-channel that is owned since the revision `token`. Whoever opens it runs it."""
         options = self._options
-        limits = BacklogLimits(options.window, options.ack_within, self._attachment.meta.max_deliveries)
-        feed = self.feeds[sub] = Feed(self._stores, self._attachment, sub, token, limits, self.wake)
-        feed.recall = partial(self._fetcher.recall, feed)
+        resident = max(BacklogLimits().resident, 2 * (options.window + options.prefetch))
+        limits = BacklogLimits(options.window, options.ack_within, attachment.meta.max_deliveries, resident)
+        feed = self.feeds[sub] = Feed(self._stores, attachment, sub, token, limits, self._fetcher, self.wake)
+        feed.on_end = self._note_lost_acks
         self._order = list(self.feeds.values())
         return feed
 
@@ -99,8 +102,9 @@ class Receiver:
 
     def look(self, roster: Roster, revision: int) -> None:
         """The roster has changed: sub-channels may have other owners, and producers other weights."""
+        self.activity.set()
         for feed in self._order:
-            if feed.token <= revision and roster.owners.get(feed.sub) != self._attachment.member:
+            if feed.token <= revision and roster.owners.get(feed.sub) != feed.attachment.member:
                 feed.end("another consumer has taken it over")
             for producer, line in feed.backlog.lines.items():
                 present = roster.producers.get(producer)
@@ -109,23 +113,50 @@ class Receiver:
 
     def wake(self) -> None:
         """There may be something to get."""
+        self.activity.set()
         if self._ready:
             self._ready.unpark()
 
-    async def run(self) -> None:
-        """Fetch payloads, until cancelled."""
-        if self._instant is None:
-            await self._fetcher.run()
-        else:
-            await trio.sleep_forever()
+    @property
+    def is_starved(self) -> bool:
+        """Whether the application is waiting for a message and has space for it."""
+        return bool(self._ready) and self._has_space()
 
-    def close(self, reason: str) -> None:
-        """Hand nothing over any more. What was fetched ahead goes back."""
-        if self.closed is None:
-            self.closed = ChannelClosed(self._attachment.name, "consumer", reason)
-            self._fetcher.close()
-            self._ready.unpark_all()
-            self.on_closed()
+    def _has_space(self) -> bool:
+        return not any(feed.backlog.is_blocked for feed in self._order)
+
+    async def run(self) -> None:
+        """Fetch payloads until cancelled."""
+        await self._fetcher.run()
+
+    def close(self, error: ChannelClosed) -> None:
+        """Stop delivering and return prefetched messages. Messages in flight can still be settled."""
+        self.closed = error
+        self._fetcher.close()
+        self._ready.unpark_all()
+
+    async def flush(self) -> None:
+        """Wait until all settlements are written. Raises DeliveryOver if an acknowledgment was lost."""
+        lost = ""
+        for feed in self._order:
+            if not feed.is_over and not await feed.flush():
+                lost = next((item.id_in(feed.sub) for item in feed.unwritten_acks()), lost)
+        if not self._order:
+            await trio.lowlevel.checkpoint()
+        lost, self._lost_ack = self._lost_acks.pop(trio.lowlevel.current_task(), lost) or self._lost_ack, ""
+        if lost:
+            raise DeliveryOver(lost)
+
+    def _note_lost_acks(self, feed: Feed) -> None:
+        items = feed.unwritten_acks()
+        if not items or self._options.delivery == "at-most-once":  # there, such messages were never delivered
+            return
+        for item in items:
+            assert item.acked_by is not None
+            self._lost_ack = self._lost_acks[item.acked_by] = item.id_in(feed.sub)
+        name = feed.attachment.name
+        message = "Channel %s: %d acknowledgments were not written, so their messages may be redelivered. Cause: %s"
+        self._stores.warnings.warning(f"{name} acks lost", message, name, len(items), feed.lost)
 
     # ---------------------------------------------------------------- getting
 
@@ -146,7 +177,7 @@ class Receiver:
     def take(self) -> Message | None:
         """The next message, if there is one at hand. Raises ChannelClosed."""
         if self.closed is not None:
-            raise self.closed
+            raise attrs.evolve(self.closed)
         if self._kept:
             return self._kept.pop()
         message = self._take_next()
@@ -156,6 +187,9 @@ class Receiver:
             self.got += 1
             if self._ready:
                 self._ready.unpark()  # there may be more, for the next who waits
+        elif not self.ran_empty and self._has_space():
+            self.ran_empty = True
+            self.activity.set()
         return message
 
     def _take_next(self) -> Message | None:
@@ -178,7 +212,7 @@ class Receiver:
                 self._settled.add(message)
         settled = [message for message in messages if message in self._settled]
         try:
-            written = {feed for feed in {message.feed for message in settled} if await feed.flush()}
+            written = {feed for feed in dict.fromkeys(one.feed for one in settled) if await feed.flush()}
         except trio.Cancelled:
             self.put_back(messages)
             raise
@@ -213,7 +247,12 @@ class Receiver:
             feed, item = taken
             body = item.body
             if isinstance(body, Stored):
-                parts = self._instant.get_now(self._attachment.meta.payload_lease, (body.name,)).get(body.name)
+                try:
+                    parts = self._instant.get_now(feed.attachment.meta.payload_lease, (body.name,)).get(body.name)
+                except LeasesError:
+                    feed.put_back(item)
+                    self._instant = None  # the fetcher logs and retries
+                    return self._take_fetched()
             else:
                 parts = (body,)
             content = content_of(feed, item, parts)

@@ -24,8 +24,21 @@ DeadLetterPolicy = Literal["drop_oldest", "drop_newest"]
 Weight = Annotated[int, msgspec.Meta(ge=1)]
 
 
+class Migration(Struct, frozen=True):
+    """The values that `Meta` gets when a move to a longer retention completes."""
+
+    retention: int
+    shared_lease: int
+    payload_lease: int
+    payload_store: str
+
+
 class Meta(Struct, frozen=True, kw_only=True, forbid_unknown_fields=False):
-    """What a channel is. Written once, at the time `since`."""
+    """A channel's settings and leases. `since` is its creation time.
+
+    The random id `payload_lease`, which is stored in the payload store, identifies that store. Its addresses
+    (`payload_store` and `payload_aliases`) matter only after it has lost its data.
+    """
 
     format: int = FORMAT
     kind: Kind
@@ -41,6 +54,19 @@ class Meta(Struct, frozen=True, kw_only=True, forbid_unknown_fields=False):
     since: float = 0.0
     max_dead_letters: int = 10_000
     dead_letter_policy: DeadLetterPolicy = "drop_oldest"
+    retention: int | None = None
+    payload_aliases: tuple[str, ...] = ()
+    migration: Migration | None = None
+    retired_lease: int = 0  # the payload lease before the last migration, in case revoking it failed
+
+    @property
+    def lifetime(self) -> int:
+        """Seconds that the channel lasts with no member: the TTL of its two leases."""
+        return max(self.ttl, self.retention or 0)
+
+    def knows_address(self, address: str) -> bool:
+        """Whether a member has reached the payload store at this address."""
+        return address in ((self.migration or self).payload_store, *self.payload_aliases)
 
 
 class Role(Struct, frozen=True, kw_only=True):
@@ -83,9 +109,22 @@ class Stored(Struct, frozen=True, array_like=True):
     size: int
 
 
+class Origin(Struct, frozen=True, array_like=True):
+    """The identity and delivery history that a message keeps when it moves to another batch."""
+
+    id: str
+    at: float
+    failures: int = 0
+    returns: int = 0
+    is_suspect: bool = False
+
+
 class Batch(Struct, array_like=True, gc=False):
     """Messages that one producer has put at once: each here, or in the payload store. `before` are the bytes that it
-    had put into the sub-channel until then. Those without a name are in the payload store together, as `bundle`."""
+    had put into the sub-channel until then. Those without a name are in the payload store together, as `bundle`.
+
+    `stream` is the first member id of a producer that has rejoined. Moved messages have `origins`, one per body.
+    """
 
     format: int
     at: float
@@ -95,6 +134,8 @@ class Batch(Struct, array_like=True, gc=False):
     fate: Fate | None = None
     before: int = 0
     bundle: str = ""
+    stream: str = ""
+    origins: list[Origin] | None = None
 
 
 class Offsets(Struct, array_like=True):
@@ -105,6 +146,7 @@ class Offsets(Struct, array_like=True):
     done in batches that are not. Of numbers that are not done, `failures` are how often a delivery has failed, and
     `trials` how often one was begun to see whether the consumer survives it, which it has not. `put` and `put_size` are
     the messages and bytes that had been put when it was written, as far as the consumer knew.
+    `due` holds the end of each nack delay, and `returns` counts deliveries that an orderly close cut short.
     """
 
     format: int = FORMAT
@@ -117,6 +159,8 @@ class Offsets(Struct, array_like=True):
     trials: dict[int, int] = field(default_factory=dict)
     put: int = 0
     put_size: int = 0
+    due: dict[int, float] = field(default_factory=dict)
+    returns: dict[int, int] = field(default_factory=dict)
 
 
 class Total(Struct, array_like=True):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -13,10 +12,12 @@ from ._records import Total, encode_packed, read
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
+    from random import Random
 
     from leases import Action, Answer, Change
 
     from ._keys import ChannelKeys
+    from ._limits import TransactionLimits
     from ._records import Meta
 
 WHOLE: Final = "all"
@@ -28,14 +29,8 @@ PLACES: Final = 256
 LEAST_AHEAD: Final = 4
 """Messages for which it is worth while to take room ahead."""
 
-AT_ONCE: Final = 30
-"""Places that room is put into at once: so of many clients that compete, many find some."""
-
 USUALLY: Final = 0.75
 """How likely it is that who competes with others goes where there is room already."""
-
-REACH: Final = 60
-"""Places that one transaction takes room from."""
 
 _NOTHING: Final = (Total(), 0)
 
@@ -59,7 +54,9 @@ class Room:
     So there is nothing to be given back, and nothing is lost with a client.
     """
 
-    def __init__(self, store: str, keys: ChannelKeys, meta: Meta) -> None:
+    def __init__(self, store: str, keys: ChannelKeys, meta: Meta, limits: TransactionLimits, random: Random) -> None:
+        self.limits: TransactionLimits = limits
+        self._random = random
         self.is_limited: bool = meta.capacity is not None or meta.capacity_bytes is not None
         self.per_sub: bool = meta.scope == "sub-channel"
         self.is_forgotten: bool = False
@@ -81,9 +78,9 @@ class Room:
 
     def _any_place(self) -> str:
         """Mostly one with room. If nobody tried others, there would never be more of these."""
-        if self._spare and random.random() < USUALLY:
-            return random.choice(list(self._spare))
-        return self._keys.spare(str(random.randrange(PLACES)))
+        if self._spare and self._random.random() < USUALLY:
+            return self._random.choice(list(self._spare))
+        return self._keys.spare(str(self._random.randrange(PLACES)))
 
     # ---------------------------------------------------------------- what there is
 
@@ -153,6 +150,11 @@ class Room:
         """Whether so much was taken that it is time to ask what was freed."""
         return not self.per_sub and self._uncounted(WHOLE)[0] < self._count / 2
 
+    def is_current(self, sub: str) -> Compare:
+        """Return a compare that holds if no other client has reserved capacity for `sub` since it was last read."""
+        key = self._keys.taken(self.scope(sub))
+        return Compare.unmodified(key, self._known.get(key, _NOTHING)[1])
+
     def _uncounted(self, scope: str) -> tuple[float, float]:
         """What nobody has taken, not even ahead."""
         taken = self._known.get(self._keys.taken(scope), _NOTHING)[0]
@@ -161,10 +163,10 @@ class Room:
 
     def _within_reach(self) -> Mapping[str, Total]:
         """Places with room, as many as one transaction may write to; the own one first."""
-        if len(self._spare) <= REACH:
+        if len(self._spare) <= self.limits.keys:
             return self._spare
         own = {self._place: self._spare[self._place]} if self._place in self._spare else {}
-        return own | dict(list(self._spare.items())[: REACH - 1])
+        return own | dict(list(self._spare.items())[: self.limits.keys - 1])
 
     # ---------------------------------------------------------------- taking some
 
@@ -200,7 +202,7 @@ class Room:
 
     def _places_to_fill(self) -> list[str]:
         """The own place, and others without room, if it is known which have none."""
-        some = random.sample(range(PLACES), AT_ONCE) if self._has_seen else []
+        some = self._random.sample(range(PLACES), self.limits.keys // 2) if self._has_seen else []
         places = [self._keys.spare(str(number)) for number in some]
         return [self._place, *(one for one in places if one != self._place and one not in self._known)]
 

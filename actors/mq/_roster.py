@@ -36,6 +36,11 @@ class Present:
     role: Role
 
 
+def sub_order(sub: str) -> tuple[int, str]:
+    """Return the key that sorts sub-channel names by number."""
+    return len(sub), sub
+
+
 class Roster:
     """Follows a view of the roster's prefix. `on_change` is called after each change, in the hub's task.
 
@@ -45,9 +50,12 @@ class Roster:
     def __init__(self, store: str, prefix: str, view: PrefixView) -> None:
         self.subs: dict[str, SubChannel] = {}
         self.owners: dict[str, str] = {}
+        self.idle: dict[str, str] = {}  # sub-channels whose owner asks for backlog, and that member
         self.producers: dict[str, Present] = {}
         self.consumers: dict[str, Present] = {}
         self.damaged: dict[str, LeasesError] = {}
+        self.was_reset: bool = False
+        """Whether the store was restored or emptied, which invalidates all known revisions."""
         self._store = store
         self._prefix = prefix
         self._view = view
@@ -72,7 +80,8 @@ class Roster:
 
     def _changed(self, changes: tuple[Change, ...], resynced: bool | None) -> None:
         if resynced is not None:
-            for table in (self.subs, self.owners, self.producers, self.consumers, self.damaged):
+            self.was_reset = self.was_reset or resynced
+            for table in (self.subs, self.owners, self.idle, self.producers, self.consumers, self.damaged):
                 table.clear()
             self._take_all(self._view.items.values())
         else:
@@ -91,6 +100,8 @@ class Roster:
         kind, _, name = item.key.removeprefix(self._prefix).partition("/")
         if kind == "owners":
             self.owners[name] = item.value.decode(errors="replace")
+        elif kind == "idle":
+            self.idle[name] = item.value.decode(errors="replace")
         elif kind == "subs" and (sub := self._read(Sub, item)) is not None:
             self.subs[name] = SubChannel(name, item.mod_revision, not sub.closing)
         elif kind == "producers" and (role := self._read(Role, item)) is not None:
@@ -112,6 +123,8 @@ class Roster:
         kind, _, name = key.removeprefix(self._prefix).partition("/")
         if kind == "owners":
             self.owners.pop(name, None)
+        elif kind == "idle":
+            self.idle.pop(name, None)
         elif kind == "subs":
             self.subs.pop(name, None)
         elif kind == "producers":

@@ -49,7 +49,7 @@ class Sender:
         self._work: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._queue: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self.closed: ChannelClosed | None = None
-        self.on_closed: Callable[[], None] = lambda: None
+        self.on_closed: Callable[[str], None] = lambda _: None
         self._courier: Courier = Courier(stores, attachment, outbox, convoy.room)
         self._courier.on_gone = self.close
         self._courier.on_lost = self._wake_loop
@@ -81,7 +81,10 @@ class Sender:
         """
         waiting = self._outbox.waiting
         while len(waiting) >= MOST_WAITING and self.closed is None:
-            await self._queue.park()
+            try:
+                await self._queue.park()
+            except trio.Cancelled as cancelled:
+                raise cancelled from PutInterrupted("not put")
         if self.closed is not None:
             raise self.closed
         last = parcels[-1]
@@ -149,6 +152,7 @@ class Sender:
         for parcel in waiting:
             self._outbox.waiting.remove(parcel)
             parcel.state = "withdrawn"
+        self._queue.unpark_all()
         return "not put" if len(waiting) == len(parcels) else "unknown"
 
     # ---------------------------------------------------------------- the loop
@@ -168,10 +172,10 @@ class Sender:
             return
         self.catch_up()
         self.closed = ChannelClosed(self._attachment.name, "producer", reason)
-        self._refuse_waiting(self.closed)
+        self._courier.refuse_waiting(self.closed)
         self._queue.unpark_all()
         self._work.unpark_all()
-        self.on_closed()
+        self.on_closed(reason)
 
     async def run(self) -> None:
         """Put what waits, until `close`."""
@@ -260,10 +264,9 @@ class Sender:
         is known not to have been put, is refused."""
         self._courier.abandon()
         if self.closed is not None:
-            self._refuse_waiting(self.closed)
+            self._courier.refuse_waiting(self.closed)
 
-    def _refuse_waiting(self, error: ChannelClosed) -> None:
-        for parcel in self._outbox.waiting:
-            parcel.state = "withdrawn"
-            self._courier.refuse(parcel, error)
-        self._outbox.waiting.clear()
+    def fail_waiting(self, error: Exception) -> None:
+        """Fail all messages that have not been sent."""
+        self.catch_up()
+        self._courier.refuse_waiting(error)

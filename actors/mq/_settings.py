@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from math import ceil, inf
 from typing import TYPE_CHECKING, Any, Final, get_args
 
 import attrs
 
+from .._backoff import is_number
 from ._errors import ChannelDiffers, SettingRefused
 from ._records import DeadLetterPolicy, Kind, Meta, Scope
 
@@ -24,6 +26,8 @@ DEFAULT_TTL: Final = 90
 DEFAULT_CAPACITY: Final = 65_536
 DEFAULT_DELIVERIES: Final = 10
 DEFAULT_DEAD_LETTERS: Final = 10_000
+FOREVER: Final = 100 * 365 * 86_400
+"""The stored form of `retention=math.inf`, because a lease needs a finite TTL."""
 
 
 def check_whole(value: object, setting: str, least: int = 1) -> None:
@@ -38,8 +42,11 @@ def check_whole(value: object, setting: str, least: int = 1) -> None:
 class ChannelSettings:
     """What is asked of a channel. What is None is taken as the channel has it, or by default if the channel is made.
 
-    `kind` is "mpmc" (default) or "mpsc". `ttl` (seconds, default 90) is how long the channel lives when nobody uses it,
-    and how long it takes to notice that a member has died. `capacity` is how many messages that are not done it takes
+    `retention` is how many seconds the channel and its messages are kept with no member (`math.inf`: until it is
+    deleted). It is a minimum: a larger value raises the retention of an existing channel, and a smaller one changes
+    nothing. `ttl` (seconds, default 90) is how long it takes to detect a dead member, and the shortest retention.
+
+    `kind` is "mpmc" (default) or "mpsc". `capacity` is how many messages that are not done it takes
     (default 65,536), `capacity_bytes` how many bytes (default: no limit), both in the whole channel, or, with
     `scope="sub-channel"`, in each. After `max_deliveries` (default 10) that failed, a message is a dead letter.
     Of these the channel keeps `max_dead_letters` (default 10,000); when there are more, `dead_letter_policy` says which
@@ -56,8 +63,12 @@ class ChannelSettings:
     max_deliveries: int | None = None
     max_dead_letters: int | None = None
     dead_letter_policy: DeadLetterPolicy | None = None
+    retention: float | None = None
 
     def __attrs_post_init__(self) -> None:
+        retention = self.retention
+        if retention is not None and retention != inf and not (is_number(retention) and retention > 0):
+            raise SettingRefused("retention", retention, "it must be a positive number of seconds or math.inf")
         if self.kind is not None and self.kind not in get_args(Kind):
             raise SettingRefused("kind", self.kind, "it is 'mpsc' or 'mpmc'")
         if self.scope is not None and self.scope not in get_args(Scope):
@@ -82,12 +93,14 @@ class ChannelSettings:
         """Raises SettingRefused if the TTL is shorter than the store grants."""
         if self.ttl is not None:
             check_whole(self.ttl, "ttl", limits.min_ttl)
+        if (stored_retention(self) or 0) > limits.max_ttl:
+            raise SettingRefused("retention", self.retention, f"the store allows at most {limits.max_ttl} seconds")
 
     def check(self, channel: str, meta: Meta) -> None:
         """Raises ChannelDiffers if a channel is not as it is asked for."""
         for setting in attrs.fields(type(self)):
             asked, found = getattr(self, setting.name), getattr(meta, setting.name)
-            if asked is not None and asked != found:
+            if asked is not None and asked != found and setting.name != "retention":
                 raise ChannelDiffers(channel, setting.name, asked, found)
 
     def meta(self, name: str | None, shared_lease: int, payload_lease: int, payload_store: str, least_ttl: int) -> Meta:
@@ -105,4 +118,16 @@ class ChannelSettings:
             shared_lease=shared_lease,
             payload_lease=payload_lease,
             payload_store=payload_store,
+            retention=stored_retention(self),
         )
+
+
+def stored_retention(settings: ChannelSettings) -> int | None:
+    """Return the requested retention in whole seconds."""
+    return None if settings.retention is None else ceil(min(settings.retention, FOREVER))
+
+
+def settings_of(meta: Meta) -> ChannelSettings:
+    """Return the settings of a stored channel. Raises SettingRefused if they are invalid."""
+    settings = ChannelSettings(**{field.name: getattr(meta, field.name) for field in attrs.fields(ChannelSettings)})
+    return attrs.evolve(settings, retention=inf) if meta.retention == FOREVER else settings

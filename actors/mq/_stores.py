@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+import logging
+from functools import cached_property
+from random import Random
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 import attrs
+
+from leases._quiet_log import QuietLog
+
+from ._limits import TransactionLimits
 
 if TYPE_CHECKING:
     from leases import CoordinationStore, LeaseManager, PayloadStore, WatchHub
@@ -30,4 +37,15 @@ class Stores:
     inline: int = 4096
     inline_batch: int | None = None
     convoys: WeakValueDictionary[int, Convoy] = attrs.field(factory=lambda: WeakValueDictionary[int, "Convoy"]())
-    """What puts the messages of producers together, by channel, where they would compete for its room."""
+    """The group committers that this client's producers share, by the channel's lease."""
+    random: Random = attrs.field(factory=Random)
+    warnings: QuietLog = attrs.field(factory=lambda: QuietLog(logging.getLogger("tenure.mq")))
+
+    @cached_property
+    def limits(self) -> TransactionLimits:
+        """How much fits into one transaction of `control`."""
+        return TransactionLimits.of(self.control.limits)
+
+    def new_lease_id(self) -> int:
+        """Return a random lease id."""
+        return self.random.getrandbits(62) + 1

@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import trio
 
-from ._attachment import attach
+from leases._running import running
+
 from ._claims import Claims
 from ._engine import Engine
-from ._ledger import CHANNEL_ENDED
+from ._errors import ChannelClosed
+from ._ledger import TAKEN_OVER
 from ._receiver import Receiver
 from ._roster import Roster
 from ._survey_local import consumer_snapshot
 from ._upkeep import Upkeep
+from ._work_sharing import WorkSharing
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
     from leases import LeasesError
 
@@ -36,79 +40,89 @@ class Subscriber(Engine):
     def __init__(
         self,
         stores: Stores,
-        target: str | int,
+        target: str | int | None,
         settings: ChannelSettings,
         options: ConsumerOptions,
         *,
         role: RoleName = "consumer",
         keep_shared_leases: bool = True,
     ) -> None:
-        super().__init__(stores)
-        self._target: str | int = target
-        self._settings: ChannelSettings = settings
+        super().__init__(stores, target, role, settings, keep_shared_leases)
         self._options: ConsumerOptions = options
-        self._role: RoleName = role
-        self._keep_shared: bool = keep_shared_leases
-        self._receiver: Receiver | None = None
+        self.receiver: Receiver = Receiver(stores, options)
+        self.is_draining: bool = False
+        """Whether delivery was stopped on request, so that `async for` ends without an error."""
+        self.has_failed: bool = False
+        """Whether the application is closing it because of an exception."""
         self.set_aside: Mapping[str, LeasesError] = {}
         """Sub-channels that cannot be read here, and why."""
-
-    @property
-    def receiver(self) -> Receiver:
-        """What gives out messages. There once it is open."""
-        assert self._receiver is not None, "it is open"
-        return self._receiver
 
     def snapshot(self) -> ConsumerSnapshot:
         """Its numbers."""
         return consumer_snapshot(self.attachment, self.receiver, self.set_aside, self._stores.clock.now())
 
-    async def open(self) -> None:
-        """Take part in the channel. Raises what `attach` raises."""
-        attachment = self._attachment = await attach(
-            self._stores, self._target, self._role, self._settings, keep_shared_leases=self._keep_shared
-        )
-        receiver = self._receiver = Receiver(self._stores, attachment, self._options)
-        self.close_when_lost(receiver.close)
+    @property
+    def has_deliveries(self) -> bool:
+        """Whether the application holds messages that it can still settle."""
+        return any(feed.delivered and not feed.is_over for feed in self.receiver.feeds.values())
 
-    async def run(self, ready: Callable[[], None]) -> None:
-        """Own sub-channels and read them, until it is closed; `ready` is called when it has begun."""
-        stores, attachment = self._stores, self.attachment
-        async with stores.hub.view(attachment.keys.roster) as view, trio.open_nursery() as nursery:
+    def drain(self, reason: str) -> None:
+        """Stop delivering. Messages in flight can be settled until `close`."""
+        if self.receiver.closed is None and self._attachment is not None:
+            self.is_draining = True
+            self.receiver.close(ChannelClosed(self.attachment.name, "consumer", reason))
+
+    def shut(self, reason: str) -> None:
+        super().shut(reason)
+        if self.closed is not None:
+            self.receiver.close(self.closed)
+
+    async def _serve(self) -> None:
+        stores, attachment, receiver = self._stores, self.attachment, self.receiver
+        # Delivery must stop before the store gives the sub-channels to other consumers.
+        attachment.handles["member"].on_lost(partial(self.interrupt, "its member lease was not renewed in time"))
+        async with stores.hub.view(attachment.keys.roster) as view:
             roster = Roster(stores.control.uid, attachment.keys.roster, view)
-            claims = Claims(stores, attachment, roster, self.receiver)
+            claims = Claims(stores, attachment, roster, receiver)
             self.set_aside = claims.set_aside
 
             def changed() -> None:
                 claims.wake()
-                self.receiver.look(roster, view.revision)
-                if roster.is_over:
-                    self.receiver.close(CHANNEL_ENDED)
-                elif (
-                    attachment.role == "consumer"
-                    and attachment.member not in roster.consumers
-                    and view.revision >= attachment.created  # one that others use may be behind
-                ):
-                    self.receiver.close("its record in the channel is gone: somebody has deleted it")
+                receiver.look(roster, view.revision)
+                if problem := self._membership_problem(roster, view.revision):
+                    self.interrupt(problem)
 
             roster.on_change = changed
-            self.receiver.on_closed = nursery.cancel_scope.cancel
-            nursery.start_soon(self.receiver.run)
-            nursery.start_soon(claims.run, view)
-            nursery.start_soon(Upkeep(stores, attachment, roster, self.receiver, self._options.stall_after).run)
-            ready()
+            changed()
+            tasks = [receiver.run, Upkeep(stores, attachment, roster, receiver, self._options.stall_after).run]
+            if attachment.only_sub is None:
+                tasks.append(WorkSharing(attachment, roster, receiver).run)
+            async with running(*tasks):
+                self._started.set()
+                await claims.run(view)
+        for error in claims.set_aside.values():  # its only sub-channel is corrupt, which rejoining does not repair
+            self.shut(str(error))
+        self.interrupt(TAKEN_OVER)
 
-    async def wind_up(self, reason: str) -> None:
-        """Hand nothing over any more, and write what was settled: others go on with the rest."""
-        if self._receiver is not None:
-            self._receiver.close(reason)
-            if not self.is_closed:
-                await self._finish(self._receiver)
+    def _suspend(self, reason: str) -> None:
+        for feed in list(self.receiver.feeds.values()):
+            feed.end(reason)
 
-    async def _finish(self, receiver: Receiver) -> None:
-        with trio.move_on_after(FINISH_WITHIN):
-            async with trio.open_nursery() as nursery:
-                for feed in receiver.feeds.values():
-                    nursery.start_soon(feed.finish)
-        for feed in receiver.feeds.values():
-            feed.end()
+    async def _finish_session(self) -> None:
+        feeds = list(self.receiver.feeds.values())
+        try:
+            with trio.move_on_after(FINISH_WITHIN):
+                async with trio.open_nursery() as nursery:
+                    for feed in feeds:
+                        nursery.start_soon(partial(feed.finish, failed=self.has_failed))
+        finally:
+            for feed in feeds:
+                feed.end()
+                if self.closed is None:  # the snapshot of a closed consumer shows its last sub-channels
+                    self.receiver.drop_feed(feed)
+
+    async def _wind_up(self) -> None:
+        if self.is_closed:  # abandoned, so nothing is written
+            self._suspend("its consumer was garbage collected")
+        else:
+            await self._finish_session()

@@ -26,7 +26,7 @@ class MemberSnapshot:
 @attrs.frozen
 class OffsetSnapshot:
     """How far one producer's messages in a sub-channel are done: of `put` messages, `done`. `size` are the bytes of
-    those that are not."""
+    those that are not. A moved message counts as done where it was, and as put where it is."""
 
     producer: str
     put: int

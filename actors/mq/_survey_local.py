@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from ._backlog import Backlog
     from ._feed import Feed
     from ._receiver import Receiver
-    from ._sender import Sender
 
 
 @attrs.frozen
@@ -80,13 +79,6 @@ class Tally:
         self.dead += part.dead
 
 
-def producer_snapshot(attachment: Attachment, sender: Sender) -> ProducerSnapshot:
-    """The numbers of a producer as they are now."""
-    closed = None if sender.closed is None else sender.closed.reason
-    name = attachment.meta.name
-    return ProducerSnapshot(attachment.channel, name, sender.put, sender.put_bytes, sender.waiting, closed)
-
-
 def consumer_snapshot(
     attachment: Attachment, receiver: Receiver, set_aside: Mapping[str, Exception], now: float
 ) -> ConsumerSnapshot:
@@ -114,8 +106,6 @@ def consumer_snapshot(
 def _feed_snapshot(feed: Feed, now: float) -> FeedSnapshot:
     backlog = feed.backlog
     messages, size = backlog.left.count, backlog.left.size
-    oldest = None
-    if messages:
-        first = next((entry for entry in backlog.entries.values() if entry.left), None)
-        oldest = None if first is None else max(0.0, now - first.at)
+    times = [*(entry.at for entry in backlog.entries.values() if entry.left), *(page.at for page in backlog.pages)]
+    oldest = max(0.0, now - min(times)) if times else None
     return FeedSnapshot(feed.sub, messages, size, len(backlog.in_hand), oldest)

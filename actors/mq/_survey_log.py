@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from ._survey_moment import Moment
 
-MOST: Final = 2**64 - 1
+MOST: Final = 2**60 - 1
 """The highest number that a batch can have."""
 
 
@@ -41,15 +41,15 @@ async def read_log(moment: Moment, prefix: str) -> dict[str, Logged]:
     page = await moment.page(prefix, limit=2)
     while page.items:
         first, *others = page.items
-        producer = first.key.removeprefix(prefix).partition("/")[0]
-        own = f"{prefix}{producer}/"
+        producer = first.key.removeprefix(prefix).rpartition("/")[0]
+        own = f"{prefix}{producer}/0"  # batch numbers start with 0, which excludes the producer's moved messages
         last: KeyValue | None = first
-        if others and others[0].key.startswith(own):
+        if others and first.key.startswith(own) and others[0].key.startswith(own):
             last = await _last(moment, own, others[0]) if page.more else others[0]
         logged = None if last is None else _logged(moment, first, last)
         if logged is not None:
             found[producer] = logged
-        page = await moment.page(prefix, limit=2, after=own + LAST)
+        page = await moment.page(prefix, limit=2, after=max(own + LAST, first.key))
     return found
 
 
@@ -73,7 +73,7 @@ async def _last(moment: Moment, own: str, known: KeyValue) -> KeyValue | None:
     low, high = _number(moment, known), None
     while low is not None and low != high:
         at = min(low + step, MOST) if high is None else (low + high) // 2
-        page = await moment.page(own, limit=1, after=f"{own}{at:016x}", keys_only=True)
+        page = await moment.page(own, limit=1, after=f"{own}{at:015x}", keys_only=True)
         if not page.items:
             high = at
             continue
@@ -81,7 +81,7 @@ async def _last(moment: Moment, own: str, known: KeyValue) -> KeyValue | None:
         if not page.more:
             break
         step = 2 * step + 1
-    return None if low is None else await moment.get(f"{own}{low:016x}")
+    return None if low is None else await moment.get(f"{own}{low:015x}")
 
 
 def _number(moment: Moment, item: KeyValue) -> int | None:

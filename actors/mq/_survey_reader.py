@@ -5,15 +5,13 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Final
 
-import attrs
-
-from leases import Compacted, open_payloads, open_store
+from leases import Compacted, LeaseNotFound, open_payloads, open_store
 
 from ._clock import DayClock
 from ._errors import ChannelNotFound, SettingRefused
-from ._keys import DEAD, ChannelKeys, name_key
+from ._keys import DEAD, ChannelKeys, name_key, producer_of
 from ._records import Meta, Offsets, Role, Sub, Total
-from ._settings import ChannelSettings
+from ._settings import ChannelSettings, settings_of
 from ._survey import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot, OffsetSnapshot, SubChannelSnapshot
 from ._survey_log import read_log
 from ._survey_moment import LAST, Moment
@@ -42,7 +40,7 @@ async def channels(
     """
     async with open_store(control) as store, AsyncExitStack() as stack:
         payloads = None if payload is None else await stack.enter_async_context(open_payloads(payload))
-        surveyor = Surveyor(store, cluster, DayClock().now, payloads)
+        surveyor = Surveyor(store, cluster, DayClock.of_run().now, payloads)
         return tuple([await surveyor.channel(one) for one in wanted] if wanted else await surveyor.channels())
 
 
@@ -128,7 +126,11 @@ class Surveyor:
 
     async def _stored(self, meta: Meta) -> PayloadUsage | None:
         """None if nobody is to be asked, or the channel's payloads are elsewhere."""
-        if self._payloads is None or self._payloads.uid != meta.payload_store:
+        if self._payloads is None:
+            return None
+        try:
+            await self._payloads.time_to_live(meta.payload_lease)
+        except LeaseNotFound:
             return None
         return await self._payloads.usage(meta.payload_lease)
 
@@ -192,7 +194,7 @@ async def _subs(
     offsets, found = await _offsets(moment, f"{keys.root}/offsets/"), list[SubChannelSnapshot]()
     for name, is_open in sorted(roster.subs.items(), key=lambda sub: (len(sub[0]), sub[0])):
         log, owner = await read_log(moment, keys.log(name)), roster.owners.get(name)
-        rows = tuple(_rows(log, offsets.get(name, {})))
+        rows = _by_producer(_rows(log, offsets.get(name, {})))
         sub = SubChannelSnapshot(
             name=name,
             is_open=is_open,
@@ -230,9 +232,19 @@ def _rows(log: Mapping[str, Logged], offsets: Mapping[str, Offsets]) -> Iterable
         yield OffsetSnapshot(producer, put, stored.count, size - stored.size)
 
 
+def _by_producer(rows: Iterable[OffsetSnapshot]) -> tuple[OffsetSnapshot, ...]:
+    """Add the rows of moved messages to those of their producers."""
+    totals: dict[str, OffsetSnapshot] = {}
+    for row in rows:
+        producer = producer_of(row.producer)
+        total = totals.get(producer, OffsetSnapshot(producer, 0, 0, 0))
+        totals[producer] = OffsetSnapshot(producer, total.put + row.put, total.done + row.done, total.size + row.size)
+    return tuple(totals.values())
+
+
 def _settings(moment: Moment, keys: ChannelKeys, meta: Meta) -> ChannelSettings | None:
     try:
-        return ChannelSettings(**{field.name: getattr(meta, field.name) for field in attrs.fields(ChannelSettings)})
+        return settings_of(meta)
     except SettingRefused as error:
         moment.damaged[keys.meta] = str(error)
         return None

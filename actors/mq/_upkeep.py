@@ -10,8 +10,10 @@ import trio
 
 from leases import Compare, CompareFailed, Delete, DeletePrefix, LeasesError, Put
 
-from ._keys import DEAD
+from ._keys import DEAD, producer_of
+from ._limits import PrefixScan
 from ._records import Batch, Stored, Sub, encode_json, read
+from ._retention import revoke_retired_lease
 
 if TYPE_CHECKING:
     from leases import Action
@@ -24,9 +26,6 @@ if TYPE_CHECKING:
 
 IDLE_FOR: Final = 30.0
 """Seconds for which a sub-channel that nobody needs has been empty before it is closed."""
-
-LETTERS: Final = 500
-"""Dead letters that are read by one call."""
 
 _log = logging.getLogger("tenure.mq")
 
@@ -52,37 +51,43 @@ class Upkeep:
 
     async def run(self) -> None:
         """Look after the channel, until cancelled."""
+        retry = self._attachment.retry("do maintenance")
         while True:
             await trio.sleep(self._every)
-            try:
-                for feed in list(self._receiver.feeds.values()):
-                    if not feed.is_leaving and not feed.is_over:
-                        feed.backlog.restate()
-                        feed.settled()
-                        await self._forget_the_departed(feed)
-                        await self._close_if_idle(feed)
-                await self._replace_the_stuck()
-                await self._attachment.delete_orphans(self._stores)
-                await self._delete_payloads_of_the_departed()
-            except LeasesError as error:
-                _log.info("upkeep of channel %s waits: %s", self._attachment.name, error)
+            for step in (self._maintain_feeds, self._replace_the_stuck, self._delete_payloads_of_the_departed):
+                try:
+                    await step()
+                except LeasesError as error:
+                    retry.warn(error)
+
+    async def _maintain_feeds(self) -> None:
+        for feed in list(self._receiver.feeds.values()):
+            if feed.backlog.is_loaded and not feed.is_leaving and not feed.is_over:
+                feed.backlog.restate(is_working=feed.delivered > 0)
+                feed.settled()
+                await feed.clean_up()
+                await self._forget_the_departed(feed)
+                await self._close_if_idle(feed)
 
     # ---------------------------------------------------------------- producers that have gone
 
     async def _forget_the_departed(self, feed: Feed) -> None:
-        """Delete what is stored about producers that have left, and of which nothing is to be done any more."""
+        """Delete the offsets of finished producers that have left, and of finished moves."""
         keys, control = self._attachment.keys, self._stores.control
-        busy = {entry.line.producer for entry in feed.backlog.entries.values()}
-        for producer in [one for one in feed.backlog.lines if one not in self._roster.producers and one not in busy]:
-            if await control.count(keys.log(feed.sub, producer)):
-                continue  # the view does not show it yet
-            if await feed.commit([Compare.absent(keys.producer(producer))], [Delete(keys.offsets(feed.sub, producer))]):
+        absent = [one for one in feed.backlog.finished_producers() if one not in self._roster.producers]
+        # The member list may lag, and a live producer needs its offsets to resolve a lost reply.
+        departed = {one for one in absent if one != producer_of(one) or await control.get(keys.producer(one)) is None}
+        for producer in feed.backlog.finished_producers():
+            if producer in departed:
                 feed.backlog.forget(producer)
-                self._departed.add(producer)
+                self._departed.add(producer_of(producer))
+        feed.settled()
 
     async def _delete_payloads_of_the_departed(self) -> None:
+        await self._attachment.delete_orphans()
         present = set(self._roster.producers)
         if self._present is None:  # some may have left when nobody was here to see it
+            await revoke_retired_lease(self._stores, self._attachment.meta)
             names = await self._stores.payloads.names(self._attachment.meta.payload_lease)
             self._present = {name.partition("/")[0] for name in names}
         self._departed |= self._present - present
@@ -96,27 +101,21 @@ class Upkeep:
         keys, control, payloads = self._attachment.keys, self._stores.control, self._stores.payloads
         if await control.get(keys.producer(producer)) is not None:
             return  # the roster does not show it yet
-        for sub in (*self._roster.subs, *self._roster.damaged_subs):
-            if await control.count(keys.log(sub, producer)):
+        # All logs are read at one revision, because messages move between them.
+        dead_letters = PrefixScan(control, keys.log(DEAD), pinned=True)
+        subs = await control.range(keys.sub(""), keys_only=True)
+        dead_letters.revision = subs.revision
+        for sub in subs.items:
+            log = keys.log(sub.key.removeprefix(keys.sub("")), producer)
+            if (await control.range(log, limit=1, keys_only=True, revision=subs.revision)).items:
                 return
         lease = self._attachment.meta.payload_lease
         names = set(await payloads.names(lease, f"{producer}/"))
+        while names and dead_letters.has_more:
+            for item in await dead_letters.next():
+                names -= {body.name for body in read(Batch, control.uid, item).bodies if isinstance(body, Stored)}
         if names:
-            names -= await self._in_dead_letters()
-            await payloads.delete(lease, names)
-
-    async def _in_dead_letters(self) -> set[str]:
-        """Payloads of dead letters, which are their producers' too."""
-        control, prefix, found = self._stores.control, self._attachment.keys.log(DEAD), set[str]()
-        after, more = "", True
-        while more:
-            page = await control.range(prefix, limit=LETTERS, after=after)
-            for item in page.items:
-                batch = read(Batch, control.uid, item)
-                found.update(body.name for body in batch.bodies if isinstance(body, Stored))
-                after = item.key
-            more = page.more
-        return found
+            await payloads.delete(lease, sorted(names))
 
     # ---------------------------------------------------------------- sub-channels that nobody needs
 
@@ -124,7 +123,7 @@ class Upkeep:
         """There are more sub-channels than consumers once some have left. An empty one is closed to producers first;
         when it is empty then, it goes."""
         sub, now = self._roster.subs.get(feed.sub), trio.current_time()
-        if sub is None or feed.backlog.entries or not self._is_surplus(feed):
+        if sub is None or not feed.backlog.is_empty or not self._is_surplus(feed):
             self._idle.pop(feed.sub, None)
             return
         if now - self._idle.setdefault(feed.sub, now) < IDLE_FOR:
@@ -138,6 +137,7 @@ class Upkeep:
             gone: list[Action] = [
                 Delete(keys.sub(feed.sub)),
                 Delete(keys.owner(feed.sub)),
+                Delete(keys.idle(feed.sub)),
                 DeletePrefix(keys.offsets(feed.sub)),
             ]
             if await feed.commit([same], gone):
@@ -158,7 +158,9 @@ class Upkeep:
     async def _replace_the_stuck(self) -> None:
         """If this consumer has nothing to do, and another has had messages for long and done none of them, take its
         place: it is closed, and learns of it."""
-        if self._attachment.only_sub is not None or any(feed.backlog.entries for feed in self._receiver.feeds.values()):
+        if self._attachment.only_sub is not None or any(
+            feed.backlog.left.count for feed in self._receiver.feeds.values()
+        ):
             self._seen.clear()
             return
         keys, control, now = self._attachment.keys, self._stores.control, trio.current_time()
@@ -169,7 +171,8 @@ class Upkeep:
             progress = 0 if freed is None else freed.mod_revision
             if self._seen.get(sub, (-1, 0.0))[0] != progress or not await control.count(keys.log(sub)):
                 self._seen[sub] = (progress, now)
-            elif now - self._seen[sub][1] >= self._stall_after:
+            elif now - self._seen[sub][1] >= max(self._stall_after, min(IDLE_FOR, self._attachment.meta.ttl)):
+                # The lower bound is three of the intervals at which a working consumer reports progress.
                 del self._seen[sub]
                 await self._replace(sub, owner, progress)
 

@@ -290,20 +290,16 @@ async def test_a_channel_that_nobody_uses_goes(shared: Shared, a: Process, b: Pr
 
 @in_every_way
 @pytest.mark.row("channels:A120")
-async def test_payloads_that_end_before_the_messages_are_an_error_and_no_wait(
-    shared: Shared, a: Process, b: Process
-) -> None:
+async def test_lost_payloads_dead_letter_only_their_own_messages(shared: Shared, a: Process, b: Process) -> None:
     producer, frames = await a.kv.open_producer("frames"), await a.kv.open_consumer("frames")
     await producer.put_many([b"x" * 5000] * 3)
     await shared.memory.revoke(lease_of_payloads(producer))
-    with trio.fail_after(60), pytest.raises(ChannelBroken) as broken:
-        await b.kv.open_consumer("frames")
-    assert "payload lease" in broken.value.problem
-    with trio.fail_after(60):
-        for endpoint in (producer, frames):
-            await endpoint.aclose()
-        async with b.kv.producer("frames") as anew:  # nobody uses the old one, so there is another
-            assert anew.channel != producer.channel
+    async with b.kv.producer("frames") as second:
+        assert second.channel == producer.channel
+        await second.put(b"y" * 5000)
+    assert await consume(frames, 1) == [b"y" * 5000]
+    assert await is_empty(frames)
+    assert (await a.kv.channel("frames")).dead_letters.messages == 3
 
 
 @in_every_way

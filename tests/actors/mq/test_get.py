@@ -126,14 +126,10 @@ async def test_what_is_at_hand_is_got_without_waiting(shared: Shared, a: Process
     async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
         await producer.put_many(numbers(2))
         await trio.sleep(1)
-        # Where that takes a while, asking is what begins to mark a message as handed over, and then to fetch it.
-        for _ in range(0 if shared.way in ("inline", "at hand") else 2):
-            try:
-                first = frames.get_nowait()
-            except NoMessage:
-                await trio.sleep(1)
-            else:
-                first.put_back()
+        if shared.way == "fetched":  # the first call starts the fetch
+            with pytest.raises(NoMessage):
+                frames.get_nowait()
+            await trio.sleep(1)
         assert [frames.get_nowait().payload for _ in range(2)] == numbers(2)
         with pytest.raises(NoMessage):
             frames.get_nowait()
@@ -339,13 +335,13 @@ async def test_what_goes_to_another_consumer_before_anybody_has_got_it_has_not_f
     async with a.kv.producer("frames", max_deliveries=1) as producer, a.kv.consumer("frames", prefetch=100) as old:
         async with b.kv.consumer("frames"):  # so that there are two sub-channels
             await trio.sleep(1)
+            await producer.put_many(numbers(100))
         await trio.sleep(1)
-        await producer.put_many(numbers(100))
         got = await consume(old, 1)  # all others are fetched with it
         async with b.kv.consumer("frames") as new:
             await trio.sleep(10)
             for frames in (old, new):
-                messages = await frames.get_many(100, linger=1)
+                messages = await frames.get_many(100, linger=0.05)  # too short for work sharing
                 assert len(messages) >= 49
                 got += payloads_of(messages)
             assert {*got} == {*numbers(100)}

@@ -27,6 +27,8 @@ Kind = Literal["mpsc", "mpmc"]
 
 kinds = pytest.mark.parametrize("kind", [MPSC, MPMC])
 
+WORK_SHARING = {rule.layout for rule in CHANNEL_KEYS.rules if "{moved}" in rule.layout or "/idle/" in rule.layout}
+
 
 class Recorded:
     """Clients of which each has one producer, or one consumer: so the log says who did what."""
@@ -109,7 +111,9 @@ async def test_each_key_has_the_lease_and_the_deleter_that_the_table_says(shared
             await endpoint.aclose()
         await clients.check()
         spare = "channels/{cluster}/{channel}/room/spare/{place}"  # only where clients compete; see test_convoy.py
-        assert clients.used() | {spare} == {rule.layout for rule in CHANNEL_KEYS.rules} | {"ids/{name...}"}
+        assert clients.used() | {spare} | WORK_SHARING == {rule.layout for rule in CHANNEL_KEYS.rules} | {
+            "ids/{name...}"
+        }
 
 
 @pytest.mark.row("channels:B3")
@@ -120,14 +124,15 @@ async def test_the_table_also_has_what_is_mended_and_who_is_replaced(shared: Sha
         await producer.put_many(numbers(3))
         idle = await clients.consumer("d", stall_after=60)
         assert await consume(idle, 3, within=100) == numbers(3)
-        assert stuck.snapshot().closed
+        await idle.flush()
+        assert clients.used() >= WORK_SHARING
         await shared.store.delete(keys_of(producer).meta)
         anew = await clients.producer("q")  # it finds a name without a channel
         assert anew.channel != producer.channel
         await shared.memory.revoke(anew._engine.attachment.meta.payload_lease)
         await anew.aclose()
         again = await clients.consumer("e")  # it finds a channel without payloads
-        assert again.channel != anew.channel
+        assert again.channel == anew.channel
         for endpoint in (producer, stuck, idle, again):
             await endpoint.aclose()
         await clients.check()
@@ -174,9 +179,10 @@ async def test_all_kinds_of_channels_are_left_in_one_way(shared: Shared) -> None
             await keeper.aclose()
             await trio.sleep(100)
     for kind in (MPSC, MPMC):
-        assert endings[kind, "producer"] == Ending(("revoke",), (("revoke", f"{root}/producers/{{lease}}"),))
+        assert endings[kind, "producer"].calls.count("revoke") == 1
+        assert endings[kind, "producer"].deleted == (("revoke", f"{root}/producers/{{lease}}"),)
         consumer = endings[kind, "consumer"]
-        assert consumer.calls[-1] == "revoke"
+        assert "commit" not in consumer.calls[consumer.calls.index("revoke") :]
         assert consumer.calls.count("revoke") == 1
         assert consumer.deleted == (
             ("revoke", f"{root}/consumers/{{lease}}"),

@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from actors.mq._keys import ChannelKeys
-from actors.mq._outbox import MOST_AT_ONCE, MOST_BYTES, MOST_TARGETS, Outbox, Parcel, Shipment
+from actors.mq._limits import MESSAGE_OVERHEAD, TransactionLimits
+from actors.mq._outbox import MOST_AT_ONCE, MOST_TARGETS, Outbox, Parcel, Shipment
 from actors.mq._records import Batch, Meta, Stored, Total, Traits, encode_packed, read
 from actors.mq._room import Room
 from actors.mq._roster import SubChannel
@@ -46,7 +47,7 @@ class Channel:
         self.engine = Engine("memory", random=Random(1), retention=Retention(), quota=1 << 30)
         self.engine.grant(90, LEASE, 0.0)
         self.meta = replace(PLAIN, **settings)
-        self.roster = Subs({}, dict.fromkeys(read, "somebody"))
+        self.roster = Subs({}, {sub: f"consumer {sub}" for sub in read})
         for number in range(1, subs + 1):
             revision = self.engine.transact("put", [], [Put(KEYS.sub(str(number)), b"{}", lease=LEASE)], []).revision
             self.roster.subs[str(number)] = SubChannel(str(number), revision, is_open=True)
@@ -77,7 +78,7 @@ class Producer:
 
     def __init__(self, channel: Channel, member: str) -> None:
         self.channel = channel
-        self.room = Room("memory", KEYS, channel.meta)
+        self.room = Room("memory", KEYS, channel.meta, TransactionLimits(), Random(member))
         roster: Any = channel.roster
         self.outbox = Outbox(KEYS, channel.meta, roster, self.room, member, weight=1)
         record = Put(KEYS.producer(member), b"{}", lease=LEASE)
@@ -128,13 +129,13 @@ def test_messages_take_turns_over_the_sub_channels_that_are_read(at_once: int) -
     assert counts == {"1": 100, "2": 100, "4": 100}
 
 
-def test_if_nobody_reads_any_all_are_used() -> None:
+def test_without_consumers_one_sub_channel_keeps_the_order() -> None:
     channel = Channel(2)
     channel.producer().want(b"x")
     producer = channel.producer()
     producer.want(b"a", b"b")
     producer.put_all()
-    assert {sub for sub, _, _ in channel.batches()} == {"1", "2"}
+    assert {sub for sub, _, _ in channel.batches()} == {"1"}
 
 
 def test_a_sub_channel_that_is_closing_or_has_changed_is_not_used_until_there_is_news() -> None:
@@ -162,7 +163,12 @@ def test_a_sub_channel_that_is_closing_or_has_changed_is_not_used_until_there_is
 def test_a_transaction_has_bounds_that_any_store_takes() -> None:
     channel = Channel(100, capacity=10_000, scope="sub-channel")
     producer = channel.producer()
-    producer.want(*[b"x"] * (2 * MOST_AT_ONCE + 100), *[bytes(MOST_BYTES // 3)] * 7, bytes(MOST_BYTES + 1), b"x")
+    producer.want(
+        *[b"x"] * (2 * MOST_AT_ONCE + 100),
+        *[bytes(TransactionLimits().size // 3 - MESSAGE_OVERHEAD)] * 7,
+        bytes(TransactionLimits().size + 1),
+        b"x",
+    )
     shipments = producer.put_all()
     assert len(shipments) == 3 + 3 + 1  # by number; by size; one that is too large for company, and goes alone
     limit = StoreLimits().max_operations
@@ -170,7 +176,7 @@ def test_a_transaction_has_bounds_that_any_store_takes() -> None:
         assert len(shipment.counts) <= MOST_TARGETS
         assert len(shipment.compares) <= limit
         assert len(shipment.actions) <= limit
-        assert sum(parcel.size for parcel in shipment.parcels) <= MOST_BYTES or len(shipment.parcels) == 1
+        assert sum(parcel.size for parcel in shipment.parcels) <= TransactionLimits().size or len(shipment.parcels) == 1
     assert len(shipments[0].parcels) == MOST_AT_ONCE
     assert len({sub for sub, _, _ in channel.batches()}) >= 3 * MOST_TARGETS, "each has others"
 

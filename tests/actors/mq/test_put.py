@@ -270,15 +270,9 @@ async def test_a_producer_whose_lease_is_gone_puts_nothing_more(shared: Shared, 
 
 @in_every_way
 @pytest.mark.row("channels:A70")
-async def test_a_payload_lease_that_is_gone_ends_the_producer_and_is_not_made_anew(shared: Shared, a: Process) -> None:
-    producer = await a.kv.open_producer("frames")
-    await producer.put(b"x" * 5000)
-    grants = shared.faulty.count("grant")
-    await shared.memory.revoke(lease_of_payloads(producer))
-    with pytest.raises(ChannelClosed) as caught:
+async def test_producer_restores_a_lost_payload_lease(shared: Shared, a: Process, caplog) -> None:
+    async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
+        await shared.memory.revoke(lease_of_payloads(producer))
         await producer.put(b"y" * 5000)
-    assert "lease" in caught.value.reason
-    await trio.sleep(60)
-    assert shared.faulty.count("grant") == grants
-    with pytest.raises(ChannelClosed):
-        await producer.put(b"small")
+        assert await consume(frames, 1) == [b"y" * 5000]
+    assert "has lost the payloads" in caplog.text

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from actors.mq import open_kv_client
 from actors.mq._keys import DEAD, ChannelKeys
+from actors.mq._limits import TransactionLimits
 from actors.mq._records import Meta, Total, encode_packed, read
 from actors.mq._room import Room, Taking
 from leases import Changed, Compare, Get, KeyValue, MemoryStore, Put, Removed
@@ -30,7 +31,7 @@ PLAIN = Meta(
 
 
 def room_of(**settings: Any) -> Room:
-    return Room("memory", KEYS, replace(PLAIN, **settings))
+    return Room("memory", KEYS, replace(PLAIN, **settings), TransactionLimits(), Random())
 
 
 def total(key: str, count: int, size: int, revision: int = 5) -> KeyValue:

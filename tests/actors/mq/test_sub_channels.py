@@ -124,7 +124,8 @@ async def test_of_many_who_want_few_each_sub_channel_has_one_owner(shared: Share
         # Nobody has written over the claim of another.
         assert {claim.item.version for claim in claims if isinstance(claim, Changed)} == {1}
         assert {one.member for one in late} == set((await owners(a)).values())
-        got = [payload for one in late for payload in await _rest(one)]
+        got = await consume(late[0], 100, within=30)
+        got += [payload for one in late for payload in await _rest(one)]
         assert Counter(got) == Counter(numbers(100))
 
 
@@ -149,10 +150,10 @@ async def test_a_claim_that_comes_late_takes_nothing_from_anybody(shared: Shared
         item = await shared.store.get(key)
         assert item is not None
         assert item.value == b"faster"
-        assert subs_of(late) == []
+        assert subs_of(late) == ["2"]
         await shared.store.delete(key)
         await trio.sleep(SOON)
-        assert subs_of(late) == ["1"]
+        assert sorted(subs_of(late)) == ["1", "2"]
 
 
 @pytest.mark.row("channels:A58")
@@ -230,7 +231,7 @@ async def test_messages_go_where_they_are_read(shared: Shared, a: Process, b: Pr
         b.store.heal()
         await trio.sleep(10)  # its watch comes back after a pause
         await producer.put_many(numbers(10))
-        assert await waiting(a) == {"1": 30, "2": 10}
+        assert await waiting(a) == {"1": 35, "2": 5}  # one sub-channel per owner
 
 
 # ---------------------------------------------------------------- a sub-channel that cannot be read
@@ -454,7 +455,7 @@ async def test_shares_come_to_rest(shared: Shared, a: Process, b: Process, seed:
 
 
 async def test_a_busy_consumer_has_time_to_finish_what_it_has_in_hand(shared: Shared, a: Process, b: Process) -> None:
-    """When a sub-channel moves, what is settled soon comes to nobody else."""
+    """A sub-channel with messages in flight stays with its owner, and the new consumer creates another."""
     consumers = await open_consumers(a.kv, a.kv)
     await trio.sleep(SOON)
     producer: Producer = await a.kv.open_producer("frames")
@@ -462,11 +463,11 @@ async def test_a_busy_consumer_has_time_to_finish_what_it_has_in_hand(shared: Sh
     await leave_all_to(consumers, consumers[0])
     held = await take(consumers[0], 20)
     async with b.kv.consumer("frames") as second:
-        await trio.sleep(3)
+        assert await is_empty(second, 600)
         assert len(subs_of(consumers[0])) == 2
         for message in held:
             await message.ack()
         await trio.sleep(SOON)
-        assert len(subs_of(consumers[0])) == len(subs_of(second)) == 1
+        assert len(subs_of(second)) == 1
         assert await is_empty(second)
         assert await is_empty(consumers[0])

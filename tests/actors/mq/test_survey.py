@@ -117,7 +117,7 @@ class Traffic:
         for producer in {row.producer for row in rows} | {one.member for one in self.producers}:
             undone = sum(member == producer for member, _ in self.waiting.values())
             mine = [row for row in rows if row.producer == producer]
-            assert sum(row.done for row in mine) == self.done.count(producer)
+            assert sum(row.done for row in mine) >= self.done.count(producer)  # a move counts too
             assert sum(row.put - row.done for row in mine) == undone
         assert [one.member for one in seen.producers] == [one.member for one in self.producers]
         assert [one.member for one in seen.consumers] == [one.member for one in self.consumers]

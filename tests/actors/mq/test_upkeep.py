@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from actors.mq._errors import ChannelClosed, DeliveryOver
+from actors.mq._work_sharing import WorkSharing
 from leases import StoreUnavailable
 
 from ._clients import consume, in_every_way, is_empty, keys_of, lease_of_payloads, numbers, take
@@ -26,25 +27,29 @@ A_WHILE = 200.0
 # ---------------------------------------------------------------- consumers that live, and do nothing
 
 
-@pytest.mark.parametrize("holds", [0, 3])
-async def test_a_consumer_that_does_nothing_is_replaced_by_one_that_would(
-    shared: Shared, a: Process, b: Process, holds: int
-) -> None:
-    async with a.kv.producer("frames") as producer, b.kv.consumer("frames") as stuck:
+async def test_stuck_consumer_gives_up_its_backlog_but_keeps_messages_in_flight(a: Process, b: Process) -> None:
+    async with a.kv.producer("frames") as producer, b.kv.consumer("frames", ack_within=600) as stuck:
         await producer.put_many(numbers(10))
-        held = await take(stuck, holds)
+        held = await take(stuck, 3)
         async with a.kv.consumer("frames", stall_after=300) as idle:
-            start = trio.current_time()
-            assert sorted(await consume(idle, 10, within=400), key=str) == numbers(10)
-            assert trio.current_time() - start >= 300
-            with pytest.raises(ChannelClosed):
-                await stuck.get()
+            assert await consume(idle, 7) == numbers(7, 3)
+            assert await is_empty(idle, 590)
+            assert await consume(idle, 3, within=15) == numbers(3)
             for message in held:
                 with pytest.raises(DeliveryOver):
                     await message.ack()
+
+
+async def test_stalled_consumer_that_does_not_share_is_evicted(a: Process, b: Process, monkeypatch) -> None:
+    monkeypatch.setattr(WorkSharing, "run", staticmethod(trio.sleep_forever))  # like a consumer of the first release
+    async with a.kv.producer("frames") as producer, b.kv.consumer("frames") as stuck:
+        await producer.put_many(numbers(10))
+        async with a.kv.consumer("frames", stall_after=300) as idle:
+            assert await is_empty(idle, 300)
+            assert await consume(idle, 10, within=100) == numbers(10)
+            with pytest.raises(ChannelClosed):
+                await stuck.get()
             assert [one.member for one in (await a.kv.channel("frames")).consumers] == [idle.member]
-            async with b.kv.consumer("frames"):
-                pass  # whoever was replaced may come again
 
 
 async def test_what_cannot_be_read_holds_up_nothing_else(shared: Shared, a: Process, b: Process) -> None:

@@ -1,0 +1,197 @@
+"""Administrative operations on a channel: delete, purge and dead-letter redrive."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import TYPE_CHECKING
+
+import attrs
+
+from leases import Compare, CompareFailed, Delete, Get, LeaseNotFound, OutcomeUnknown, Put
+
+from ._backlog import Backlog, BacklogLimits
+from ._errors import ChannelBroken, ChannelNotFound
+from ._join import attach, find_channel, wrong_payload_store
+from ._keys import DEAD, ChannelKeys, moved_line
+from ._ledger import Ledger
+from ._limits import PrefixScan
+from ._line import size_of
+from ._log_reader import decode
+from ._records import FORMAT, Batch, Meta, Sub, encode_packed, read
+from ._retention import revoke_lease, revoke_retired_lease
+from ._retry import Retry
+from ._room import Room, Taking
+from ._roster import sub_order
+from ._settings import ChannelSettings
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from leases import Action, KeyValue
+
+    from ._attachment import Attachment, RoleName
+    from ._records import Migration
+    from ._stores import Stores
+
+_log = logging.getLogger("tenure.mq")
+
+
+async def delete(stores: Stores, target: str | int) -> None:
+    """Delete a channel; see `KvClient.delete`."""
+    control, channel = stores.control, await _id_of(stores, target)
+    keys = ChannelKeys.of(stores.cluster, channel)
+    item = await control.get(keys.meta)
+    if item is None:  # an abandoned migration may have left keys behind
+        if not await control.delete_prefix(f"{keys.root}/"):
+            raise ChannelNotFound(str(target))
+        return
+    meta = read(Meta, control.uid, item)
+    try:
+        await stores.payloads.time_to_live(meta.payload_lease)
+    except LeaseNotFound:
+        if not meta.knows_address(stores.payloads.uid):
+            if stores.payloads.uid == control.uid:  # the caller forgot to name the payload store
+                raise wrong_payload_store(stores, channel, meta) from None
+            _log.warning("Deleting channel %s, whose payloads were not found in %s", channel, stores.payloads.uid)
+    await revoke_retired_lease(stores, meta)
+    leases: list[Meta | Migration] = [meta] if meta.migration is None else [meta, meta.migration]
+    # Once the keys are gone nothing records the lease ids, so the caller could not repeat these steps.
+    retry = Retry(stores, str(channel), "finish deleting the channel")
+    try:
+        await control.delete_prefix(f"{keys.root}/")
+    except OutcomeUnknown:
+        await retry.call(partial(control.delete_prefix, f"{keys.root}/"))
+    for pair in leases:
+        await retry.call(partial(revoke_lease, control, pair.shared_lease))
+        await retry.call(partial(revoke_lease, stores.payloads, pair.payload_lease))
+
+
+async def purge(stores: Stores, target: str | int, *, dead_letters: bool) -> int:
+    """Delete a channel's messages or dead letters; see `KvClient.purge`."""
+    async with _joined(stores, target, "reader" if dead_letters else "producer") as member:
+        if dead_letters:
+            return await _discard(member, DEAD, member.created)
+        # Take over all sub-channels first. That fences their consumers, so no message moves between them.
+        tokens: dict[str, int] = {}
+        for sub in await _subs(member):
+            tokens[sub] = await stores.control.put(member.keys.owner(sub), member.member.encode(), lease=member.lease)
+        return sum([await _discard(member, sub, token) for sub, token in tokens.items()])
+
+
+async def redrive(stores: Stores, target: str | int) -> int:
+    """Move dead letters back into their channel; see `KvClient.redrive`."""
+    # The reader role is exclusive. Another reader would delete the payloads of the letters that it sees disappear.
+    async with _joined(stores, target, "reader") as member:
+        mover, scan = _Redrive(member), PrefixScan(stores.control, member.keys.log(DEAD))
+        while scan.has_more and not mover.is_full:
+            letters = [item for item in await scan.next() if item.create_revision < member.created]
+            half = attrs.evolve(stores.limits, keys=stores.limits.keys // 2)  # each letter is a delete and a put
+            for group in half.split(letters, lambda item: len(item.value)):
+                await mover.move(group)
+        return mover.count
+
+
+class _Redrive:
+    """Moves dead letters to a sub-channel, within the channel's capacity."""
+
+    def __init__(self, member: Attachment) -> None:
+        self.count = 0
+        self.is_full = False
+        self._member = member
+        self._positions: dict[tuple[str, str], tuple[int, int]] = {}  # messages and bytes, by sub-channel and producer
+
+    async def move(self, letters: list[KeyValue]) -> None:
+        """Move as many of the letters as fit, in one transaction."""
+        control, retry = self._member.stores.control, self._member.retry("redrive dead letters")
+        while letters and not self.is_full:
+            try:
+                await self._commit(letters)
+                return
+            except CompareFailed as error:  # a producer took capacity, or the dead-letter limit dropped a letter
+                owner, *answers = error.answers
+                if owner is None:
+                    raise LeaseNotFound(control.uid, self._member.lease) from error
+                letters = [letter for letter, answer in zip(letters, answers, strict=True) if answer is not None]
+                await retry.sleep()
+
+    async def _commit(self, letters: list[KeyValue]) -> None:
+        member = self._member
+        stores, keys, lease = member.stores, member.keys, member.meta.shared_lease
+        control = stores.control
+        subs = {name: item for name, item in (await _subs(member)).items() if not read(Sub, control.uid, item).closing}
+        if not subs:
+            raise ChannelNotFound(member.name)
+        room = Room(control.uid, keys, member.meta, stores.limits, stores.random)
+        room.learn((await control.range(keys.room)).items)
+        sub, taking, positions = max(subs, key=room.left), Taking(room), dict(self._positions)
+        compares = [
+            Compare.unmodified(member.key, member.created),
+            Compare.unmodified(subs[sub].key, subs[sub].mod_revision),
+        ]
+        actions: list[Action] = []
+        moved, is_full = 0, False
+        for letter in letters:
+            record = decode(member, keys.log(DEAD), letter)
+            if record is None or record.batch.fate is None:
+                continue
+            (body,), producer = record.batch.bodies, record.batch.fate.producer
+            free_count, free_size = taking.left(sub)
+            if is_full := free_count < 1 or free_size < size_of(body):
+                break
+            taking.add(sub, 1, size_of(body))
+            number, before = positions.get((sub, producer), (0, 0))
+            positions[sub, producer] = (number + 1, before + size_of(body))
+            batch = encode_packed(Batch(FORMAT, stores.clock.now(), 1, [body], before=before))
+            compares.append(Compare.present(letter.key))
+            actions += [
+                Delete(letter.key),
+                Put(keys.batch(sub, moved_line(producer, member.member), number), batch, lease=lease),
+            ]
+            moved += 1
+        reserved, counters = taking.plan()
+        reads = [Get(member.key), *(Get(letter.key) for letter in letters)]
+        await control.commit([*compares, *reserved], [*actions, *counters], reads)
+        self._positions, self.count, self.is_full = positions, self.count + moved, is_full
+
+
+async def _discard(member: Attachment, sub: str, token: int) -> int:
+    """Settle the messages that a sub-channel held at revision `token`, as its owner."""
+    backlog, ledger = Backlog(BacklogLimits(), sub), Ledger(member.stores, member, sub, token)
+    prefix, count = member.keys.log(sub), 0
+    await ledger.load(backlog)
+    scan = PrefixScan(member.stores.control, prefix)
+    while scan.has_more:
+        for item in await scan.next():
+            if item.create_revision < token and (record := decode(member, prefix, item)) is not None:
+                count += backlog.discard(record)
+        backlog.close()
+        while backlog.has_changes or ledger.is_pending:
+            await ledger.write(backlog)
+            if ledger.lost:
+                raise ChannelBroken(member.name, f"the purge was interrupted because {ledger.lost}")
+    return count
+
+
+async def _subs(member: Attachment) -> dict[str, KeyValue]:
+    prefix = member.keys.sub("")
+    items = sorted((await member.stores.control.range(prefix)).items, key=lambda item: sub_order(item.key))
+    return {item.key.removeprefix(prefix): item for item in items}
+
+
+@asynccontextmanager
+async def _joined(stores: Stores, target: str | int, role: RoleName) -> AsyncGenerator[Attachment, None]:
+    member = await attach(stores, await _id_of(stores, target), role, ChannelSettings())
+    try:
+        with member.handles["member"].holding():  # limits retries to one TTL without the store
+            yield member
+    finally:
+        await member.leave()  # noqa: ASYNC102 (shielded)
+
+
+async def _id_of(stores: Stores, target: str | int) -> int:
+    channel = target if isinstance(target, int) else await find_channel(stores, target)
+    if channel is None:
+        raise ChannelNotFound(repr(target))
+    return channel
