@@ -11,7 +11,6 @@ import trio
 from ._backoff import Backoff
 
 if TYPE_CHECKING:
-    import logging
     from collections.abc import Awaitable, Callable, Generator
 
     from ._context import ActorContext
@@ -56,13 +55,10 @@ class Worker(ABC, Generic[J]):
     An instance holds only settings, so a supervisor can restart it and several actors can share it.
     """
 
-    def __init__(
-        self, handler: Callable[[J], Awaitable[object]], concurrency: int, backoff: Backoff, log: logging.Logger
-    ) -> None:
+    def __init__(self, handler: Callable[[J], Awaitable[object]], concurrency: int, backoff: Backoff) -> None:
         self._handler: Callable[[J], Awaitable[object]] = handler
         self._concurrency: int = concurrency
         self._backoff: Backoff = backoff
-        self._log: logging.Logger = log
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         """Handle jobs until the actor is asked to stop, then wait for the running handlers."""

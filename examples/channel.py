@@ -21,6 +21,7 @@ import trio
 from actors.mq import KvClient, Message, open_kv_client
 from leases import MemoryPayloads, MemoryStore
 
+RETENTION = 3600  # seconds that messages are kept with no producer or consumer
 TTL = 2
 """Seconds. Short, so that nobody waits long to see it; in production some ten and more."""
 PRODUCERS = ("ada", "ben")
@@ -45,7 +46,7 @@ class Tally:
 
 async def produce(kv: KvClient, name: str, count: int, tally: Tally) -> None:
     """Put numbered messages."""
-    async with kv.producer("frames", ttl=TTL) as frames:
+    async with kv.producer("frames", ttl=TTL, retention=RETENTION) as frames:
         for number in range(count):
             payload = f"{name} {number}".encode()
             await frames.put(payload)
@@ -54,7 +55,7 @@ async def produce(kv: KvClient, name: str, count: int, tally: Tally) -> None:
 
 async def consume(kv: KvClient, name: str, tally: Tally) -> None:
     """Do messages until cancelled."""
-    async with kv.consumer("frames", ttl=TTL) as frames:
+    async with kv.consumer("frames", ttl=TTL, retention=RETENTION) as frames:
         async for message in frames:
             tally.note(name, message)
             await message.ack()
@@ -64,7 +65,10 @@ async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, afte
     """A consumer that dies with messages in hand."""
     name = CONSUMERS[0]
     client = store.client(name)
-    async with open_kv_client(client, payload=payloads, instance=name) as kv, kv.consumer("frames", ttl=TTL) as frames:
+    async with (
+        open_kv_client(client, payload=payloads, instance=name) as kv,
+        kv.consumer("frames", ttl=TTL, retention=RETENTION) as frames,
+    ):
         while tally.by[name] < after:
             message = await frames.get()
             tally.note(name, message)

@@ -27,6 +27,7 @@ from leases import StoreLimits
 if TYPE_CHECKING:
     from actors.mq import ChannelSnapshot
 
+RETENTION = 3600  # seconds that messages are kept with no producer or consumer
 TTL = 3
 """Seconds. Short, so that nobody waits long to see a replacement; in production some ten and more."""
 LIMITS = StoreLimits(min_ttl=2)
@@ -39,7 +40,7 @@ FRAME = 20_000
 
 async def produce(kv: KvClient, name: str) -> None:
     """Put frames until told to stop; say which are in the channel."""
-    async with kv.producer("frames", ttl=TTL, capacity=200) as frames:
+    async with kv.producer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
         number = 0
         while True:
             await frames.put(b"x" * FRAME, headers={"id": f"{name}/{number}"})
@@ -50,7 +51,7 @@ async def produce(kv: KvClient, name: str) -> None:
 
 async def consume(kv: KvClient) -> None:
     """Do frames until told to stop; say which are done."""
-    async with kv.consumer("frames", ttl=TTL, capacity=200) as frames:
+    async with kv.consumer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
         async for message in frames:
             print("done", message.headers["id"], flush=True)
             await message.ack()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING, Final, Unpack, final
 
 import trio
@@ -25,8 +24,6 @@ if TYPE_CHECKING:
     from ._consumer import Consumer
 
 _ACK_WITHIN: Final = 1800.0
-
-_log = logging.getLogger("tenure.mq")
 
 
 @final
@@ -63,7 +60,7 @@ class ChannelWorker(Worker[Message]):
         if not isinstance(backoff, Backoff):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise SettingRefused("backoff", backoff, "it must be a Backoff, such as Backoff(1.0)")
         ChannelSettings.of(settings)
-        super().__init__(handler, concurrency, backoff, _log)
+        super().__init__(handler, concurrency, backoff)
         self._client = client
         self._channel = channel
         self._settings = settings

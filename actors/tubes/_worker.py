@@ -82,7 +82,7 @@ class TubeWorker(Worker[TubeJob]):
         max_deliveries: int | None = 10,
     ) -> None:
         _validate(address, tube, handler, concurrency, backoff, max_deliveries)
-        super().__init__(handler, concurrency, backoff, _log)
+        super().__init__(handler, concurrency, backoff)
         self._address = address
         self._tube = tube
         self._max_deliveries = 2**32 if max_deliveries is None else max_deliveries  # beyond the server's counter

@@ -140,6 +140,22 @@ def test_the_program_shows_an_etcd_and_writes_nothing_to_it(etcd: EtcdServer) ->
     assert trio.run(revision) == before
 
 
+@pytest.mark.usefixtures("quiet")
+async def test_command_administers_a_channel(kv, etcd, request, capsys):
+    url = etcd.url(request.node.name)
+    async with kv.producer("jobs", max_deliveries=1) as jobs, kv.consumer("jobs") as consumer:
+        await jobs.put_many([b"x" * 5000, b"y", b"z"])
+        await (await consumer.get()).nack()
+    for invalid in (["--delete"], ["jobs", "--delete", "--purge"], ["jobs", "--retention", "0"], ["typo", "--purge"]):
+        assert (await tenure_channels(capsys, url, *invalid)).status == 2
+    assert (await tenure_channels(capsys, url, "jobs", "--retention", "inf")).status == 0
+    assert '"retention": "inf"' in (await tenure_channels(capsys, url, "--json")).output
+    for flag, count in (("--redrive", 1), ("--purge-dead-letters", 0), ("--purge", 3)):
+        assert (await tenure_channels(capsys, url, "jobs", flag)).output.endswith(f": {count}.\n")
+    assert (await tenure_channels(capsys, url, "jobs", "--delete")).status == 0
+    assert await kv.channels() == ()
+
+
 SECRET = "hunter2"
 
 

@@ -12,7 +12,9 @@ from actors.mq._records import (
     Batch,
     Fate,
     Meta,
+    Migration,
     Offsets,
+    Origin,
     Role,
     Stored,
     Sub,
@@ -116,3 +118,19 @@ def test_a_record_with_a_value_that_cannot_be_is_damaged(kind: type[Any], value:
         record(kind, msgspec.msgpack.encode(value))
     with pytest.raises(RecordDamaged):
         record(Role, b'{"instance":"a","since":0,"weight":0}')
+
+
+WITH_ADDED_FIELDS = {
+    "meta": msgspec.structs.replace(
+        RECORDS["meta-full"], retention=3600, payload_aliases=("redis://b:6379/0",), retired_lease=6,
+        migration=Migration(7200, 8, 9, "redis://h:6379/0"),
+    ),
+    "batch": Batch(1, 1.75e9, 1, [b"x"], stream="00000000000000aa", origins=[Origin("1/aa/3", 1.74e9, 2, 1, True)]),
+    "offsets": msgspec.structs.replace(RECORDS["offsets"], due={26: 1.76e9}, returns={28: 3}),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", WITH_ADDED_FIELDS)
+def test_optional_fields_added_to_the_first_format_are_read(name):
+    expected = WITH_ADDED_FIELDS[name]
+    assert record(type(expected), (FORMATS.with_name("channels-1.1") / name).read_bytes()) == expected
