@@ -63,6 +63,7 @@ class Engine(ABC):
         self.traffic: TrafficCounter = _NoActor()
         """Direct calls bypass the mailbox, and are counted here so that they show in the actor tree."""
         self.on_abandoned: Callable[[], None] = lambda: None
+        self.unregister: Callable[[], None] = lambda: None
         self.on_closed: Callable[[], None] = lambda: None
         self._stores: Stores = stores
         self._target: str | int | None = target
@@ -142,6 +143,7 @@ class Engine(ABC):
             if not self.is_closed:
                 await self._attachment.leave()
         self.is_closed = True
+        self.unregister()
         self.on_closed()
 
     def abandon(self) -> None:

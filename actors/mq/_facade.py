@@ -35,6 +35,7 @@ class Endpoint:
     async def open_(self, children: Children, start: Callable[[], Awaitable[Ref[Any]]]) -> Self:
         """Be a child of a client, and let `start` start the actor. Called once, by the client."""
         self._registration = children.register(self.aclose)
+        self._engine.unregister = self._registration.unregister  # also if aclose() is cancelled or never called
         try:
             with self._registration.making():
                 self._actor = await start()

@@ -86,7 +86,8 @@ class Machine(RuleBasedStateMachine):
     @rule()
     def resync(self) -> None:
         """The consumer has missed some changes, and looks at everything."""
-        self.backlog.reconcile(self.shelf.batches)
+        for key in self.backlog.entries.keys() - self.shelf.batches.keys():
+            self.backlog.vanished(key)
         self.unseen = list(self.shelf.batches)
         self.hear()
 
@@ -268,7 +269,7 @@ class Machine(RuleBasedStateMachine):
         if self.writing is not None:
             self.end_to_write(is_done=True, is_known=False)
         self.in_hand.clear()
-        self.backlog.close()
+        self.backlog.close(failed=True)
         self.backlog.close()
         self.write_all()
         if not self.suspects:
