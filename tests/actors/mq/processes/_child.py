@@ -75,6 +75,7 @@ class Event:
     message: str
     place: str = ""
     deliveries: int = 0
+    is_moved: bool = False
     at: float = attrs.field(factory=time.monotonic)
 
 
@@ -180,7 +181,8 @@ class Worker:
                 os._exit(1)
         elif message.payload != _name(message).encode() * int(str(message.headers["times"])):
             raise AssertionError(f"{message} has another message's content: {message.payload!r:.80}")
-        self.say("handed", _name(message), message.id.rpartition("/")[0], message.deliveries)
+        place, is_moved = message.id.rpartition("/")[0], message._item.origin is not None
+        self.tell(Event("handed", _name(message), place, message.deliveries, is_moved))
         return message
 
     async def ack(self, count: int = 1) -> None:

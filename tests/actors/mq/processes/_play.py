@@ -117,7 +117,8 @@ class Play:
     def complaints(self) -> Iterator[str]:
         """What was lost, and what has come before an earlier message of its producer.
 
-        Who has slept may have had messages at hand when it woke, and others have them too: they do not count.
+        Who has slept may have had messages at hand when it woke, and others have them too: they do not count. Nor do
+        messages that were moved to an idle consumer.
         """
         for name in sorted(self.stage.names("put") - self.stage.names("done")):
             yield f"{name} is lost"
@@ -126,6 +127,8 @@ class Play:
         for child, event in self.stage.all("handed"):
             if event.message not in seen and event.at < self._slept.get(child, event.at + 1):
                 seen.add(event.message)
+                if event.is_moved:
+                    continue
                 number = int(event.message.rpartition("/")[2])
                 if number < last.get(event.place, -1):
                     yield f"{event.message} was handed to {child.name} after number {last[event.place]}"

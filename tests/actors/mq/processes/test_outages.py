@@ -87,12 +87,13 @@ async def a_long_outage_ends_a_member(site: Site) -> None:
         proxy.blackhole()
         put, got = far.order("put"), far.order("get", count=100)
         for order, reason in (
-            (put, "it ended while the message was on its way"),
-            (got, "a lease that it needs was lost"),
+            (put, "in flight"),
+            (got, "lease was lost"),
         ):
             with trio.fail_after(TTL + SLOW), pytest.raises(Refused) as refused:  # and not only when it is back
                 await far.answer(order)
-            assert (refused.value.error, refused.value.reason) == ("ChannelClosed", reason)
+            assert refused.value.error == "ChannelClosed"
+            assert reason in refused.value.reason
         await eventually(lambda: is_alone(site, near), within=TTL + 2 + SLOW, poll=0.2)
         proxy.heal()  # what was on its way arrives now
         await far.end()
@@ -110,7 +111,7 @@ async def the_servers_restart(_: Site) -> None:
     with EtcdServer(name="restarts") as etcd, RedisServer() as redis:
         async with open_site(etcd, redis) as site:
             one, two = [await site.child(name) for name in ("one", "two")]
-            old = await flow(one, ttl=3 * TTL)
+            await flow(one, ttl=3 * TTL)
             await flow(two)
             await more(one, two)
             before = await members(site)
@@ -122,16 +123,17 @@ async def the_servers_restart(_: Site) -> None:
             redis.kill()
             redis.launch()  # and has forgotten everything
             await redis.ready()
+            await more(one, two)
+            assert not site.all("closed")
             for child in (one, two):
-                closed = await child.says("closed", 2, within=3 * TTL + SLOW)
-                assert {event.message for event in closed} <= {
-                    "a lease that it needs was lost",
-                    "the payload lease of the channel has ended, and its messages with it",
-                }
-            site.children.clear()  # what was not done is lost, and is not asked for
-            three, four = [await site.child(name) for name in ("three", "four")]
-            new = await flow(three)  # nobody was left
-            assert new != old
-            assert await flow(four) == new
-            await more(three, four)
-            await finish(site, three, four)
+                await child.do("close", name="p")
+            await eventually(lambda: only_lost_payloads_are_missing(site), within=3 * TTL + SLOW, poll=0.2)
+
+
+async def only_lost_payloads_are_missing(site: Site) -> bool:
+    async with site.look() as kv:
+        seen = await kv.channel("jobs")
+    missing = site.names("put") - site.names("done")
+    assert all(int(name.rpartition("/")[2]) % 4 == 3 for name in missing), "only every fourth message is in Redis"
+    assert (seen.messages, seen.dead_letters.messages) == (0, len(missing))
+    return True

@@ -77,7 +77,7 @@ async def traffic(kv: KvClient, program: list[Round]) -> Traffic:
             async with kv.consumer("jobs") as works:
                 left = len(one.puts)
                 while left:
-                    left -= await _try(await works.get(), seen)
+                    left -= await _try(await works.get(), seen, returned=one.is_left)
         async with kv.consumer("jobs", dead_letters=True) as reader:
             for _ in range(seen.outcomes["dead"]):
                 message = await reader.get()
@@ -104,7 +104,7 @@ def _note(message: Message, seen: Traffic) -> None:
     seen.handed[lane].append((_number(message), message.deliveries))
 
 
-async def _try(message: Message, seen: Traffic) -> bool:
+async def _try(message: Message, seen: Traffic, *, returned: bool) -> bool:
     """Do it, or fail to. Whether it does not come again."""
     _note(message, seen)
     if message.deliveries > int(str(message.headers["fails"])):
@@ -112,8 +112,9 @@ async def _try(message: Message, seen: Traffic) -> bool:
         seen.outcomes["done"] += 1
         return True
     await message.nack()
-    seen.outcomes["dead"] += message.deliveries == DELIVERIES
-    return message.deliveries == DELIVERIES
+    is_dead = message.deliveries - returned == DELIVERIES  # an orderly close is not a failed delivery
+    seen.outcomes["dead"] += is_dead
+    return is_dead
 
 
 @pytest.mark.row("channels:A116")
