@@ -37,7 +37,7 @@ help:
 	@echo "make test-all     run both sets of tests"
 	@echo "make check        run the linters, the type checkers and the import rules"
 	@echo "make bench        run the benchmarks"
-	@echo "make soak         inject random faults into leases, channels and tubes for ten minutes each"
+	@echo "make soak         run the long fault-injection, failover and scale tests"
 	@echo "make docs         build the documentation in build/docs"
 	@echo "make clean        remove the environments, servers, caches and builds"
 
@@ -76,6 +76,9 @@ bench: $(VENV)/.test servers
 soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.soak $(ARGS)
 	$(BIN)/python -m tests.soak --channels $(ARGS)
+	$(BIN)/python -m tests.actors.mq.model --count 200
+	$(BIN)/python -m tests.soak --operator
+	$(BIN)/python -m tests.soak --full-size
 	$(BIN)/python -m tests.soak --tubes $(ARGS)
 
 docs: $(VENV)/.test

@@ -10,8 +10,9 @@ The excuse: the store was down or began anew, or an outage held the renewal back
 Excuses are counted. There is none for a claim that two hold, a write with an older token after one with a newer, an id
 that is given twice, a call that hangs, nor for a handle, lease, task, thread or file that is left at the end.
 
-The same for channels is in `_channels`: no message is lost, and none overtakes an earlier one of its producer, whoever
-is killed, stopped or cut off. For that there is no excuse.
+The same for channels is in `_channels`: no message is lost, and none overtakes an earlier one of its producer in its
+sub-channel, whoever is killed, stopped or cut off. `_operator` takes channel workers through deploys, outages and
+failovers, and `_full_size` runs the two largest conformance rows.
 
 And for tubes in `_tubes`: every job that a client was told of is finished exactly once, or is still there.
 """

@@ -1,6 +1,7 @@
-"""`python -m tests.soak`: ten minutes on the embedded store, which pass quickly, and ten real ones on an etcd. With
-`--channels` the same for messages between processes, instead of leases; with `--tubes` for the jobs of a tube server,
-first in this process, then as a program that is killed."""
+"""Run one soak test: leases (the default), `--channels`, `--tubes`, `--operator` or `--full-size`.
+
+The first three inject random faults for `--seconds`, first in virtual time and then against real servers.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +12,8 @@ import sys
 from functools import partial
 
 from tests.soak._channels import soak_channels
+from tests.soak._full_size import soak_full_size
+from tests.soak._operator import soak_operator
 from tests.soak._run import soak
 from tests.soak._tubes import soak_tubes
 
@@ -26,7 +29,14 @@ def main() -> int:
     parser.add_argument("--channels", action="store_true", help="messages between processes, instead of leases")
     parser.add_argument("--tubes", action="store_true", help="jobs of a tube server, instead of leases")
     parser.add_argument("--server", choices=("played", "real"), help="with --tubes: only this one")
+    parser.add_argument(
+        "--operator", action="store_true", help="channel workers through deploys, outages and failovers"
+    )
+    parser.add_argument("--full-size", action="store_true", help="conformance rows A117 and A118 at full size")
     given = parser.parse_args()
+    if given.operator or given.full_size:
+        (soak_operator if given.operator else soak_full_size)(partial(print, flush=True))
+        return 0
     faulthandler.dump_traceback_later(2 * given.seconds + 300, exit=True)  # something hangs
     say, broken = partial(print, flush=True), 0
     only, places = (given.server, ("played", "real")) if given.tubes else (given.store, ("embedded", "etcd"))
