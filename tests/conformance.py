@@ -1,7 +1,8 @@
 """Writes docs/conformance.md: which tests prove which rows of the conformance suites.
 
 `python -m tests.conformance` writes the page, `--check` compares it with the committed one. A test names the row that
-it proves by `@pytest.mark.row("suite:ID")`, and may name several by several marks.
+it proves by `@pytest.mark.row("suite:ID")`, and may name several by several marks. The requirements and the
+deliberate differences are in conformance.toml.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import contextlib
 import io
 import re
 import sys
+import tomllib
 from collections import defaultdict
 from pathlib import Path
 
@@ -19,17 +21,8 @@ import pytest
 ROOT = Path(__file__).resolve().parent.parent
 PAGE = ROOT / "docs" / "conformance.md"
 
-
-def _rows(**last: int) -> tuple[str, ...]:
-    return tuple(f"{letter}{number}" for letter, end in last.items() for number in range(1, end + 1))
-
-
-# In the order of the page.
-SUITES: dict[str, tuple[str, ...]] = {
-    "runtime": _rows(R=135),
-    "channels": _rows(A=120, B=12),
-    "tubes": ("G", *_rows(C=7, T=7, S=2, A=8, N=1, H=17)),
-}
+REQUIREMENTS = tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
+SUITES: dict[str, dict[str, str]] = {name: suite["rows"] for name, suite in REQUIREMENTS.items()}
 # Suites of which every row must have a test that runs.
 COMPLETE: frozenset[str] = frozenset({"runtime"})
 
@@ -125,13 +118,25 @@ def render(page: Page) -> str:
     lines = [
         "# Conformance",
         "",
-        "Which tests prove which rows of the conformance suites. `make docs` writes this page from the `row` marks.",
+        "Each row states a requirement and lists its tests. Where Tenure deliberately differs, the row gives the",
+        "reason, and its tests check Tenure's behavior. `make docs` generates this page from `tests/conformance.toml`",
+        "and the tests' `row` marks.",
     ]
     for suite, rows in page.items():
-        lines += ["", f"## {suite}", "", f"{len(rows)} of {len(SUITES[suite])} rows have tests."]
-        if rows:
-            lines += ["", "| row | tests |", "|---|---|"]
-            lines += [f"| {row} | {'<br>'.join(f'`{test}`' for test in tests)} |" for row, tests in rows.items()]
+        differences, notes = (REQUIREMENTS[suite].get(table, {}) for table in ("differences", "notes"))
+        lines += ["", f"## {suite}", "", REQUIREMENTS[suite]["summary"]]
+        lines += ["", f"{len(rows)} of {len(SUITES[suite])} rows have tests."]
+        if differences:
+            lines.append(f"Tenure deliberately differs in {len(differences)} rows: {', '.join(differences)}.")
+        lines += ["", "| Row | Requirement | Tests |", "|---|---|---|"]
+        for row, requirement in SUITES[suite].items():
+            parts = [requirement]
+            if row in differences:
+                parts.append(f"**Deliberate difference:** {differences[row]}")
+            if row in notes:
+                parts.append(notes[row])
+            tests = "<br>".join(f"`{test}`" for test in rows.get(row, ())) or "None"
+            lines.append(f"| {row} | {'<br>'.join(parts)} | {tests} |")
     return "\n".join(lines) + "\n"
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance import ROOT, MalformedRow, row_of
+from tests.conformance import ROOT, SUITES, MalformedRow, row_of
 from tests.conftest import SYSTEM_PATHS
 
 PACKAGES = ("lifecycle", "leases", "transport", "actors")
@@ -145,6 +145,7 @@ def test_ci_script_is_executable_and_parses(name: str) -> None:
 def with_test(place: Path, mark: str, body: str = "pass", complete: str = "") -> Path:
     """A tree of its own with one test that has the mark, in which the suites in `complete` must be so."""
     copy(place, "pyproject.toml", "tests/__init__.py", "tests/conftest.py", "tests/conformance.py")
+    copy(place, "tests/conformance.toml")
     script = place / "tests" / "conformance.py"
     text = script.read_text()
     declared = re.search(r"^COMPLETE: .* = (.*)$", text, re.MULTILINE)
@@ -197,8 +198,9 @@ def test_the_conformance_page_shows_each_row_with_its_tests(tmp_path: Path) -> N
     assert "run `make docs`" in stale.stderr
     assert conformance(place).returncode == 0
     page = (place / "docs" / "conformance.md").read_text()
-    assert "| R135 | `tests/test_planted.py::test_it` |" in page
-    assert "| G | `tests/test_planted.py::test_it` |" in page
+    assert f"| R135 | {SUITES['runtime']['R135']} | `tests/test_planted.py::test_it` |" in page
+    assert f"| G | {SUITES['tubes']['G']} | `tests/test_planted.py::test_it` |" in page
+    assert f"| A7 | {SUITES['channels']['A7']}<br>**Deliberate difference:** " in page
     assert "1 of 135 rows have tests" in page
     assert conformance(place, "--check").returncode == 0
 
