@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, suppress
 from functools import partial
 from itertools import count
 from math import inf
-from random import Random
+from random import Random, SystemRandom
 from unittest.mock import patch
 
 import attrs
@@ -106,6 +106,7 @@ class Simulation:
             patch.multiple(logging.getLogger("tenure"), handlers=[handler], propagate=False),
             # Clients of remote stores take ids and jitter from the operating system, which would prevent replays.
             patch.object(Random, "seed", lambda self, a=None: seed(self, entropy.getrandbits(64) if a is None else a)),
+            patch.object(SystemRandom, "getrandbits", entropy.getrandbits),
             patch(f"{DayClock.__module__}.time", return_value=entropy.uniform(1e9, 2e9)),
         ):
             run_virtual(self._main, seed=self.scenario.seed)
