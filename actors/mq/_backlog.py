@@ -12,7 +12,7 @@ from lifecycle._struct import replace
 
 from ._changes import Changes, rewritten_size
 from ._keys import DEAD
-from ._line import Entry, Item, Line, LogRecord, Page, size_of
+from ._line import Entry, Item, Line, LogRecord, Page
 from ._pages import MAX_SPAN, MIN_SPAN, category, index_batch
 from ._queue import Queue, due_time
 from ._records import Offsets, Origin, Total, Traits
@@ -162,7 +162,10 @@ class Backlog:
             numbers = [
                 one for one in numbers if page.number <= one < page.end and category(batch, one - first) == wanted
             ]
-        items = [Item(entry, number, body := bodies[number - first], size_of(body)) for number in numbers]
+        items = [
+            Item(entry, number, body := bodies[number - first], len(body) if isinstance(body, bytes) else body.size)
+            for number in numbers
+        ]
         if items:
             self.entries[key] = entry
         if inherited or batch.traits is not None or batch.origins is not None:

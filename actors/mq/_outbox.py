@@ -9,7 +9,6 @@ from zlib import crc32
 from leases import Compare, Get, Put
 
 from ._limits import MESSAGE_OVERHEAD
-from ._line import size_of
 from ._records import FORMAT, Batch, Traits, encode_packed
 from ._room import Taking
 from ._roster import sub_order
@@ -49,7 +48,7 @@ class Parcel:
     def __init__(self, body: bytes | Stored, traits: Traits | None) -> None:
         self.body: bytes | Stored = body
         self.traits: Traits | None = traits
-        self.size: int = size_of(body)
+        self.size: int = len(body) if isinstance(body, bytes) else body.size
         self.state: ParcelState = "waiting"
         self.error: Exception | None = None
         self.task: trio.lowlevel.Task | None = None  # who waits for it
@@ -206,6 +205,8 @@ class Outbox:
     def _choose(self, shipment: Shipment, taking: Taking) -> list[tuple[SubChannel, list[Parcel]]]:
         """Take messages that there is room for out of those that wait, each for the sub-channel whose turn it is."""
         chosen: dict[str, tuple[SubChannel, list[Parcel]]] = {}
+        if len(self._targets) == 1 and self._take_all(shipment, taking):
+            return [(self._targets[0], shipment.parcels)]
         left = self._left(taking)
         max_bytes, max_targets = self._room.limits.size, min(MOST_TARGETS, self._room.limits.keys - 1)
         while self.waiting and len(shipment.parcels) < MOST_AT_ONCE:
@@ -225,6 +226,22 @@ class Outbox:
             else:
                 chosen[target.name] = (target, [parcel])
         return list(chosen.values())
+
+    def _take_all(self, shipment: Shipment, taking: Taking) -> bool:
+        """Take all waiting messages for the only target, if they fit. This is the usual case, and much cheaper."""
+        waiting = self.waiting
+        free_count, free_size = taking.left(self._targets[0].name)
+        if len(waiting) > min(free_count, MOST_AT_ONCE):
+            return False
+        size = sum([parcel.size for parcel in waiting])
+        if size > min(free_size, self._room.limits.size - MESSAGE_OVERHEAD * len(waiting)):
+            return False
+        for parcel in waiting:
+            parcel.state = "sent"
+            shipment.weight += MESSAGE_OVERHEAD + (parcel.size if isinstance(parcel.body, bytes) else 0)
+        shipment.parcels += waiting
+        waiting.clear()
+        return True
 
     def _next(
         self, parcel: Parcel, left: dict[str, tuple[float, float]] | None, among: Container[str] | None = None

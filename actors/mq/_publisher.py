@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 import attrs
 import trio
 
-from leases import InstantStore, LeaseNotFound, LeasesError, ValueTooLarge
+from leases import InstantPayloads, InstantStore, LeaseNotFound, LeasesError, ValueTooLarge
 from leases._running import running
 
 from .._backoff import is_number
@@ -25,6 +25,8 @@ from ._survey_local import ProducerSnapshot
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
+
+    from leases.payload import Parts
 
     from ._attachment import Attachment
     from ._payload import Headers, Packed, Payload
@@ -78,6 +80,8 @@ class Publisher(Engine):
         check_whole(weight, "weight")
         super().__init__(stores, target, "producer", settings, keep_shared_leases)
         self.weight = weight
+        self._small: int = 0  # bytes up to which a message is inline and cannot exceed the capacity
+        self._instant = stores.payloads if isinstance(stores.payloads, InstantPayloads) else None
         self._tickets: int = 0
         self._storing: set[trio.CancelScope] = set()
         self._sender: Sender | None = None
@@ -127,9 +131,10 @@ class Publisher(Engine):
     ) -> None:
         """Put one message, by a shorter path if it is small."""
         content = pack(payload, headers)
-        traits = traits_of(ttl, delay, priority, self._stores.clock.now())
-        if self._sender is not None and not content.buffers and len(content.head) <= self._stores.inline:
-            parcel = Parcel(self._body(content, {}), traits)
+        is_plain = ttl is None and delay == 0 and priority == 0
+        traits = None if is_plain else traits_of(ttl, delay, priority, self._stores.clock.now())
+        if self._sender is not None and not content.buffers and len(content.head) <= self._small:
+            parcel = Parcel(content.head, traits)
             try:
                 await self._sender.ship((parcel,))
                 return
@@ -182,7 +187,7 @@ class Publisher(Engine):
     async def _send(self, sender: Sender, parcels: Sequence[Parcel], stored: dict[str, Packed]) -> None:
         attachment = self.attachment
         try:
-            if stored:
+            if stored and not self._store_now(attachment, stored):
                 with trio.CancelScope() as scope:  # cancelled when the session ends; ship() then raises
                     self._storing.add(scope)
                     try:
@@ -206,15 +211,26 @@ class Publisher(Engine):
         stored[name] = content
         return Stored(name, size)
 
+    def _store_now(self, attachment: Attachment, stored: dict[str, Packed]) -> bool:
+        """Store payloads synchronously if the store is embedded. Return whether that worked."""
+        if self._instant is None or attachment.orphans:
+            return False
+        try:
+            self._instant.put_now(attachment.meta.payload_lease, _values(stored))
+        except LeasesError:  # `_store` handles it
+            return False
+        return True
+
     async def _store(self, attachment: Attachment, stored: dict[str, Packed]) -> None:
         """Store payloads, retrying while the payload store is full or failing."""
-        retry, is_lease_lost = attachment.retry("store payloads"), False
-        values = {name: (content.head, *content.buffers) for name, content in stored.items()}
+        retry, is_lease_lost = None, False
+        values = _values(stored)
         while True:
             try:
                 if is_lease_lost and not await attachment.restore_payloads():
                     self.interrupt(CHANNEL_ENDED)
-                await attachment.delete_orphans()
+                if attachment.orphans:
+                    await attachment.delete_orphans()
                 await self._stores.payloads.put(attachment.meta.payload_lease, values)
                 return
             except ValueTooLarge as error:
@@ -223,6 +239,7 @@ class Publisher(Engine):
                 raise
             except LeasesError as error:
                 is_lease_lost = isinstance(error, LeaseNotFound)
+                retry = retry or attachment.retry("store payloads")
                 await retry.wait(error)
 
     # ---------------------------------------------------------------- sessions
@@ -256,11 +273,15 @@ class Publisher(Engine):
 
     def _new_sender(self, roster: Roster) -> Sender:
         attachment, stores = self.attachment, self._stores
-        convoy = stores.convoys.get(attachment.meta.shared_lease) or Convoy(stores, attachment)
-        if not isinstance(stores.control, InstantStore):
-            stores.convoys[attachment.meta.shared_lease] = convoy
+        convoy = Convoy(stores, attachment)
+        shared = stores.convoys.setdefault(attachment.meta.shared_lease, convoy)
+        if isinstance(stores.control, InstantStore):  # each producer writes synchronously, so there are no groups
+            convoy.room = shared.room
+        else:
+            convoy = shared
         outbox = Outbox(attachment.keys, attachment.meta, roster, convoy.room, attachment.member, self.weight)
         outbox.revision, outbox.stream = attachment.created, self._stream
+        self._small = min(stores.inline, attachment.meta.capacity_bytes or stores.inline)
         self._stream = self._stream or attachment.member
         if self._sender is not None:
             convoy.room.forget()  # the store may have been restored since
@@ -293,3 +314,7 @@ class Publisher(Engine):
                     await self._sender.finish()
             finally:
                 self._sender.abandon()
+
+
+def _values(stored: dict[str, Packed]) -> dict[str, Parts]:
+    return {name: (content.head, *content.buffers) for name, content in stored.items()}
