@@ -73,6 +73,7 @@ class Ledger:
         self._moves: MovePlanner = MovePlanner(attachment, sub)
         self._unneeded: list[str] = []  # payloads of finished messages
         self._retry = attachment.retry("write acknowledgments")
+        self._planning: Changes | None = None  # taken from the backlog, but not yet in `_pending`
         self._pending: _Transaction | None = None
         self._max_keys: int = min(MOST_WRITES, 2 * stores.limits.keys)
         self._instant: InstantStore | None = stores.control if isinstance(stores.control, InstantStore) else None
@@ -84,7 +85,8 @@ class Ledger:
 
     def unwritten(self, backlog: Backlog) -> list[Item]:
         """Return the settled messages that are not known to be written."""
-        return [*(() if self._pending is None else self._pending.changes.items), *backlog.unplanned()]
+        changes = self._planning if self._pending is None else self._pending.changes
+        return [*(() if changes is None else changes.items), *backlog.unplanned()]
 
     async def load(self, backlog: Backlog) -> None:
         """Read the previous owner's offsets, retrying store errors. Raises RecordDamaged or NewerFormat."""
@@ -172,12 +174,14 @@ class Ledger:
     # ---------------------------------------------------------------- inside
 
     async def _plan(self, backlog: Backlog) -> _Transaction:
-        changes = backlog.changes(self._max_keys, self._stores.limits.size)
+        changes = self._planning = backlog.changes(self._max_keys, self._stores.limits.size)
         try:
             moves = await self._moves.plan(changes.moved, self._revision) if changes.moved else None
         except BaseException:
             backlog.not_written(changes)
             raise
+        finally:
+            self._planning = None
         return self._transaction(backlog, changes, moves)
 
     def _transaction(self, backlog: Backlog, changes: Changes, moves: MovePlan | None) -> _Transaction:
