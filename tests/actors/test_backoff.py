@@ -8,8 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from actors._backoff import Backoff
-from actors._errors import InvalidBackoff
+from actors import Backoff, InvalidBackoff
 
 BAD: list[tuple[dict[str, Any], str]] = [
     ({"initial": -0.1}, "initial"),

@@ -6,9 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from actors import _errors
-from actors._errors import (
-    CAUSES_KEPT,
+from actors import (
     ActorCrashed,
     ActorError,
     ActorStopped,
@@ -16,6 +14,7 @@ from actors._errors import (
     AskCycle,
     ChildEnded,
     EndedBeforeReady,
+    Exit,
     ExtraMissing,
     HandlerDoubled,
     HandlerMissing,
@@ -45,8 +44,9 @@ from actors._errors import (
     WouldDeadlock,
     WrongSpecimen,
     WrongThread,
+    _errors,
 )
-from actors._message import Exit
+from actors._errors import CAUSES_KEPT
 
 
 class Get:

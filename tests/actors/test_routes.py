@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from actors._errors import InvalidRoute, NoMembers
+from actors import InvalidRoute, NoMembers
 from actors._routes import HashBy, Key, LeastLoaded, RandomChoice, RoundRobin, Route
 
 MEMBERS = st.lists(st.text(max_size=5), min_size=1, max_size=8, unique=True).map(tuple)

@@ -10,8 +10,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from actors._backoff import Backoff
-from actors._errors import ChildEnded, InvalidIntensity, InvalidStrategy, RestartLimitExceeded
+from actors import (
+    Backoff,
+    ChildEnded,
+    InvalidIntensity,
+    InvalidStrategy,
+    RestartLimitExceeded,
+    Strategy,
+    one_for_all,
+    one_for_one,
+    rest_for_one,
+)
 from actors._supervision import (
     Decision,
     Directive,
@@ -21,12 +30,8 @@ from actors._supervision import (
     Restart,
     RestartKind,
     Resume,
-    Strategy,
     StrategyKind,
     SupervisionPolicy,
-    one_for_all,
-    one_for_one,
-    rest_for_one,
 )
 
 MAKERS: list[Callable[..., Strategy]] = [one_for_one, one_for_all, rest_for_one]

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from actors._errors import TimerInvalid
+from actors import TimerInvalid
 from actors._timer_queue import (
     SHORTEST_PERIOD,
     Tick,

@@ -6,7 +6,7 @@ import secrets
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from leases._values import StoreLimits
+from leases import StoreLimits
 
 from ._etcd import store_url
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
     from contextlib import AbstractAsyncContextManager
 
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore
     from leases.memory import MemoryStore
 
     from ._etcd import EtcdServer

@@ -12,11 +12,7 @@ import sys
 
 import trio
 
-from leases._claim_held import HeldClaim
-from leases._errors import LeasesError
-from leases._leases import Leases, open_leases
-from leases._transaction import Put
-from leases._values import NO_LEASE, StoreLimits
+from leases import NO_LEASE, HeldClaim, Leases, LeasesError, Put, StoreLimits, open_leases
 
 OFFSET = "offset"
 

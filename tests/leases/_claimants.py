@@ -5,17 +5,14 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from leases._claim import Claim
-from leases._hub import WatchHub
-from leases._manager import LeaseManager
+from leases import Claim, CoordinationStore, LeaseManager, WatchHub
 from leases._running import running as beside
-from leases._store import CoordinationStore
 from leases.memory import MemoryClient
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases._handle import LeaseHandle
+    from leases import LeaseHandle
     from leases.memory import MemoryFaults, MemoryStore
 
 TTL = 6

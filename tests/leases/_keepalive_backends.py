@@ -10,15 +10,13 @@ from typing import TYPE_CHECKING, Any, Literal
 import attrs
 import trio
 
-from leases._errors import StoreClosed, StoreUnavailable
-from leases._manager import LeaseManager
+from leases import LeaseManager, StoreClosed, StoreLimits, StoreUnavailable
 from leases._running import running as beside
-from leases._values import StoreLimits
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases._keepalive_settings import KeepaliveSettings
+    from leases import KeepaliveSettings
 
 Answers = dict[int, float]
 Behaviour = Callable[["FakeBackend", Collection[int]], Awaitable[Answers]]

@@ -13,8 +13,9 @@ import trio
 from trio.testing import memory_stream_pair
 
 from leases._net._endpoint import Endpoint
+from leases.etcd import CallSettings
 from leases.etcd._call import HttpAnswer
-from leases.etcd._calls import Calls, CallSettings
+from leases.etcd._calls import Calls
 from leases.etcd._gateway import Gateway
 
 if TYPE_CHECKING:

@@ -5,15 +5,14 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from leases._hub import WatchHub
+from leases import WatchHub
 from leases._running import running
 from leases.memory import MemoryClient, MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases._hub_settings import HubSettings
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore, HubSettings
 
 
 @asynccontextmanager

@@ -14,19 +14,29 @@ from typing import TYPE_CHECKING, Literal
 
 import attrs
 
-from leases._errors import KeyNotInTable
+from leases import NO_LEASE, Delete, DeletePrefix, KeyNotInTable, Put
 from leases._keys import OWN
-from leases._transaction import Delete, DeletePrefix, Put
-from leases._values import NO_LEASE
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
-    from leases._keys import KeyTable
-    from leases._store import CoordinationStore, WatchStream
-    from leases._transaction import Action, Compare, Get, List, TransactionResult
-    from leases._values import KeyValue, LeaseGrant, LeaseInfo, Page, StoreLimits, StoreStatus
+    from leases import (
+        Action,
+        Compare,
+        CoordinationStore,
+        Get,
+        KeyTable,
+        KeyValue,
+        LeaseGrant,
+        LeaseInfo,
+        List,
+        Page,
+        StoreLimits,
+        StoreStatus,
+        TransactionResult,
+        WatchStream,
+    )
 
 WriteCall = Literal["put", "create", "delete", "delete_prefix", "transact", "commit", "revoke"]
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
     from contextlib import AbstractAsyncContextManager
 
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore
 
 
 @pytest.fixture(scope="session")

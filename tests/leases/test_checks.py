@@ -8,6 +8,25 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leases import (
+    NO_LEASE,
+    ArgumentRefused,
+    Compare,
+    Delete,
+    DeletePrefix,
+    Get,
+    KeyRefused,
+    KeyValue,
+    LeaseContractViolation,
+    LeaseNotFound,
+    List,
+    Put,
+    StoreLimits,
+    TransactionRefused,
+    TtlRefused,
+    ValueRefused,
+    ValueTooLarge,
+)
 from leases._checks import (
     _action_size,
     _compare_size,
@@ -24,24 +43,12 @@ from leases._checks import (
     check_ttl,
     check_value,
 )
-from leases._errors import (
-    ArgumentRefused,
-    KeyRefused,
-    LeaseContractViolation,
-    LeaseNotFound,
-    TransactionRefused,
-    TtlRefused,
-    ValueRefused,
-    ValueTooLarge,
-)
-from leases._transaction import Compare, Delete, DeletePrefix, Get, List, Put
-from leases._values import NO_LEASE, KeyValue, StoreLimits
 from leases.memory import MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from leases._transaction import Action
+    from leases import Action
 
 LIMITS = StoreLimits(min_ttl=2, max_ttl=60, max_key=8, max_value=10, max_transaction=40, max_operations=3)
 

@@ -12,24 +12,28 @@ import trio
 import trio.testing
 
 from actors.testing import eventually
-from leases._claim import CLAIM_TTL, Claim, ClaimHolder
-from leases._claim_attempt import LEAVE_WITHIN
-from leases._claim_held import HeldClaim
-from leases._claim_order import key_of
-from leases._errors import (
+from leases import (
+    NO_LEASE,
+    Claim,
+    ClaimHolder,
     ClaimLost,
     ClaimRefused,
     ClaimTaken,
     CompareFailed,
+    HeldClaim,
     LeaseLost,
     LeaseReleased,
     NotHolding,
+    Put,
+    StoreLimits,
     StoreUnavailable,
+    TransactionResult,
     TtlRefused,
     ValueTooLarge,
 )
-from leases._transaction import Put, TransactionResult
-from leases._values import NO_LEASE, StoreLimits
+from leases._claim import CLAIM_TTL
+from leases._claim_attempt import LEAVE_WITHIN
+from leases._claim_order import key_of
 from leases.memory import MemoryClient, MemoryStore
 
 from ._claimants import TTL, Process, keys, process

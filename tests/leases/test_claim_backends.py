@@ -10,12 +10,18 @@ import trio
 import trio.lowlevel
 
 from actors.testing import eventually
-from leases._claim import ClaimHolder
-from leases._election import Election, Leader
-from leases._errors import ClaimLost, ClaimTaken, CompareFailed, LeaseNotFound
-from leases._mutex import Mutex
-from leases._transaction import Put
-from leases._values import NO_LEASE
+from leases import (
+    NO_LEASE,
+    ClaimHolder,
+    ClaimLost,
+    ClaimTaken,
+    CompareFailed,
+    Election,
+    Leader,
+    LeaseNotFound,
+    Mutex,
+    Put,
+)
 
 from ._claimants import Process, keys, running
 
@@ -23,8 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
     from contextlib import AbstractAsyncContextManager
 
-    from leases._claim_held import HeldClaim
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore, HeldClaim
 
     Factory = Callable[[str], AbstractAsyncContextManager[CoordinationStore]]
 

@@ -16,16 +16,13 @@ import trio.testing
 from hypothesis import event, given, settings
 from hypothesis import strategies as st
 
-from leases._errors import ClaimLost, ClaimTaken, HoldingError, StoreError
-from leases._transaction import Put
-from leases._values import NO_LEASE
+from leases import NO_LEASE, ClaimLost, ClaimTaken, HoldingError, Put, StoreError
 from leases.memory import MemoryClient, MemoryFaults, MemoryStore
 
 from ._claimants import TTL, Process, keys, process
 
 if TYPE_CHECKING:
-    from leases._claim import Claim
-    from leases._claim_held import HeldClaim
+    from leases import Claim, HeldClaim
     from leases.memory import FaultKind
 
 # ---------------------------------------------------------------- cancellation

@@ -6,10 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leases import KeyValue, NewerFormat
 from leases._claim_order import Behind, ClaimOrder, First, Gone, Place, Unseen, key_of, places, prefix_of
 from leases._claim_record import FORMAT, ClaimRecord
-from leases._errors import NewerFormat
-from leases._values import KeyValue
 
 NAME = "orders"
 PREFIX = prefix_of(NAME)

@@ -12,8 +12,7 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from leases._errors import LeaseNotFound
-from leases._values import StoreLimits
+from leases import LeaseNotFound, StoreLimits
 from tests._running import running
 
 from ._claim_child import OFFSET
@@ -21,7 +20,7 @@ from ._claim_child import OFFSET
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore
 
     from ._etcd import EtcdServer
 

@@ -7,11 +7,8 @@ import trio
 import trio.testing
 
 from actors.testing import eventually
+from leases import NO_LEASE, ClaimLost, CompareFailed, Election, Leader, NewerFormat, NotHolding, Put
 from leases._claim_order import key_of
-from leases._election import Election, Leader
-from leases._errors import ClaimLost, CompareFailed, NewerFormat, NotHolding
-from leases._transaction import Put
-from leases._values import NO_LEASE
 from leases.memory import MemoryClient, MemoryStore
 
 from ._claimants import TTL, Process, keys, process

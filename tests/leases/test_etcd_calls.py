@@ -18,8 +18,9 @@ from actors.testing import eventually
 from leases import _errors
 from leases._net._endpoint import Endpoint
 from leases._net._errors import NotSent
+from leases.etcd import CallSettings
 from leases.etcd._call import AnswerTooLarge, HttpAnswer, SentUnanswered
-from leases.etcd._calls import Calls, CallSettings
+from leases.etcd._calls import Calls
 from leases.etcd._gateway import Gateway
 from leases.etcd._rotation import DOWN_MOST, Rotation
 

@@ -19,8 +19,7 @@ import trio
 import trio.testing
 
 from actors.testing import eventually
-from leases import _errors
-from leases._errors import Etcd3PyMissing
+from leases import Etcd3PyMissing, _errors
 from leases._net._endpoint import Endpoint, TlsFiles
 from leases._net._errors import NotSent
 from leases.etcd import _etcd3py, _etcd3py_session

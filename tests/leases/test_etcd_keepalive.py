@@ -19,7 +19,8 @@ from hypothesis import strategies as st
 from actors.testing import eventually
 from leases import _errors
 from leases._net._endpoint import Endpoint
-from leases.etcd._calls import Calls, CallSettings
+from leases.etcd import CallSettings
+from leases.etcd._calls import Calls
 from leases.etcd._gateway import Gateway
 from leases.etcd._keepalive import BODY_LIMIT, IN_FLIGHT, bodies, keep_alive
 

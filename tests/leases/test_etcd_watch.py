@@ -15,11 +15,10 @@ import trio.testing
 from hypothesis import strategies as st
 
 from actors.testing import eventually
-from leases import _errors
+from leases import Batch, Changed, KeyValue, Removed, _errors
 from leases._net._endpoint import Endpoint
-from leases._values import Batch, Changed, KeyValue, Removed
-from leases.etcd import _watch
-from leases.etcd._calls import Calls, CallSettings
+from leases.etcd import CallSettings, _watch
+from leases.etcd._calls import Calls
 from leases.etcd._gateway import Gateway
 from leases.etcd._watch import Clusters, Watched, open_watch
 

@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from leases._errors import ArgumentRefused, LeaseLost, LeaseReleased
+from leases import ArgumentRefused, LeaseLost, LeaseReleased
 from leases.memory import MemoryStore
 
 from ._keepalive_backends import FakeBackend, hang, running

@@ -12,8 +12,7 @@ import trio
 import trio.lowlevel
 from trio.testing import MockClock
 
-from leases._errors import LeaseNotFound, LeaseReleased
-from leases._manager import LeaseManager
+from leases import LeaseManager, LeaseNotFound, LeaseReleased
 from leases.memory import MemoryStore
 
 from ._keepalive_backends import FakeBackend, Recorder, running
@@ -21,7 +20,7 @@ from ._keepalive_backends import FakeBackend, Recorder, running
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from leases._handle import LeaseHandle
+    from leases import LeaseHandle
 
 TTL = 90
 CADENCE = TTL / 3

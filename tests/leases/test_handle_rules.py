@@ -11,8 +11,8 @@ import trio
 import trio.testing
 
 import leases
+from leases import NO_LEASE
 from leases._keys import GIVEN
-from leases._values import NO_LEASE
 
 from ._claimants import TTL
 from .test_keys import KINDS, Kind, Scene, each_kind

@@ -7,20 +7,21 @@ import pytest
 import trio
 import trio.testing
 
-from leases._errors import (
+from leases import (
     ArgumentRefused,
+    Changed,
     HubAlreadyRunning,
+    HubSettings,
     KeyRefused,
     NotAStore,
     PermissionRefused,
+    PrefixView,
+    Removed,
+    Resynced,
     StoreClosed,
     ViewClosed,
+    WatchHub,
 )
-from leases._hub import WatchHub
-from leases._hub_settings import HubSettings
-from leases._values import Changed, Removed
-from leases._view import PrefixView
-from leases._view_queue import Resynced
 from leases.memory import MemoryStore
 
 from ._playing import Played, played, running_hub
@@ -125,7 +126,7 @@ async def test_a_view_that_was_left_is_closed() -> None:
 
 
 async def test_changes_of_one_transaction_are_seen_together() -> None:
-    from leases._transaction import Put
+    from leases import Put
 
     async with played() as process, process.hub.view("p/") as view:
         seen: list[int] = []

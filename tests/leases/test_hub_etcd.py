@@ -10,16 +10,20 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from leases._errors import MembershipLost
-from leases._hub import WatchHub
-from leases._hub_settings import HubSettings
-from leases._manager import LeaseManager
-from leases._member import MemberInfo
-from leases._member_roster import Joined, Left
-from leases._members import members
-from leases._membership import join
-from leases._values import Changed, Removed
-from leases._view_queue import Resynced
+from leases import (
+    Changed,
+    HubSettings,
+    Joined,
+    LeaseManager,
+    Left,
+    MemberInfo,
+    MembershipLost,
+    Removed,
+    Resynced,
+    WatchHub,
+    join,
+    members,
+)
 
 from ._backends import LIMITS
 from ._etcd import EtcdServer
@@ -29,9 +33,7 @@ from ._proxy import open_proxy
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterator
 
-    from leases._store import CoordinationStore
-    from leases._values import Change
-    from leases._view import PrefixView
+    from leases import Change, CoordinationStore, PrefixView
 
     from ._proxy import TcpProxy
 

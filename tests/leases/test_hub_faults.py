@@ -9,10 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from leases._errors import Compacted, RevisionNotReached
-from leases._hub_settings import HubSettings
-from leases._values import Batch, Changed, Removed
-from leases._view_queue import Resynced
+from leases import Batch, Changed, Compacted, HubSettings, Removed, Resynced, RevisionNotReached
 from leases.memory import MemoryStore
 
 from ._playing import Played, played, running_hub
@@ -20,10 +17,7 @@ from ._playing import Played, played, running_hub
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases._hub_snapshot import HubCounts
-    from leases._store import WatchStream
-    from leases._values import Change
-    from leases._view import PrefixView
+    from leases import Change, HubCounts, PrefixView, WatchStream
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -8,10 +8,7 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from leases._hub_settings import HubSettings
-from leases._values import Changed, KeyValue, Removed
-from leases._view import PrefixView
-from leases._view_queue import Resynced
+from leases import Changed, HubSettings, KeyValue, PrefixView, Removed, Resynced
 
 from ._playing import Played, played
 

@@ -14,21 +14,23 @@ from hypothesis import event, given, settings
 from hypothesis import strategies as st
 
 from actors.testing import eventually
-from leases._errors import (
+from leases import (
+    NO_LEASE,
     ArgumentRefused,
+    IdAllocator,
     IdCounterBound,
     IdCounterDamaged,
+    IdRewind,
     IdsClosed,
     IdsContended,
+    IdsSnapshot,
     KeyRefused,
     LeaseNotFound,
     OutcomeUnknown,
     StoreError,
     StoreUnavailable,
 )
-from leases._ids import ATTEMPTS, MOST_IDS, READ_BACKS, IdAllocator, IdsSnapshot
-from leases._ids_block import IdRewind
-from leases._values import NO_LEASE
+from leases._ids import ATTEMPTS, MOST_IDS, READ_BACKS
 from leases.memory import MemoryFaults, MemoryStore
 
 from ._recording import StoreLog
@@ -37,8 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
-    from leases._store import CoordinationStore
-    from leases._transaction import Action, Compare, TransactionResult
+    from leases import Action, Compare, CoordinationStore, TransactionResult
     from leases.memory import FaultKind
 
     Factory = Callable[[str], AbstractAsyncContextManager[CoordinationStore]]

@@ -11,15 +11,14 @@ import pytest
 from hypothesis import HealthCheck, event, given, settings
 from hypothesis import strategies as st
 
-from leases._errors import ArgumentRefused, IdCounterBound, IdCounterDamaged, IdsExhausted, NewerFormat
-from leases._ids_block import IdBlock, IdBlocks, IdRewind, KeptIds
+from leases import ArgumentRefused, IdCounterBound, IdCounterDamaged, IdRewind, IdsExhausted, KeyValue, NewerFormat
+from leases._ids_block import IdBlock, IdBlocks, KeptIds
 from leases._ids_counter import COUNTER_FORMAT, LARGEST_ID, MOST_MARKS, Counter, CounterPlace, counter_key
-from leases._values import KeyValue
 from tests.conformance import ROOT
 
 if TYPE_CHECKING:
+    from leases import Compare
     from leases._ids_block import Reservation
-    from leases._transaction import Compare
 
 FORMATS = ROOT / "tests" / "formats" / "ids-1"
 PLACE = CounterPlace("memory:1", "ids/orders", 0)

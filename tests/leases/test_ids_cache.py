@@ -18,10 +18,8 @@ import pytest
 import trio
 
 from actors.testing import FailingFiles, PowerCut, eventually
-from leases._errors import LeasesError
-from leases._ids import IdAllocator
-from leases._ids_block import IdBlock, IdRewind, KeptIds
-from leases._ids_cache import BlockCache
+from leases import BlockCache, IdAllocator, IdRewind, LeasesError
+from leases._ids_block import IdBlock, KeptIds
 from leases._ids_cache_file import CACHE_FORMAT, MOST_BLOCKS, cache_path, read_kept, write_kept
 from leases._ids_counter import CounterPlace
 from leases.memory import MemoryStore

@@ -11,8 +11,7 @@ import trio
 from trio.testing import MockClock
 
 from actors.testing import eventually
-from leases._errors import LeaseLost
-from leases._keepalive_settings import KeepaliveSettings
+from leases import KeepaliveSettings, LeaseLost
 
 from ._keepalive_backends import (
     Answers,

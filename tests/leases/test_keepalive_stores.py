@@ -9,14 +9,12 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from leases._errors import LeaseLost, LeaseNotFound
-from leases._keepalive_settings import KeepaliveSettings
-from leases._manager import LeaseManager
+from leases import KeepaliveSettings, LeaseLost, LeaseManager, LeaseNotFound
 
 from ._keepalive_backends import Recorder, running
 
 if TYPE_CHECKING:
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore
     from leases.memory import MemoryStore
 
 TTL = 3  # seconds; real ones on etcd

@@ -14,27 +14,34 @@ import pytest
 import trio
 import trio.testing
 
-from leases._claim import Claim
-from leases._claim_order import key_of
-from leases._election import Election
-from leases._errors import (
+from leases import (
+    LEASE_KEYS,
+    NO_LEASE,
     ArgumentRefused,
+    Claim,
     ClaimLost,
+    Compare,
     CompareFailed,
+    CoordinationStore,
+    Delete,
+    DeletePrefix,
+    Election,
+    IdAllocator,
     KeyExists,
     KeyNotInTable,
+    KeyRule,
+    KeyTable,
     LeaseNotFound,
+    MemberInfo,
+    Mutex,
     OutcomeUnknown,
+    Put,
+    join,
 )
-from leases._ids import IdAllocator
+from leases._claim_order import key_of
 from leases._ids_counter import counter_key
-from leases._keys import GIVEN, LEASE_KEYS, OWN, KeyRule, KeyTable
-from leases._member import MemberInfo, member_key
-from leases._membership import join
-from leases._mutex import Mutex
-from leases._store import CoordinationStore
-from leases._transaction import Compare, Delete, DeletePrefix, Put
-from leases._values import NO_LEASE
+from leases._keys import GIVEN, OWN
+from leases._member import member_key
 from leases.memory import MemoryClient, MemoryStore
 
 from ._backends import Backend
@@ -44,7 +51,7 @@ from ._recording import RecordingStore, StoreLog, Violation
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases._handle import LeaseHandle
+    from leases import LeaseHandle
 
     from ._etcd import EtcdServer
 

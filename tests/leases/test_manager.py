@@ -11,10 +11,13 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
-from leases._errors import (
+from leases import (
     ArgumentRefused,
     HandlesExhausted,
+    KeepaliveSettings,
+    LeaseGrant,
     LeaseLost,
+    LeaseManager,
     LeaseNotFound,
     LoginRefused,
     ManagerAlreadyRunning,
@@ -23,14 +26,12 @@ from leases._errors import (
     OutcomeUnknown,
     ServerError,
     StoreClosed,
+    StoreLimits,
     StoreUnavailable,
+    SuspendMeter,
     TtlMismatch,
     TtlRefused,
 )
-from leases._keepalive_settings import KeepaliveSettings
-from leases._manager import LeaseManager
-from leases._suspended import SuspendMeter
-from leases._values import LeaseGrant, StoreLimits
 from leases.memory import MemoryStore
 
 from ._keepalive_backends import Answers, FakeBackend, Recorder, after, answer, fail, hang, running

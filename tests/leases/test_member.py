@@ -9,19 +9,24 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from leases._errors import ArgumentRefused, NewerFormat, RecordDamaged, ValueTooLarge
-from leases._member import (
-    MEMBER_FORMAT,
-    MEMBER_LIMIT,
+from leases import (
+    ArgumentRefused,
+    Change,
+    Changed,
+    Joined,
+    KeyValue,
+    Left,
     Member,
+    MemberEvent,
     MemberInfo,
-    cluster_prefix,
-    member_key,
-    pack_member,
-    unpack_member,
+    NewerFormat,
+    RecordDamaged,
+    Removed,
+    Updated,
+    ValueTooLarge,
 )
-from leases._member_roster import Joined, Left, MemberEvent, Roster, Updated
-from leases._values import Change, Changed, KeyValue, Removed
+from leases._member import MEMBER_FORMAT, MEMBER_LIMIT, cluster_prefix, member_key, pack_member, unpack_member
+from leases._member_roster import Roster
 from tests.conformance import ROOT
 
 FORMATS = ROOT / "tests" / "formats" / "member-1"

@@ -10,27 +10,32 @@ import pytest
 import trio
 import trio.testing
 
-from leases._errors import (
+from leases import (
     ArgumentRefused,
     CompareFailed,
+    HubSettings,
+    Joined,
     KeyExists,
     LeaseLost,
+    LeaseManager,
+    Left,
+    MemberInfo,
+    Members,
+    Membership,
     MembershipLost,
     OutcomeUnknown,
     RecordDamaged,
+    Resynced,
     StoreUnavailable,
     TtlRefused,
+    Updated,
     ValueTooLarge,
     ViewClosed,
+    WatchHub,
+    join,
+    members,
 )
-from leases._hub import WatchHub
-from leases._hub_settings import HubSettings
-from leases._manager import LeaseManager
-from leases._member import MemberInfo, member_key
-from leases._member_roster import Joined, Left, Updated
-from leases._members import Members, members
-from leases._membership import Membership, join
-from leases._view_queue import Resynced
+from leases._member import member_key
 from leases.memory import MemoryStore
 
 from ._playing import running

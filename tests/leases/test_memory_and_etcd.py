@@ -9,9 +9,22 @@ import attrs
 import pytest
 from msgspec.structs import replace
 
-from leases._errors import LeaseNotFound, TransactionRefused
-from leases._transaction import Compare, Delete, DeletePrefix, Get, List, Put
-from leases._values import Batch, Changed, KeyValue, Page, Removed, StoreLimits
+from leases import (
+    Batch,
+    Changed,
+    Compare,
+    Delete,
+    DeletePrefix,
+    Get,
+    KeyValue,
+    LeaseNotFound,
+    List,
+    Page,
+    Put,
+    Removed,
+    StoreLimits,
+    TransactionRefused,
+)
 from leases.memory import MemoryStore
 
 from ._backends import ETCD, MEMORY, Backend
@@ -21,8 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
 
-    from leases._store import CoordinationStore
-    from leases._transaction import Action
+    from leases import Action, CoordinationStore
 
 KEYS = ("a", "a/1", "a/2", "ab", "b", "é", "\uffff", "\U00010000")
 PREFIXES = ("", "a", "a/", "b", "é", "c")

@@ -8,11 +8,8 @@ import pytest
 import trio
 import trio.testing
 
-from leases._errors import WatchLost
+from leases import NO_LEASE, Batch, Changed, Delete, HubSettings, Put, WatchLost
 from leases._hub_direct import DirectStream
-from leases._hub_settings import HubSettings
-from leases._transaction import Delete, Put
-from leases._values import NO_LEASE, Batch, Changed
 from leases.memory import MemoryStore
 from leases.memory._cursor import Cursor
 

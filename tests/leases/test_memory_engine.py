@@ -11,9 +11,22 @@ from hypothesis import event, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from leases._errors import Compacted, LeaseNotFound, RevisionNotReached, StoreFull
-from leases._transaction import Compare, Delete, DeletePrefix, Get, List, Put
-from leases._values import Changed, KeyValue, Page, Removed
+from leases import (
+    Changed,
+    Compacted,
+    Compare,
+    Delete,
+    DeletePrefix,
+    Get,
+    KeyValue,
+    LeaseNotFound,
+    List,
+    Page,
+    Put,
+    Removed,
+    RevisionNotReached,
+    StoreFull,
+)
 from leases.memory import Retention
 from leases.memory._engine import Engine
 from leases.memory._lease_table import LeaseTable
@@ -22,8 +35,7 @@ from leases.memory._names import Names
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from leases._transaction import Action, Answer
-    from leases._values import Change
+    from leases import Action, Answer, Change
     from leases.memory._cursor import Cursor
 
 KEYS = ("a", "a/1", "a/2", "a/\U0010ffff", "ab", "b", "é", "\uffff", "\U00010000")

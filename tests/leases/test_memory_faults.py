@@ -11,17 +11,17 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from leases._errors import (
+from leases import (
+    NO_LEASE,
     ArgumentRefused,
     KeyExists,
     LeaseNotFound,
     OutcomeUnknown,
+    Put,
     StoreBusy,
     StoreUnavailable,
     WatchLost,
 )
-from leases._transaction import Put
-from leases._values import NO_LEASE
 from leases.memory import MemoryFaults, MemoryStore
 
 if TYPE_CHECKING:

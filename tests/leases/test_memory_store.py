@@ -9,19 +9,25 @@ import pytest
 import trio
 import trio.testing
 
-from leases._errors import (
+from leases import (
+    NO_LEASE,
     ArgumentRefused,
+    Batch,
+    Changed,
     Compacted,
+    Compare,
     CompareFailed,
+    Delete,
     KeyExists,
     LeaseNotFound,
+    Put,
+    Removed,
     RevisionNotReached,
     StoreClosed,
+    StoreLimits,
     StoreUnavailable,
     WatchLost,
 )
-from leases._transaction import Compare, Delete, Put
-from leases._values import NO_LEASE, Batch, Changed, Removed, StoreLimits
 from leases.memory import MemoryClient, MemoryStore, Retention
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ import attrs
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leases import Batch, Change, Changed, KeyValue, Page, Removed
 from leases._mirror import Difference, Listing, Mirror
-from leases._values import Batch, Change, Changed, KeyValue, Page, Removed
 
 
 def item(key: str, revision: int, *, created: int | None = None, value: bytes = b"") -> KeyValue:

@@ -8,16 +8,13 @@ import pytest
 import trio
 import trio.testing
 
-from leases._errors import ClaimLost, CompareFailed, MutexReentered
-from leases._mutex import Mutex
-from leases._transaction import Put
-from leases._values import NO_LEASE
+from leases import NO_LEASE, ClaimLost, CompareFailed, Mutex, MutexReentered, Put
 from leases.memory import MemoryClient, MemoryStore
 
 from ._claimants import TTL, Process, keys, process
 
 if TYPE_CHECKING:
-    from leases._claim_held import HeldClaim
+    from leases import HeldClaim
 
 
 def mutex(process: Process[MemoryClient], name: str = "ledger") -> Mutex:

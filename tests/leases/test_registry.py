@@ -7,12 +7,18 @@ from random import Random
 
 import pytest
 
-from leases._errors import HandlesExhausted, ServerError, StoreClosed, StoreUnavailable, TtlMismatch
-from leases._keepalive_settings import KeepaliveSettings
+from leases import (
+    HandlesExhausted,
+    KeepaliveSettings,
+    ServerError,
+    StoreClosed,
+    StoreLimits,
+    StoreUnavailable,
+    TtlMismatch,
+)
 from leases._registry import Registry
 from leases._registry_entry import Contribution, LeaseEntry
 from leases._registry_heaps import SPARE
-from leases._values import StoreLimits
 
 TTL = 90
 STEADY = KeepaliveSettings(jitter=0.0, retry_jitter=0.0)

@@ -14,11 +14,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leases._errors import StoreUnavailable
-from leases._keepalive_settings import KeepaliveSettings
+from leases import KeepaliveSettings, StoreLimits, StoreUnavailable
 from leases._registry import Registry
 from leases._registry_heaps import SPARE
-from leases._values import StoreLimits
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

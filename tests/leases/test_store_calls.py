@@ -8,10 +8,19 @@ import pytest
 import trio
 import trio.testing
 
-from leases._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
-from leases._store import CoordinationStore
-from leases._transaction import Compare, Get, List, Put
-from leases._values import NO_LEASE, Changed, KeyValue
+from leases import (
+    NO_LEASE,
+    Changed,
+    Compare,
+    CoordinationStore,
+    Get,
+    KeyValue,
+    List,
+    OutcomeUnknown,
+    Put,
+    StoreClosed,
+    StoreUnavailable,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -6,12 +6,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from leases._transaction import Compare
-from leases._values import NO_LEASE
+from leases import NO_LEASE, Compare
 
 if TYPE_CHECKING:
-    from leases._store import CoordinationStore
-    from leases._values import ComparedField, Relation
+    from leases import ComparedField, CoordinationStore, Relation
 
 
 async def holds(store: CoordinationStore, *compares: Compare) -> bool:

@@ -8,14 +8,12 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from leases._errors import LeaseNotFound
-from leases._transaction import Put
-from leases._values import NO_LEASE, Removed
+from leases import NO_LEASE, LeaseNotFound, Put, Removed
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore
 
 TTL = 2
 LATE = 20.0  # seconds; how late a server under load may be

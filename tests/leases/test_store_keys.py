@@ -6,22 +6,23 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from leases._errors import (
+from leases import (
+    NO_LEASE,
     ArgumentRefused,
     KeyExists,
     KeyRefused,
+    KeyValue,
     LeaseContractViolation,
     LeaseNotFound,
     ValueRefused,
     ValueTooLarge,
 )
-from leases._values import NO_LEASE, KeyValue
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
 
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore
 
 HIGHEST = "\U0010ffff"
 REFUSED: list[object] = ["", "\ud800", "a\udfffb", "x" * 4097, "é" * 2049, b"bytes", 7, None]

@@ -6,15 +6,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from leases._errors import ArgumentRefused, LeaseExists, LeaseNotFound, TtlRefused
-from leases._transaction import Put
-from leases._values import NO_LEASE, Removed
+from leases import NO_LEASE, ArgumentRefused, LeaseExists, LeaseNotFound, Put, Removed, TtlRefused
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import AbstractAsyncContextManager
 
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore
 
 TTL = 1000
 

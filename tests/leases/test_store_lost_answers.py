@@ -8,9 +8,17 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from leases._errors import KeyExists, LeaseExists, LeaseNotFound, OutcomeUnknown, StoreUnavailable, WatchLost
-from leases._transaction import Delete, Put
-from leases._values import NO_LEASE
+from leases import (
+    NO_LEASE,
+    Delete,
+    KeyExists,
+    LeaseExists,
+    LeaseNotFound,
+    OutcomeUnknown,
+    Put,
+    StoreUnavailable,
+    WatchLost,
+)
 
 from ._etcd import free_port
 from ._proxy import TcpProxy, open_proxy
@@ -18,7 +26,7 @@ from ._proxy import TcpProxy, open_proxy
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore
 
     from ._backends import Backend
 

@@ -8,14 +8,12 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from leases._errors import Compacted, KeyRefused, RevisionNotReached
-from leases._transaction import Put
-from leases._values import NO_LEASE, Page
+from leases import NO_LEASE, Compacted, KeyRefused, Page, Put, RevisionNotReached
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from leases._store import CoordinationStore
+    from leases import CoordinationStore
 
     from ._backends import Backend
 

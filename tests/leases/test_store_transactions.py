@@ -7,23 +7,30 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 import trio
 
-from leases._errors import (
+from leases import (
+    NO_LEASE,
     ArgumentRefused,
+    Compare,
     CompareFailed,
+    Delete,
+    DeletePrefix,
+    Get,
     KeyRefused,
+    KeyValue,
     LeaseNotFound,
+    List,
+    Page,
+    Put,
     TransactionRefused,
+    TransactionResult,
     ValueRefused,
     ValueTooLarge,
 )
-from leases._transaction import Compare, Delete, DeletePrefix, Get, List, Put, TransactionResult
-from leases._values import NO_LEASE, KeyValue, Page
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from leases._store import CoordinationStore
-    from leases._transaction import Action
+    from leases import Action, CoordinationStore
 
 LIMIT = 128
 

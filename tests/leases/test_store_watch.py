@@ -10,16 +10,28 @@ import trio
 import trio.testing
 
 from actors.testing import eventually
-from leases._errors import Compacted, KeyRefused, RevisionNotReached, StoreClosed, WatchLost
-from leases._transaction import Compare, Delete, DeletePrefix, Put
-from leases._values import NO_LEASE, Batch, Changed, KeyValue, Removed
+from leases import (
+    NO_LEASE,
+    Batch,
+    Changed,
+    Compacted,
+    Compare,
+    Delete,
+    DeletePrefix,
+    KeyRefused,
+    KeyValue,
+    Put,
+    Removed,
+    RevisionNotReached,
+    StoreClosed,
+    WatchLost,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import AbstractAsyncContextManager
 
-    from leases._store import CoordinationStore, WatchStream
-    from leases._values import Change
+    from leases import Change, CoordinationStore, WatchStream
 
 SOON = 10.0  # seconds; the bound of each wait for something that happens at once
 

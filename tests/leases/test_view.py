@@ -9,11 +9,8 @@ import pytest
 import trio
 import trio.testing
 
-from leases._errors import ViewClosed
+from leases import Batch, Changed, KeyValue, PrefixView, Removed, Resynced, ViewClosed
 from leases._mirror import Mirror
-from leases._values import Batch, Changed, KeyValue, Removed
-from leases._view import PrefixView
-from leases._view_queue import Resynced
 
 
 @attrs.define

@@ -12,7 +12,8 @@ import attrs
 import trio
 
 from leases import Leases, MemoryFaults, MemoryStore, StoreLimits, StoreUnavailable, open_leases
-from leases.memory._faults import Fault, Operation
+from leases.memory import Operation
+from leases.memory._faults import Fault
 from tests.leases import _claimants
 from tests.leases._etcd import EtcdServer
 from tests.leases._etcd_questions import EtcdFailed

@@ -30,8 +30,7 @@ from actors import (
     handles,
     one_for_one,
 )
-from actors.testing import Fault, FaultPlan, InjectedCrash, open_probe, run_virtual, simulated
-from actors.testing._open import open_test_system
+from actors.testing import Fault, FaultPlan, InjectedCrash, open_probe, open_test_system, run_virtual, simulated
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -18,9 +18,9 @@ from hypothesis import strategies as st
 from actors.testing import eventually
 from lifecycle import ContractViolation
 from tests.transport._client import Reply, ask, connect, read_all, request, talk
-from transport import AcceptFailed, HttpSettings, HttpSettingsInvalid, HttpSurface, NotBound
+from transport import AcceptFailed, HttpRequest, HttpSettings, HttpSettingsInvalid, HttpSurface, NotBound
 from transport._http_accept import AcceptPolicy
-from transport._http_request import HttpExchange, HttpGone, HttpRefused, HttpRequest
+from transport._http_request import HttpExchange, HttpGone, HttpRefused
 
 PAGES = {"/ok": lambda: (200, "text/plain", b"fine")}
 

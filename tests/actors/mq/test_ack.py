@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import MPSC
-from actors.mq._errors import ChannelClosed, DeliveryOver, SettingRefused
+from actors.mq import MPSC, ChannelClosed, DeliveryOver, SettingRefused
 
 from ._clients import consume, in_every_way, is_empty, keys_of, lease_of_payloads, numbers, own_lease, payloads_of, take
 

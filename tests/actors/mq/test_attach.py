@@ -8,14 +8,17 @@ import pytest
 import trio
 import trio.testing
 
-from actors.mq import MPMC, MPSC, ChannelSettings, open_kv_client
-from actors.mq._errors import (
+from actors.mq import (
+    MPMC,
+    MPSC,
     ChannelBroken,
     ChannelClosed,
     ChannelDiffers,
     ChannelNotFound,
+    ChannelSettings,
     ConsumerPresent,
     SettingRefused,
+    open_kv_client,
 )
 from leases import MemoryPayloads, MemoryStore, StoreClosed, StoreError, StoreLimits
 

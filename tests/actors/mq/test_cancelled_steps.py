@@ -11,8 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from actors.mq import open_kv_client
-from actors.mq._errors import ChannelError, PutInterrupted
+from actors.mq import ChannelError, PutInterrupted, open_kv_client
 from actors.testing import run_virtual
 from leases import LeasesError, MemoryPayloads, MemoryStore, StoreLimits
 from tests.leases.payload._faults import CallName, FaultyPayloads

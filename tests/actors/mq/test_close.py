@@ -14,8 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import open_kv_client
-from actors.mq._errors import ChannelClosed
+from actors.mq import ChannelClosed, open_kv_client
 from tests.leases._recording import StoreLog
 
 from ._clients import consume, in_every_way, keys_of, numbers, own_lease, take

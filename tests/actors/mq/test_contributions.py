@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import MPSC, open_kv_client
-from actors.mq._errors import ChannelBroken, ChannelClosed, ChannelNotFound
+from actors.mq import MPSC, ChannelBroken, ChannelClosed, ChannelNotFound, open_kv_client
 from leases import MemoryPayloads, StoreUnavailable
 from tests.leases._recording import Deleted, StoreLog, Written
 

@@ -9,9 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from actors.mq import open_kv_client
-from actors.mq._errors import ChannelClosed
-from actors.mq._keys import CHANNEL_KEYS
+from actors.mq import CHANNEL_KEYS, ChannelClosed, open_kv_client
 from actors.testing import eventually
 from leases import MemoryPayloads, MemoryStore
 from tests.leases._etcd import EtcdServer, find_etcd

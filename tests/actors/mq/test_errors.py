@@ -10,8 +10,7 @@ import pytest
 import trio
 
 import actors.mq
-from actors.mq import MPSC, _errors
-from actors.mq._errors import ChannelError
+from actors.mq import MPSC, ChannelError, _errors
 from actors.mq._payload import unpack
 from leases import MemoryPayloads
 

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from actors.mq import Consumer, KvClient, Message, Producer
-from actors.mq._errors import ChannelClosed, ChannelError, ClientClosed, DeliveryOver
+from actors.mq import ChannelClosed, ChannelError, ClientClosed, Consumer, DeliveryOver, KvClient, Message, Producer
 
 from ._clients import take
 

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import MPSC
-from actors.mq._errors import ChannelClosed, NoMessage
+from actors.mq import MPSC, ChannelClosed, NoMessage
 
 from ._clients import consume, in_every_way, is_empty, numbers, payloads_of, take
 

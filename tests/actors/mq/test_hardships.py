@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import open_kv_client
-from actors.mq._errors import ChannelClosed, ChannelError, DeliveryOver
+from actors.mq import ChannelClosed, ChannelError, DeliveryOver, open_kv_client
 from actors.testing import run_virtual
 from leases import LeasesError, MemoryPayloads, MemoryStore, StoreLimits
 from tests.leases.payload._faults import FaultyPayloads

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Literal
 import pytest
 import trio
 
-from actors.mq import open_kv_client
-from actors.mq._errors import ChannelBroken
+from actors.mq import ChannelBroken, open_kv_client
 from actors.mq._keys import name_in, name_key
 from leases import NO_LEASE, StoreUnavailable
 from tests.leases._recording import Deleted, StoreLog, Written

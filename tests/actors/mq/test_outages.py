@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq._errors import ChannelClosed, DeliveryOver, PutInterrupted
+from actors.mq import ChannelClosed, DeliveryOver, PutInterrupted
 
 from ._clients import consume, is_empty, keys_of, lease_of_payloads, numbers, own_lease, take
 

@@ -15,7 +15,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from actors.mq._errors import PayloadDamaged, PayloadRefused
+from actors.mq import PayloadDamaged, PayloadRefused
 from actors.mq._payload import FORMAT, OUT_OF_BAND, Packed, Unpacked, pack, unpack
 
 MIB = 1024 * 1024

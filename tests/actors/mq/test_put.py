@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import Outgoing
-from actors.mq._errors import ChannelClosed, PayloadRefused, PayloadTooLarge, PutInterrupted
+from actors.mq import ChannelClosed, Outgoing, PayloadRefused, PayloadTooLarge, PutInterrupted
 from leases import PermissionRefused
 
 from ._clients import consume, in_every_way, is_empty, keys_of, lease_of_payloads, numbers, own_lease, take

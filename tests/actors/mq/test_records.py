@@ -7,10 +7,10 @@ from typing import Any
 import msgspec
 import pytest
 
+from actors.mq import Fate
 from actors.mq._records import (
     FORMAT,
     Batch,
-    Fate,
     Meta,
     Migration,
     Offsets,

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from actors.mq._errors import ChannelDiffers, SettingRefused
-from actors.mq._settings import DEFAULT_CAPACITY, DEFAULT_DELIVERIES, DEFAULT_TTL, ChannelSettings
+from actors.mq import ChannelDiffers, ChannelSettings, SettingRefused
+from actors.mq._settings import DEFAULT_CAPACITY, DEFAULT_DELIVERIES, DEFAULT_TTL
 from leases import StoreLimits
 
 FULL: dict[str, Any] = {

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import MPSC
-from actors.mq._errors import ConsumerPresent
+from actors.mq import MPSC, ConsumerPresent
 from leases import Changed
 
 from ._clients import consume, is_empty, keys_of, numbers, own_lease, take

@@ -36,7 +36,7 @@ from tests.leases._recording import StoreLog
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from actors.mq._survey import ChannelSnapshot
+    from actors.mq import ChannelSnapshot
 
 READS = {"get", "range", "count"}
 STATED = 11.0  # seconds after which a consumer has written how many messages it has in hand

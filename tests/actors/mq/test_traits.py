@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import Consumer, Message, Outgoing
-from actors.mq._errors import ChannelClosed, SettingRefused
+from actors.mq import ChannelClosed, Consumer, Message, Outgoing, SettingRefused
 
 from ._clients import consume, in_every_way, is_empty, numbers, own_lease, payloads_of, take
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq._errors import ChannelClosed, DeliveryOver
+from actors.mq import ChannelClosed, DeliveryOver
 from actors.mq._work_sharing import WorkSharing
 from leases import StoreUnavailable
 

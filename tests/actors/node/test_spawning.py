@@ -9,8 +9,7 @@ import pytest
 import trio
 
 from actors import Actor, Exit, Inbox, NameTaken, NotABody, Request, StartFailed, handles
-from actors.node import NotGranted, NotPortable
-from actors.node._errors import RemoteFailure
+from actors.node import NotGranted, NotPortable, RemoteFailure
 
 from ._pair import open_pair
 

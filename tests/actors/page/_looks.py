@@ -7,7 +7,8 @@ from typing import Any
 import msgspec
 
 from actors import System
-from actors.page._parts import PageSources, Parts
+from actors.page import PageSources
+from actors.page._parts import Parts
 from actors.page._sampler import Sampler
 from actors.page._view import View, Wish
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from actors.tubes._errors import LogDamaged, LogFailed, LogFileMissing, LogForeign, LogTooNew
+from actors.tubes import LogDamaged, LogFailed, LogFileMissing, LogForeign, LogTooNew
 from actors.tubes._log_records import END_SIZE, FLOOR_SIZE, HEADER_SIZE, LogHeader, read_header
 from actors.tubes._log_settings import LogLabel, LogSettings
 from actors.tubes._saved import SavedJob

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors.testing import FailingFiles, PowerCut
-from actors.tubes._errors import LogFailed
+from actors.tubes import LogFailed
 from actors.tubes._log_settings import LogSettings
 
 from ._logs import Play, at_once, open_at, playing

@@ -11,9 +11,8 @@ import pytest
 import trio
 
 from actors.testing import eventually, open_test_system
-from actors.tubes import TubeClient, TubeDisconnected, TubeSettings, TubeSettingsInvalid, claim_slots
+from actors.tubes import TubeClient, TubeDisconnected, TubeJob, TubeSettings, TubeSettingsInvalid, claim_slots
 from actors.tubes._claim import _hold
-from actors.tubes._client import TubeJob
 from actors.tubes._fence import Fence
 from leases import ClaimLost, MemoryStore, open_leases
 

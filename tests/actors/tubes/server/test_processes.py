@@ -16,9 +16,16 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeNotFound, TubeRefused, TubeTimedOut
+from actors.tubes import (
+    DirectoryTaken,
+    TubeClient,
+    TubeDisconnected,
+    TubeDraining,
+    TubeNotFound,
+    TubeRefused,
+    TubeTimedOut,
+)
 from actors.tubes._directory import claim_slot, look
-from actors.tubes._errors import DirectoryTaken
 from actors.tubes._line import Line
 from lifecycle import LocalFiles
 

@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from actors.testing import CutState, FailingFiles, PowerCut, PowerCutFailed
-from actors.tubes._directory import DataDirectory, claim_slot, look, open_directory
-from actors.tubes._errors import (
+from actors.tubes import (
     DirectoryDamaged,
     DirectoryFailed,
     DirectoryOfBeanstalkd,
@@ -25,6 +24,7 @@ from actors.tubes._errors import (
     TopologyMissing,
     TubesError,
 )
+from actors.tubes._directory import DataDirectory, claim_slot, look, open_directory
 from actors.tubes._topology import Topology, new_topology
 from actors.tubes._topology_file import encode_topology
 from lifecycle import FileLayer, LocalFiles

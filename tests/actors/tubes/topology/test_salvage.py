@@ -10,16 +10,9 @@ from typing import Any
 import pytest
 
 from actors.testing import FailingFiles
+from actors.tubes import DirectoryDamaged, DirectoryOfBeanstalkd, DirectoryRefused, DirectoryTaken, TubesError
 from actors.tubes._directory import open_directory
-from actors.tubes._errors import (
-    DirectoryDamaged,
-    DirectoryOfBeanstalkd,
-    DirectoryRefused,
-    DirectoryTaken,
-    ImportRefused,
-    ImportStopped,
-    TubesError,
-)
+from actors.tubes._errors import ImportRefused, ImportStopped
 from actors.tubes._export import decode_export, encode_export
 from actors.tubes._import import Source, import_jobs, read_source
 from actors.tubes._log_records import DELETE, DELETE_SIZE, HEADER_SIZE, pack_delete

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from actors.tubes import DirectoryDamaged, TopologyDamaged, TopologyDiffers, TopologyTooNew, TubesError
 from actors.tubes._directory_label import check_label, label_of
-from actors.tubes._errors import DirectoryDamaged, TopologyDamaged, TopologyDiffers, TopologyTooNew, TubesError
 from actors.tubes._ids_file import IdsFile, create_ids, read_ids
 from actors.tubes._topology import Topology, new_topology
 from actors.tubes._topology_file import LARGEST, decode_topology, encode_topology
