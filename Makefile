@@ -60,7 +60,7 @@ check: $(VENV)/.dev $(VENV)/.linted
 	$(BIN)/mypy
 	$(BIN)/basedpyright --pythonpath $(BIN)/python
 	$(BIN)/lint-imports
-	$(BIN)/python -m tests.conformance --check
+	$(BIN)/python -m tools.conformance --check
 
 bench: $(VENV)/.test servers
 	$(BIN)/python -m benchmarks.actors $(ARGS)
@@ -82,8 +82,8 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.soak --tubes $(ARGS)
 
 docs: $(VENV)/.test
-	$(BIN)/python -m tests.conformance
-	$(BIN)/python -m tests.metrics_pages
+	$(BIN)/python -m tools.conformance
+	$(BIN)/python -m tools.metrics_docs
 	$(BIN)/sphinx-build -q -j 2 -W --keep-going -d build/doctrees docs build/docs $(ARGS)
 	@echo "open build/docs/index.html"
 

@@ -14,7 +14,7 @@ import attrs
 if TYPE_CHECKING:
     from lifecycle import ShutdownReport
 
-    from ._message import Exit
+    from ._core._message import Exit
 
 E = TypeVar("E", bound=Exception)
 B = TypeVar("B", bound=BaseException)

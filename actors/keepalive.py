@@ -21,18 +21,18 @@ import trio
 
 from leases import HubSnapshot, LeaseManagerSnapshot
 
-from ._actor import Actor
-from ._handlers import handles
-from ._message import Request
-from ._outlast import others_end
+from ._core._actor import Actor
+from ._core._handlers import handles
+from ._core._message import Request
+from ._core._shutdown_order import others_end
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from leases import LeaseManager, WatchHub
 
-    from ._context import ActorContext
-    from ._message import Exit
+    from ._core._context import ActorContext
+    from ._core._message import Exit
 
 __all__ = ["GetHubSnapshot", "GetSnapshot", "LeaseKeepalive", "WatchFollower"]
 

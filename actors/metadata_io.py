@@ -22,17 +22,17 @@ from lifecycle import (
     TargetConflict,
 )
 
-from ._actor import Actor
-from ._handlers import handles
-from ._message import Request
+from ._core._actor import Actor
+from ._core._handlers import handles
+from ._core._message import Request
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from lifecycle import MetadataOutcome, MetadataWriter
 
-    from ._message import Exit
-    from ._reply import Later
+    from ._core._message import Exit
+    from ._core._reply import Later
 
 __all__ = ["AwaitDurable", "GetSnapshot", "MetadataIo", "Submit", "SubmitNext"]
 

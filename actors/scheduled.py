@@ -13,9 +13,9 @@ import trio
 
 from lifecycle import RunNowAnswer, ScheduleInUse, ScheduleSettings, ScheduleSnapshot
 
-from ._actor import Actor
-from ._handlers import handles
-from ._message import Request
+from ._core._actor import Actor
+from ._core._handlers import handles
+from ._core._message import Request
 
 if TYPE_CHECKING:
     from lifecycle import Schedule, TaskHandle

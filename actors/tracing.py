@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, TypeVar, cast, final
 
 from ._errors import ExtraMissing
-from ._tracing import TracedMessage, Tracer
+from ._telemetry._tracing import TracedMessage, Tracer
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Generator

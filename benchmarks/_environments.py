@@ -16,8 +16,8 @@ from typing import Final
 
 import attrs
 
-from benchmarks._harness import By, CaseFailed
-from benchmarks._processes import ROOT
+from benchmarks._common._harness import By, CaseFailed
+from benchmarks._common._processes import ROOT
 
 CACHE = ROOT / ".bench"
 SCRIPTS = Path(__file__).with_name("_peers")

@@ -16,10 +16,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from benchmarks import _command
-from benchmarks._figures import Figure
-from benchmarks._harness import Case, Sample
-from benchmarks._processes import ROOT
+from benchmarks._common import _command
+from benchmarks._common._harness import Case, Sample
+from benchmarks._common._processes import ROOT
+from benchmarks._common._results import Figure
 
 FIGURES: Final = (
     Figure("import_vs_trio", "import actors / import trio", "tenure.import", "raw.import_trio", 1.5, "cost"),

@@ -1,7 +1,7 @@
 """The pages of the API reference: every public name of a package, from its docstring, sorted by what it is about.
 
 A page says `{names of PACKAGE}` on a line of its own. What stands there is made from the package's `__all__`, so a new
-name needs nothing. A part of the page is one noun of the package: the first word of the modules that the names are in.
+name needs nothing. A part of the page is one feature: the folder, or the first word of the module, of its names.
 `{names elsewhere}` stands for all public modules that no page names.
 """
 

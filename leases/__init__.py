@@ -151,9 +151,10 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from ._claim import Claim, ClaimHolder
-    from ._claim_held import HeldClaim
-    from ._election import Election, Leader, Leaders, Leadership
+    from ._claims._claim import Claim, ClaimHolder
+    from ._claims._election import Election, Leader, Leaders, Leadership
+    from ._claims._held import HeldClaim
+    from ._claims._mutex import Mutex
     from ._errors import (
         ArgumentRefused,
         CertificateRefused,
@@ -211,30 +212,26 @@ if TYPE_CHECKING:
         ViewClosed,
         WatchLost,
     )
-    from ._handle import Holding, LeaseHandle, LossEvent
-    from ._hub import WatchHub
-    from ._hub_settings import HubSettings
-    from ._hub_snapshot import HubCounts, HubSnapshot, PrefixSnapshot
-    from ._ids import IdAllocator, IdsSnapshot
-    from ._ids_block import IdRewind, RewindReason
-    from ._ids_cache import BlockCache
-    from ._keepalive_settings import KeepaliveSettings
-    from ._keys import LEASE_KEYS, KeyRule, KeyTable
+    from ._ids._allocator import IdAllocator, IdsSnapshot
+    from ._ids._block import IdRewind, RewindReason
+    from ._ids._cache import BlockCache
+    from ._keepalive._handle import Holding, LeaseHandle, LossEvent
+    from ._keepalive._manager import LeaseManager
+    from ._keepalive._metrics import LeaseMetrics
+    from ._keepalive._registry_entry import LossReason
+    from ._keepalive._settings import KeepaliveSettings
+    from ._keepalive._snapshot import KeptBackend, KeptLease, LeaseManagerSnapshot
+    from ._keepalive._suspend_clock import SuspendMeter
     from ._leases import Leases, open_leases
-    from ._manager import LeaseManager
-    from ._member import Member, MemberInfo
-    from ._member_roster import Joined, Left, MemberEvent, Updated
-    from ._members import Members, members
-    from ._membership import Membership, join
-    from ._metrics import LeaseMetrics
-    from ._mutex import Mutex
+    from ._membership._member import Member, MemberInfo
+    from ._membership._members import Members, members
+    from ._membership._membership import Membership, join
+    from ._membership._roster import Joined, Left, MemberEvent, Updated
     from ._open import open_store
-    from ._registry_entry import LossReason
-    from ._registry_snapshot import KeptBackend, KeptLease, LeaseManagerSnapshot
-    from ._store import CoordinationStore, InstantStore, LeaseBackend, LeaseStore, WatchStream
-    from ._suspended import SuspendMeter
-    from ._transaction import Action, Answer, Compare, Delete, DeletePrefix, Get, List, Put, TransactionResult
-    from ._values import (
+    from ._store._keys import LEASE_KEYS, KeyRule, KeyTable
+    from ._store._protocol import CoordinationStore, InstantStore, LeaseBackend, LeaseStore, WatchStream
+    from ._store._transaction import Action, Answer, Compare, Delete, DeletePrefix, Get, List, Put, TransactionResult
+    from ._store._values import (
         NO_LEASE,
         Batch,
         Change,
@@ -249,8 +246,11 @@ if TYPE_CHECKING:
         StoreLimits,
         StoreStatus,
     )
-    from ._view import PrefixView
-    from ._view_queue import Resynced
+    from ._watch._hub import WatchHub
+    from ._watch._settings import HubSettings
+    from ._watch._snapshot import HubCounts, HubSnapshot, PrefixSnapshot
+    from ._watch._view import PrefixView
+    from ._watch._view_queue import Resynced
     from .etcd import EtcdStore, EtcdUrl
     from .memory import MemoryClient, MemoryFaults, MemoryState, MemoryStore
     from .payload import (
@@ -263,52 +263,52 @@ if TYPE_CHECKING:
         open_payloads,
     )
 else:
-    from lifecycle._lazy import lazily
+    from lifecycle._util._lazy import lazily
 
     # A name is loaded with its module when it is first used: an import of the package alone loads no library.
     _PLACES = {
-        "_claim": "Claim ClaimHolder",
-        "_claim_held": "HeldClaim",
-        "_election": "Election Leader Leaders Leadership",
+        "_claims._claim": "Claim ClaimHolder",
+        "_claims._election": "Election Leader Leaders Leadership",
+        "_claims._held": "HeldClaim",
+        "_claims._mutex": "Mutex",
         "_errors": (
             "ArgumentRefused CertificateRefused ClaimLost ClaimRefused ClaimTaken Compacted CompareFailed "
             "CoredisMissing Etcd3PyMissing HandlesExhausted HoldingError HubAlreadyRunning IdCounterBound "
             "IdCounterDamaged IdsClosed IdsContended IdsExhausted KeyExists KeyNotInTable KeyRefused "
             "LeaseContractViolation LeaseExists LeaseLost LeaseNotFound LeaseReleased LeasesError LoginRefused "
-            "ManagerAlreadyRunning ManagerClosed ManagerNotRunning MembershipLost MutexReentered NewerFormat "
-            "NotAStore NotHolding OutcomeUnknown PayloadsFull PermissionRefused RecordDamaged RevisionNotReached "
-            "ServerError StoreBusy StoreClosed StoreError StoreFull StoreSilent StoreUnavailable StoreUrlInvalid "
+            "ManagerAlreadyRunning ManagerClosed ManagerNotRunning MembershipLost MutexReentered NewerFormat NotAStore "
+            "NotHolding OutcomeUnknown PayloadsFull PermissionRefused RecordDamaged RevisionNotReached ServerError "
+            "StoreBusy StoreClosed StoreError StoreFull StoreSilent StoreUnavailable StoreUrlInvalid "
             "TransactionRefused TtlMismatch TtlRefused ValueRefused ValueTooLarge ViewClosed WatchLost"
         ),
-        "_handle": "Holding LeaseHandle LossEvent",
-        "_hub": "WatchHub",
-        "_hub_settings": "HubSettings",
-        "_hub_snapshot": "HubCounts HubSnapshot PrefixSnapshot",
-        "_ids": "IdAllocator IdsSnapshot",
-        "_ids_block": "IdRewind RewindReason",
-        "_ids_cache": "BlockCache",
-        "_keepalive_settings": "KeepaliveSettings",
-        "_keys": "KeyRule KeyTable LEASE_KEYS",
+        "_ids._allocator": "IdAllocator IdsSnapshot",
+        "_ids._block": "IdRewind RewindReason",
+        "_ids._cache": "BlockCache",
+        "_keepalive._handle": "Holding LeaseHandle LossEvent",
+        "_keepalive._manager": "LeaseManager",
+        "_keepalive._metrics": "LeaseMetrics",
+        "_keepalive._registry_entry": "LossReason",
+        "_keepalive._settings": "KeepaliveSettings",
+        "_keepalive._snapshot": "KeptBackend KeptLease LeaseManagerSnapshot",
+        "_keepalive._suspend_clock": "SuspendMeter",
         "_leases": "Leases open_leases",
-        "_manager": "LeaseManager",
-        "_member": "Member MemberInfo",
-        "_member_roster": "Joined Left MemberEvent Updated",
-        "_members": "Members members",
-        "_membership": "Membership join",
-        "_mutex": "Mutex",
+        "_membership._member": "Member MemberInfo",
+        "_membership._members": "Members members",
+        "_membership._membership": "Membership join",
+        "_membership._roster": "Joined Left MemberEvent Updated",
         "_open": "open_store",
-        "_registry_entry": "LossReason",
-        "_metrics": "LeaseMetrics",
-        "_registry_snapshot": "KeptBackend KeptLease LeaseManagerSnapshot",
-        "_store": "CoordinationStore InstantStore LeaseBackend LeaseStore WatchStream",
-        "_suspended": "SuspendMeter",
-        "_transaction": "Action Answer Compare Delete DeletePrefix Get List Put TransactionResult",
-        "_values": (
+        "_store._keys": "KeyRule KeyTable LEASE_KEYS",
+        "_store._protocol": "CoordinationStore InstantStore LeaseBackend LeaseStore WatchStream",
+        "_store._transaction": "Action Answer Compare Delete DeletePrefix Get List Put TransactionResult",
+        "_store._values": (
             "Batch Change Changed ComparedField KeyValue LeaseGrant LeaseInfo NO_LEASE Page Relation Removed "
             "StoreLimits StoreStatus"
         ),
-        "_view": "PrefixView",
-        "_view_queue": "Resynced",
+        "_watch._hub": "WatchHub",
+        "_watch._settings": "HubSettings",
+        "_watch._snapshot": "HubCounts HubSnapshot PrefixSnapshot",
+        "_watch._view": "PrefixView",
+        "_watch._view_queue": "Resynced",
         "etcd": "EtcdStore EtcdUrl",
         "memory": "MemoryClient MemoryFaults MemoryState MemoryStore",
         "payload": (

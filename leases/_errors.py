@@ -7,7 +7,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ._transaction import Answer
+    from ._store._transaction import Answer
 
 
 class LeasesError(Exception):

@@ -5,30 +5,31 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from ._claim import Claim
-from ._election import Election
-from ._hub import WatchHub
-from ._ids import IdAllocator
-from ._manager import LeaseManager
-from ._members import members
-from ._membership import join
-from ._mutex import Mutex
+from lifecycle._util._background import running
+
+from ._claims._claim import Claim
+from ._claims._election import Election
+from ._claims._mutex import Mutex
+from ._ids._allocator import IdAllocator
+from ._keepalive._manager import LeaseManager
+from ._membership._members import members
+from ._membership._membership import join
 from ._open import open_store
-from ._running import running
-from ._values import NO_LEASE
+from ._store._values import NO_LEASE
+from ._watch._hub import WatchHub
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
     from contextlib import AbstractAsyncContextManager
 
-    from ._handle import LeaseHandle
-    from ._ids_cache import BlockCache
-    from ._keepalive_settings import KeepaliveSettings
-    from ._member import MemberInfo
-    from ._members import Members
-    from ._membership import Membership
-    from ._store import CoordinationStore
-    from ._values import StoreLimits
+    from ._ids._cache import BlockCache
+    from ._keepalive._handle import LeaseHandle
+    from ._keepalive._settings import KeepaliveSettings
+    from ._membership._member import MemberInfo
+    from ._membership._members import Members
+    from ._membership._membership import Membership
+    from ._store._protocol import CoordinationStore
+    from ._store._values import StoreLimits
 
 
 class Leases:

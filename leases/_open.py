@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
     from contextlib import AbstractAsyncContextManager
 
-    from ._store import CoordinationStore
-    from ._values import StoreLimits
+    from ._store._protocol import CoordinationStore
+    from ._store._values import StoreLimits
 
 EMBEDDED = "embedded:"
 """The URL of a fresh store in this process."""

@@ -268,8 +268,8 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from ._budget import Budget
-    from ._budget_errors import (
+    from ._budgets._budget import Budget
+    from ._budgets._errors import (
         AmountInvalid,
         BudgetClosed,
         BudgetExhausted,
@@ -285,25 +285,15 @@ if TYPE_CHECKING:
         QueueInvalid,
         WaitExpired,
     )
-    from ._budget_key import BudgetKey, KeyRetirement
-    from ._budget_limits import BudgetLimits, Rate, Reserve
-    from ._budget_snapshot import BudgetSnapshot
-    from ._config import RuntimeConfig, RuntimePlan
-    from ._context import ServiceContext
-    from ._critical import (
-        CriticalFailure,
-        CriticalFailures,
-        CriticalKind,
-        spawn_critical,
-        spawn_critical_service,
-        spawn_monitor,
-    )
-    from ._cron import Cron
-    from ._deadline import ShutdownDeadline
-    from ._diagnostics import DiagnosticsOptions, DiagnosticsSnapshot, diagnose
-    from ._diagnostics_errors import DiagnosticsInvalid, MetricsUnavailable
-    from ._diagnostics_sampler import DiagnosticsSampler
-    from ._diagnostics_sections import (
+    from ._budgets._key import BudgetKey, KeyRetirement
+    from ._budgets._limits import BudgetLimits, Rate, Reserve
+    from ._budgets._permit import Permit
+    from ._budgets._snapshot import BudgetSnapshot
+    from ._diagnostics._diagnostics import DiagnosticsOptions, DiagnosticsSnapshot, diagnose
+    from ._diagnostics._errors import DiagnosticsInvalid, MetricsUnavailable
+    from ._diagnostics._metrics import RuntimeMetrics
+    from ._diagnostics._sampler import DiagnosticsSampler
+    from ._diagnostics._sections import (
         BudgetsSection,
         ComponentSection,
         ComponentState,
@@ -321,7 +311,7 @@ if TYPE_CHECKING:
         TaskDetail,
         TasksSection,
     )
-    from ._diagnostics_sources import DiagnosticsSources, LanesSource, MetadataSource, SchedulesSource
+    from ._diagnostics._sources import DiagnosticsSources, LanesSource, MetadataSource, SchedulesSource
     from ._errors import (
         AlreadyInTrio,
         AlreadyRun,
@@ -340,10 +330,8 @@ if TYPE_CHECKING:
         SignalsUnavailable,
         TaskDidNotComplete,
     )
-    from ._exceptions import leaves
-    from ._files import FileData, FileKind, FileLayer, FileStatus, LocalFiles, OpenFile
-    from ._files_envelope import ENVELOPE_FORMAT, Envelope, read_envelope, seal_envelope
-    from ._files_errors import (
+    from ._files._envelope import ENVELOPE_FORMAT, Envelope, read_envelope, seal_envelope
+    from ._files._errors import (
         Committed,
         DirectoryInUse,
         EnvelopeCorrupt,
@@ -352,11 +340,11 @@ if TYPE_CHECKING:
         PersistFailed,
         PersistStep,
     )
-    from ._files_persist import ensure_directory, persist
-    from ._files_sweep import DirectoryLock, SweptTemporaries, lock_directory, sweep_temporaries
-    from ._group import TaskGroup
-    from ._lane import Lane
-    from ._lane_errors import (
+    from ._files._layer import FileData, FileKind, FileLayer, FileStatus, LocalFiles, OpenFile
+    from ._files._persist import ensure_directory, persist
+    from ._files._sweep import DirectoryLock, SweptTemporaries, lock_directory, sweep_temporaries
+    from ._lanes._drain_lease import DrainLease
+    from ._lanes._errors import (
         AnswerTooLarge,
         DedicatedThreadsExhausted,
         LaneCallCancelled,
@@ -377,20 +365,25 @@ if TYPE_CHECKING:
         WorkFailed,
         WorkNotPortable,
     )
-    from ._lane_isolated import IsolatedLane, LaneShutdown
-    from ._lane_lease import DrainLease
-    from ._lane_policy import LaneKind, LaneName, LanePolicy, LaneSettings
-    from ._lane_process import ProcessLane
-    from ._lane_snapshot import LaneSnapshot, LanesSnapshot, LaneTask
-    from ._lane_thread import DedicatedThread, ThreadStop
-    from ._lanes import Lanes, LaneSet
-    from ._logs import EventLog, current_trace_id
-    from ._machine import LocalMachine, MachineView
-    from ._machine_parallelism import available_parallelism
-    from ._memory import MemoryLimit, MemoryPolicy, MemorySource
-    from ._memory_detection import detect_memory_limit
-    from ._memory_errors import MEMORY_VARIABLE, MemoryInvalid, MemoryTooSmall, MemoryUndetected, MemoryVariableInvalid
-    from ._metadata_errors import (
+    from ._lanes._isolated import IsolatedLane, LaneShutdown
+    from ._lanes._lane import Lane
+    from ._lanes._lane_set import Lanes, LaneSet
+    from ._lanes._policy import LaneKind, LaneName, LanePolicy, LaneSettings
+    from ._lanes._process import ProcessLane
+    from ._lanes._snapshot import LaneSnapshot, LanesSnapshot, LaneTask
+    from ._lanes._thread import DedicatedThread, ThreadStop
+    from ._machine._machine import LocalMachine, MachineView
+    from ._machine._memory import MemoryLimit, MemoryPolicy, MemorySource
+    from ._machine._memory_detection import detect_memory_limit
+    from ._machine._memory_errors import (
+        MEMORY_VARIABLE,
+        MemoryInvalid,
+        MemoryTooSmall,
+        MemoryUndetected,
+        MemoryVariableInvalid,
+    )
+    from ._machine._parallelism import available_parallelism
+    from ._metadata._errors import (
         FenceReason,
         FenceStands,
         GenerationConflict,
@@ -409,10 +402,10 @@ if TYPE_CHECKING:
         MetadataWaitersFull,
         MetadataWriteFailed,
     )
-    from ._metadata_receipt import MetadataReceipt
-    from ._metadata_store import FileStore, MetadataStore
-    from ._metadata_targets import MetadataTargets
-    from ._metadata_types import (
+    from ._metadata._receipt import MetadataReceipt
+    from ._metadata._store import FileStore, MetadataStore
+    from ._metadata._targets import MetadataTargets
+    from ._metadata._types import (
         LAST_GENERATION,
         CommitOutcomeUnknown,
         Durable,
@@ -431,21 +424,20 @@ if TYPE_CHECKING:
         TargetConflict,
         Unobserved,
     )
-    from ._metadata_writer import MetadataWriter, RunBlocking
-    from ._metrics import RuntimeMetrics
-    from ._metrics_page import metrics_page
-    from ._operation import Operation, OperationEnd, OperationOutcome, OperationOutcomes
-    from ._outcomes import Outcome, Outcomes
-    from ._permit import Permit
-    from ._queue import BudgetedQueue
-    from ._queue_item import BudgetedItem, Pushed, QueueSnapshot, Rejected
-    from ._queue_policies import QueuePolicy, Wait, close_slow_consumer, coalesce, coalesce_latest, drop_stale
-    from ._report import BlockingState, BlockingTask, RemainingTask, ShutdownReport
-    from ._resources import RuntimeResources
-    from ._runtime import Runtime, RuntimeHandle, open_runtime
-    from ._schedule import Schedule
-    from ._schedule_backlog import MissedTicks, RunNowAnswer, bounded_catch_up
-    from ._schedule_errors import (
+    from ._metadata._writer import MetadataWriter, RunBlocking
+    from ._metrics._page import metrics_page
+    from ._queues._item import BudgetedItem, Pushed, QueueSnapshot, Rejected
+    from ._queues._policies import QueuePolicy, Wait, close_slow_consumer, coalesce, coalesce_latest, drop_stale
+    from ._queues._queue import BudgetedQueue
+    from ._report._outcomes import Outcome, Outcomes
+    from ._report._report import BlockingState, BlockingTask, RemainingTask, ShutdownReport
+    from ._runtime._config import RuntimeConfig, RuntimePlan
+    from ._runtime._context import ServiceContext
+    from ._runtime._resources import RuntimeResources
+    from ._runtime._runtime import Runtime, RuntimeHandle, open_runtime
+    from ._schedules._backlog import MissedTicks, RunNowAnswer, bounded_catch_up
+    from ._schedules._cron import Cron
+    from ._schedules._errors import (
         CronUnavailable,
         InvalidSchedule,
         ScheduleInUse,
@@ -453,12 +445,21 @@ if TYPE_CHECKING:
         SchedulesActive,
         TooManySchedules,
     )
-    from ._schedule_run import ScheduleControl
-    from ._schedule_settings import ScheduleSettings, Trigger
-    from ._schedule_snapshot import Histogram, ScheduleSnapshot, ScheduleState
-    from ._schedules import ScheduleObserver, Schedules
-    from ._service import RecoveryPolicy, ServiceLifecycle, ShutdownRequest
-    from ._service_errors import (
+    from ._schedules._registry import ScheduleObserver, Schedules
+    from ._schedules._run import ScheduleControl
+    from ._schedules._schedule import Schedule
+    from ._schedules._settings import ScheduleSettings, Trigger
+    from ._schedules._snapshot import Histogram, ScheduleSnapshot, ScheduleState
+    from ._schedules._trigger import FixedDelay, FixedRate
+    from ._service._critical import (
+        CriticalFailure,
+        CriticalFailures,
+        CriticalKind,
+        spawn_critical,
+        spawn_critical_service,
+        spawn_monitor,
+    )
+    from ._service._errors import (
         DependenciesExhausted,
         MonitorMisplaced,
         ServiceObserverRefused,
@@ -466,124 +467,131 @@ if TYPE_CHECKING:
         SubscribersExhausted,
         TransitionRefused,
     )
-    from ._service_settings import ServiceSettings
-    from ._service_state import ServiceState, ServiceTransition
-    from ._service_tasks import ServiceServer
-    from ._spawner import SpawnedTask, StopToken, TaskSpawner
-    from ._stack import task_stack
-    from ._task import GroupTask, StopMode, TaskHandle, TaskKind, TaskRecord, WatchedTask
-    from ._trigger import FixedDelay, FixedRate
-    from ._until import scope_until
+    from ._service._service import RecoveryPolicy, ServiceLifecycle, ShutdownRequest
+    from ._service._settings import ServiceSettings
+    from ._service._state import ServiceState, ServiceTransition
+    from ._service._tasks import ServiceServer
+    from ._tasks._deadline import ShutdownDeadline
+    from ._tasks._deadline_scope import scope_until
+    from ._tasks._group import TaskGroup
+    from ._tasks._operation import Operation, OperationEnd, OperationOutcome, OperationOutcomes
+    from ._tasks._spawner import SpawnedTask, StopToken, TaskSpawner
+    from ._tasks._stack import task_stack
+    from ._tasks._task import GroupTask, StopMode, TaskHandle, TaskKind, TaskRecord, WatchedTask
+    from ._util._exceptions import leaves
+    from ._util._logs import EventLog, current_trace_id
 else:
-    from ._lazy import lazily
+    from ._util._lazy import lazily
 
     # A name is loaded with its module when it is first used: an import of the package alone costs little.
     _PLACES = {
-        "_budget": "Budget",
-        "_budget_errors": (
-            "AmountInvalid BudgetClosed BudgetExhausted BudgetInvalid BudgetKeyInUse BudgetKeysExhausted "
-            "BudgetRefusal BudgetRule DifferentTree Dimension PermitSpent QueueClosed QueueInvalid WaitExpired"
+        "_budgets._budget": "Budget",
+        "_budgets._errors": (
+            "AmountInvalid BudgetClosed BudgetExhausted BudgetInvalid BudgetKeyInUse BudgetKeysExhausted BudgetRefusal "
+            "BudgetRule DifferentTree Dimension PermitSpent QueueClosed QueueInvalid WaitExpired"
         ),
-        "_budget_key": "BudgetKey KeyRetirement",
-        "_budget_limits": "BudgetLimits Rate Reserve",
-        "_budget_snapshot": "BudgetSnapshot",
-        "_config": "RuntimeConfig RuntimePlan",
-        "_context": "ServiceContext",
-        "_critical": (
-            "CriticalFailure CriticalFailures CriticalKind spawn_critical spawn_critical_service spawn_monitor"
+        "_budgets._key": "BudgetKey KeyRetirement",
+        "_budgets._limits": "BudgetLimits Rate Reserve",
+        "_budgets._permit": "Permit",
+        "_budgets._snapshot": "BudgetSnapshot",
+        "_diagnostics._diagnostics": "DiagnosticsOptions DiagnosticsSnapshot diagnose",
+        "_diagnostics._errors": "DiagnosticsInvalid MetricsUnavailable",
+        "_diagnostics._metrics": "RuntimeMetrics",
+        "_diagnostics._sampler": "DiagnosticsSampler",
+        "_diagnostics._sections": (
+            "BudgetsSection ComponentSection ComponentState DetailsSection KindCounts LanesSection MemorySection "
+            "MetadataSection SchedulesSection Scope ServiceSection ShutdownReason ShutdownSection TargetsSection "
+            "TaskDetail TasksSection"
         ),
-        "_cron": "Cron",
-        "_deadline": "ShutdownDeadline",
-        "_diagnostics": "DiagnosticsOptions DiagnosticsSnapshot diagnose",
-        "_diagnostics_errors": "DiagnosticsInvalid MetricsUnavailable",
-        "_diagnostics_sampler": "DiagnosticsSampler",
-        "_diagnostics_sections": (
-            "BudgetsSection ComponentSection ComponentState DetailsSection KindCounts LanesSection "
-            "MemorySection MetadataSection SchedulesSection Scope ServiceSection ShutdownReason "
-            "ShutdownSection TargetsSection TaskDetail TasksSection"
-        ),
-        "_diagnostics_sources": "DiagnosticsSources LanesSource MetadataSource SchedulesSource",
+        "_diagnostics._sources": "DiagnosticsSources LanesSource MetadataSource SchedulesSource",
         "_errors": (
             "AlreadyInTrio AlreadyRun ConfigInvalid ContractViolation FormatTooNew GroupClosed GroupPoisoned "
-            "LifecycleError NameBlank ObserverRefused OperationBound OperationClosed OperationalError "
-            "ReportMalformed SignalsUnavailable TaskDidNotComplete"
+            "LifecycleError NameBlank ObserverRefused OperationBound OperationClosed OperationalError ReportMalformed "
+            "SignalsUnavailable TaskDidNotComplete"
         ),
-        "_exceptions": "leaves",
-        "_files": "FileData FileKind FileLayer FileStatus LocalFiles OpenFile",
-        "_files_envelope": "ENVELOPE_FORMAT Envelope read_envelope seal_envelope",
-        "_files_errors": (
+        "_files._envelope": "ENVELOPE_FORMAT Envelope read_envelope seal_envelope",
+        "_files._errors": (
             "Committed DirectoryInUse EnvelopeCorrupt EnvelopeMissing EnvelopeUnreadable PersistFailed PersistStep"
         ),
-        "_files_persist": "ensure_directory persist",
-        "_files_sweep": "DirectoryLock SweptTemporaries lock_directory sweep_temporaries",
-        "_group": "TaskGroup",
-        "_lane": "Lane",
-        "_lane_errors": (
-            "AnswerTooLarge DedicatedThreadsExhausted LaneCallCancelled LaneClosed LaneFull LaneManaged "
-            "LaneMisused LaneQueueTimedOut LaneRefusal LaneSettingsInvalid LaneTaskTimedOut LaneTimedOut "
-            "LanesGone LeaseExhausted LeaseExpired LongRunningRefused WorkFailed WorkNotPortable WorkerDied"
+        "_files._layer": "FileData FileKind FileLayer FileStatus LocalFiles OpenFile",
+        "_files._persist": "ensure_directory persist",
+        "_files._sweep": "DirectoryLock SweptTemporaries lock_directory sweep_temporaries",
+        "_lanes._drain_lease": "DrainLease",
+        "_lanes._errors": (
+            "AnswerTooLarge DedicatedThreadsExhausted LaneCallCancelled LaneClosed LaneFull LaneManaged LaneMisused "
+            "LaneQueueTimedOut LaneRefusal LaneSettingsInvalid LaneTaskTimedOut LaneTimedOut LanesGone LeaseExhausted "
+            "LeaseExpired LongRunningRefused WorkFailed WorkNotPortable WorkerDied"
         ),
-        "_lane_isolated": "IsolatedLane LaneShutdown",
-        "_lane_lease": "DrainLease",
-        "_lane_policy": "LaneKind LaneName LanePolicy LaneSettings",
-        "_lane_process": "ProcessLane",
-        "_lane_snapshot": "LaneSnapshot LaneTask LanesSnapshot",
-        "_lane_thread": "DedicatedThread ThreadStop",
-        "_lanes": "LaneSet Lanes",
-        "_logs": "EventLog current_trace_id",
-        "_machine": "LocalMachine MachineView",
-        "_machine_parallelism": "available_parallelism",
-        "_memory": "MemoryLimit MemoryPolicy MemorySource",
-        "_memory_detection": "detect_memory_limit",
-        "_memory_errors": "MEMORY_VARIABLE MemoryInvalid MemoryTooSmall MemoryUndetected MemoryVariableInvalid",
-        "_metadata_errors": (
+        "_lanes._isolated": "IsolatedLane LaneShutdown",
+        "_lanes._lane": "Lane",
+        "_lanes._lane_set": "LaneSet Lanes",
+        "_lanes._policy": "LaneKind LaneName LanePolicy LaneSettings",
+        "_lanes._process": "ProcessLane",
+        "_lanes._snapshot": "LaneSnapshot LaneTask LanesSnapshot",
+        "_lanes._thread": "DedicatedThread ThreadStop",
+        "_machine._machine": "LocalMachine MachineView",
+        "_machine._memory": "MemoryLimit MemoryPolicy MemorySource",
+        "_machine._memory_detection": "detect_memory_limit",
+        "_machine._memory_errors": (
+            "MEMORY_VARIABLE MemoryInvalid MemoryTooSmall MemoryUndetected MemoryVariableInvalid"
+        ),
+        "_machine._parallelism": "available_parallelism",
+        "_metadata._errors": (
             "FenceReason FenceStands GenerationConflict GenerationsExhausted MetadataAlreadyRunning "
-            "MetadataBytesExceeded MetadataClosed MetadataCommitUnknown MetadataDeadlineExceeded "
-            "MetadataFenced MetadataQueueFull MetadataRequestInvalid MetadataTargetTaken MetadataTargetsFull "
-            "MetadataUnreadable MetadataWaitersFull MetadataWriteFailed"
+            "MetadataBytesExceeded MetadataClosed MetadataCommitUnknown MetadataDeadlineExceeded MetadataFenced "
+            "MetadataQueueFull MetadataRequestInvalid MetadataTargetTaken MetadataTargetsFull MetadataUnreadable "
+            "MetadataWaitersFull MetadataWriteFailed"
         ),
-        "_metadata_receipt": "MetadataReceipt",
-        "_metadata_store": "FileStore MetadataStore",
-        "_metadata_targets": "MetadataTargets",
-        "_metadata_types": (
-            "CommitOutcomeUnknown Durable FailedBeforeCommit LAST_GENERATION LoadedMetadata "
-            "MetadataObservation MetadataOutcome MetadataResource MetadataSettings MetadataShutdown "
-            "MetadataSnapshot MetadataTargetsStats MetadataWrite Retirement Settled TargetConflict Unobserved"
+        "_metadata._receipt": "MetadataReceipt",
+        "_metadata._store": "FileStore MetadataStore",
+        "_metadata._targets": "MetadataTargets",
+        "_metadata._types": (
+            "CommitOutcomeUnknown Durable FailedBeforeCommit LAST_GENERATION LoadedMetadata MetadataObservation "
+            "MetadataOutcome MetadataResource MetadataSettings MetadataShutdown MetadataSnapshot MetadataTargetsStats "
+            "MetadataWrite Retirement Settled TargetConflict Unobserved"
         ),
-        "_metadata_writer": "MetadataWriter RunBlocking",
-        "_metrics": "RuntimeMetrics",
-        "_metrics_page": "metrics_page",
-        "_operation": "Operation OperationEnd OperationOutcome OperationOutcomes",
-        "_outcomes": "Outcome Outcomes",
-        "_permit": "Permit",
-        "_queue": "BudgetedQueue",
-        "_queue_item": "BudgetedItem Pushed QueueSnapshot Rejected",
-        "_queue_policies": "QueuePolicy Wait close_slow_consumer coalesce coalesce_latest drop_stale",
-        "_report": "BlockingState BlockingTask RemainingTask ShutdownReport",
-        "_resources": "RuntimeResources",
-        "_runtime": "Runtime RuntimeHandle open_runtime",
-        "_schedule": "Schedule",
-        "_schedule_backlog": "MissedTicks RunNowAnswer bounded_catch_up",
-        "_schedule_errors": (
+        "_metadata._writer": "MetadataWriter RunBlocking",
+        "_metrics._page": "metrics_page",
+        "_queues._item": "BudgetedItem Pushed QueueSnapshot Rejected",
+        "_queues._policies": "QueuePolicy Wait close_slow_consumer coalesce coalesce_latest drop_stale",
+        "_queues._queue": "BudgetedQueue",
+        "_report._outcomes": "Outcome Outcomes",
+        "_report._report": "BlockingState BlockingTask RemainingTask ShutdownReport",
+        "_runtime._config": "RuntimeConfig RuntimePlan",
+        "_runtime._context": "ServiceContext",
+        "_runtime._resources": "RuntimeResources",
+        "_runtime._runtime": "Runtime RuntimeHandle open_runtime",
+        "_schedules._backlog": "MissedTicks RunNowAnswer bounded_catch_up",
+        "_schedules._cron": "Cron",
+        "_schedules._errors": (
             "CronUnavailable InvalidSchedule ScheduleInUse ScheduleNotRunning SchedulesActive TooManySchedules"
         ),
-        "_schedule_run": "ScheduleControl",
-        "_schedule_settings": "ScheduleSettings Trigger",
-        "_schedule_snapshot": "Histogram ScheduleSnapshot ScheduleState",
-        "_schedules": "ScheduleObserver Schedules",
-        "_service": "RecoveryPolicy ServiceLifecycle ShutdownRequest",
-        "_service_errors": (
+        "_schedules._registry": "ScheduleObserver Schedules",
+        "_schedules._run": "ScheduleControl",
+        "_schedules._schedule": "Schedule",
+        "_schedules._settings": "ScheduleSettings Trigger",
+        "_schedules._snapshot": "Histogram ScheduleSnapshot ScheduleState",
+        "_schedules._trigger": "FixedDelay FixedRate",
+        "_service._critical": (
+            "CriticalFailure CriticalFailures CriticalKind spawn_critical spawn_critical_service spawn_monitor"
+        ),
+        "_service._errors": (
             "DependenciesExhausted MonitorMisplaced ServiceObserverRefused ServiceStarted SubscribersExhausted "
             "TransitionRefused"
         ),
-        "_service_settings": "ServiceSettings",
-        "_service_state": "ServiceState ServiceTransition",
-        "_service_tasks": "ServiceServer",
-        "_spawner": "SpawnedTask StopToken TaskSpawner",
-        "_stack": "task_stack",
-        "_task": "GroupTask StopMode TaskHandle TaskKind TaskRecord WatchedTask",
-        "_trigger": "FixedDelay FixedRate",
-        "_until": "scope_until",
+        "_service._service": "RecoveryPolicy ServiceLifecycle ShutdownRequest",
+        "_service._settings": "ServiceSettings",
+        "_service._state": "ServiceState ServiceTransition",
+        "_service._tasks": "ServiceServer",
+        "_tasks._deadline": "ShutdownDeadline",
+        "_tasks._deadline_scope": "scope_until",
+        "_tasks._group": "TaskGroup",
+        "_tasks._operation": "Operation OperationEnd OperationOutcome OperationOutcomes",
+        "_tasks._spawner": "SpawnedTask StopToken TaskSpawner",
+        "_tasks._stack": "task_stack",
+        "_tasks._task": "GroupTask StopMode TaskHandle TaskKind TaskRecord WatchedTask",
+        "_util._exceptions": "leaves",
+        "_util._logs": "EventLog current_trace_id",
     }
 
     __getattr__, __dir__ = lazily(globals(), _PLACES)

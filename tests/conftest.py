@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import hypothesis
 import pytest
 
-from tests.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of
+from tools.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -28,20 +28,20 @@ os.environ["PATH"] += f"{os.pathsep}{ROOT / '.servers' / 'bin'}"
 SYSTEM_PATHS = (
     # These need a browser, root, or downloads.
     "tests/actors/page/test_browser.py",
-    "tests/actors/cluster/test_faults.py",
+    "tests/actors/node/cluster/test_network_faults.py",
     "tests/actors/tubes/suites",
     # These wait in real time for leases to expire or processes to restart.
-    "tests/actors/cluster/test_fencing.py",
+    "tests/actors/node/cluster/test_fencing.py",
     "tests/actors/mq/processes",
-    "tests/actors/tubes/server/test_processes.py",
-    "tests/examples/test_demo_interrupted.py",
-    "tests/examples/test_tutorial.py",
-    "tests/leases/test_claim_processes.py",
-    "tests/leases/test_etcd_hardships.py",
-    "tests/leases/test_hub_etcd.py",
+    "tests/actors/tubes/server/test_multiprocess.py",
+    "tests/actors/demo/test_interrupted.py",
+    "tests/project/test_tutorial.py",
+    "tests/leases/claims/test_processes.py",
+    "tests/leases/etcd/test_fault_recovery.py",
+    "tests/leases/watch/test_hub_etcd.py",
     # These run Sphinx, the type checkers or the benchmark commands.
-    "tests/examples/test_docs.py",
-    "tests/test_benchmarks.py",
+    "tests/project/test_docs_build.py",
+    "tests/project/test_benchmarks.py",
     "tests/typing",
 )
 SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})

@@ -34,28 +34,28 @@ if TYPE_CHECKING:
         SocketClosed,
         TransportError,
     )
-    from ._http import HttpSurface
-    from ._http_request import HttpAnswer, HttpRequest
-    from ._http_routes import HttpPage
-    from ._http_settings import HttpSettings
-    from ._http_site import HttpFile, HttpSite
-    from ._http_socket import HttpSocket
-    from ._probes import ProbeServer
+    from ._http._probes import ProbeServer
+    from ._http._request import HttpAnswer, HttpRequest
+    from ._http._routes import HttpPage
+    from ._http._server import HttpSurface
+    from ._http._settings import HttpSettings
+    from ._http._site import HttpFile, HttpSite
+    from ._http._websocket import HttpSocket
 else:
-    from lifecycle._lazy import lazily
+    from lifecycle._util._lazy import lazily
 
     # A name is loaded with its module when it is first used: an import of the package alone loads no library.
     _PLACES = {
         "_errors": (
             "AcceptFailed AdminTokenRefused HttpSettingsInvalid ListenFailed NotBound SocketClosed TransportError"
         ),
-        "_http": "HttpSurface",
-        "_http_request": "HttpAnswer HttpRequest",
-        "_http_routes": "HttpPage",
-        "_http_settings": "HttpSettings",
-        "_http_site": "HttpFile HttpSite",
-        "_http_socket": "HttpSocket",
-        "_probes": "ProbeServer",
+        "_http._probes": "ProbeServer",
+        "_http._request": "HttpAnswer HttpRequest",
+        "_http._routes": "HttpPage",
+        "_http._server": "HttpSurface",
+        "_http._settings": "HttpSettings",
+        "_http._site": "HttpFile HttpSite",
+        "_http._websocket": "HttpSocket",
     }
 
     __getattr__, __dir__ = lazily(globals(), _PLACES)

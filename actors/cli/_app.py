@@ -9,7 +9,7 @@ from cyclopts import App, CycloptsError, Group, MissingArgumentError, Parameter
 from rich.console import Console
 
 from . import _help
-from ._commands import COMMANDS
+from ._registry import COMMANDS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -49,7 +49,7 @@ def program() -> App:
     )
     for name, command in COMMANDS.items():
         if not command.is_light:
-            app.command(f"{__package__}._{name}:{name}", name=name)
+            app.command(f"actors.cli._commands._{name}:{name}", name=name)
     return app
 
 

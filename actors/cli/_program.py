@@ -5,8 +5,8 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, cast
 
-from ._commands import COMMANDS, DESCRIPTION, EPILOG
 from ._help import fail, misused, page, prose, section, usage
+from ._registry import COMMANDS, DESCRIPTION, EPILOG
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -26,7 +26,7 @@ def run(arguments: Sequence[str]) -> int:
     if name not in COMMANDS:
         return misused("", _unknown(name))
     if COMMANDS[name].is_light:
-        command = cast("Callable[[list[str]], int]", import_module(f"{__package__}._{name}").run)
+        command = cast("Callable[[list[str]], int]", import_module(f"actors.cli._commands._{name}").run)
         try:
             return command(rest)
         except SystemExit as ended:  # argparse has answered by itself

@@ -96,7 +96,7 @@ if TYPE_CHECKING:
     from ._survey_reader import channels
     from ._worker import ChannelWorker
 else:
-    from lifecycle._lazy import lazily
+    from lifecycle._util._lazy import lazily
 
     _PLACES = {
         "_client": "ChannelOptions KvClient",

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from lifecycle._struct import replace
+from lifecycle._util._struct import replace
 
 from ._changes import Changes, rewritten_size
 from ._keys import DEAD

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from lifecycle._struct import replace
+from lifecycle._util._struct import replace
 
 from ._records import Stored
 

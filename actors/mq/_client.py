@@ -8,10 +8,11 @@ from weakref import WeakSet
 
 import trio
 
-from .._child import Child
-from .._current import current_cell
+from actors._core._current import current_cell
+from actors._core._shutdown_order import LOOK_EVERY, others_end
+from actors._supervision._child import Child
+
 from .._errors import ActorStopped, StartFailed
-from .._outlast import LOOK_EVERY, others_end
 from . import _admin
 from ._children import Children
 from ._consumer import Consumer
@@ -28,8 +29,9 @@ from ._survey_reader import Surveyor
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from .._ref import Ref
-    from .._supervised import Supervision
+    from actors._core._ref import Ref
+    from actors._supervision._handle import Supervision
+
     from ._attachment import RoleName
     from ._receiver import Delivery
     from ._records import DeadLetterPolicy, Kind, Scope

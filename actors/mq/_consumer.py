@@ -7,15 +7,16 @@ from typing import TYPE_CHECKING, Self, final
 
 import trio
 
+from actors._core._current import current_cell
+from actors._core._shutdown_order import LOOK_EVERY
 from lifecycle import leaves
 
-from .._current import current_cell
-from .._outlast import LOOK_EVERY
 from ._errors import ChannelClosed, NoMessage
 from ._facade import Endpoint
 
 if TYPE_CHECKING:
-    from .._ref import Ref
+    from actors._core._ref import Ref
+
     from ._endpoint import GetMessage
     from ._message import Message
     from ._subscriber import Subscriber

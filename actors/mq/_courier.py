@@ -17,7 +17,7 @@ from leases import (
     Put,
     StoreError,
 )
-from lifecycle._struct import replace
+from lifecycle._util._struct import replace
 
 from ._bundles import bundle
 from ._errors import ChannelClosed, PutInterrupted

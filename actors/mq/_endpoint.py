@@ -8,18 +8,19 @@ from typing import TYPE_CHECKING, ClassVar
 import attrs
 import trio
 
+from actors._core._actor import Actor
+from actors._core._handlers import handles
+from actors._core._message import Request
 from leases import LeasesError
 
-from .._actor import Actor
-from .._handlers import handles
-from .._message import Request
 from ._errors import ChannelError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from .._message import Exit
-    from .._reply import Later
+    from actors._core._message import Exit
+    from actors._core._reply import Later
+
     from ._engine import Engine
     from ._message import Message
     from ._publisher import Outgoing, Publisher

@@ -10,7 +10,7 @@ import attrs
 import trio
 
 from leases import LeaseNotFound, LeasesError, ManagerClosed, StoreClosed
-from leases._running import running
+from lifecycle._util._background import running
 
 from ._errors import ChannelClosed, ChannelError, ChannelNotFound
 from ._join import attach

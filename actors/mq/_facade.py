@@ -11,7 +11,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from types import TracebackType
 
-    from .._ref import Ref
+    from actors._core._ref import Ref
+
     from ._children import Children, Registration
     from ._engine import Engine
 

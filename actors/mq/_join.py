@@ -19,7 +19,7 @@ from leases import (
     ServerError,
     StoreFull,
 )
-from lifecycle._struct import replace
+from lifecycle._util._struct import replace
 
 from ._attachment import FIRST_SUB, Attachment, record_key, restore_payload_lease
 from ._errors import ChannelBroken, ChannelNotFound, ConsumerPresent

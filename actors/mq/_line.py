@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from lifecycle._struct import Struct
+from lifecycle._util._struct import Struct
 
 from ._records import Offsets, Stored
 

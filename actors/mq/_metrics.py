@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from lifecycle._metric import NAMES, Metric
-from lifecycle._metrics_collector import Collector
+from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._metric import NAMES, Metric
 
 from ._survey_figures import ChannelFigures
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from lifecycle._metrics_collector import Sample
+    from lifecycle._metrics._collector import Sample
 
     from ._client import KvClient
     from ._survey import ChannelSnapshot

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
+from actors._core._open_system import open_system
+from actors._supervision._backoff import Backoff
+from actors._supervision._child import Child
+from actors._supervision._policy import one_for_one
 from leases import CoordinatedPayloads, InstantStore, LeaseManager, WatchHub, open_payloads, open_store
 
-from .._backoff import Backoff
-from .._block import open_system
-from .._child import Child
 from .._errors import NameTaken
-from .._supervision import one_for_one
 from ..keepalive import LeaseKeepalive, WatchFollower
 from ._client import KvClient
 from ._clock import DayClock
@@ -26,10 +26,9 @@ from ._stores import Stores
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
+    from actors._core._system import System
+    from actors._supervision._handle import Supervision
     from leases import CoordinationStore, PayloadStore, StoreLimits
-
-    from .._supervised import Supervision
-    from .._system import System
 
 
 INLINE_BATCH = 16 * 1024

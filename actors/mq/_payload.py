@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, TypeAlias
 
 import msgspec
 
-from lifecycle._struct import Struct, field
+from lifecycle._util._struct import Struct, field
 
 from ._errors import PayloadDamaged, PayloadRefused
 from ._payload_arrays import Tensor, Torn, Unfit, flatten

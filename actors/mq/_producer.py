@@ -12,7 +12,8 @@ from ._publisher import Outgoing
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from .._ref import Ref
+    from actors._core._ref import Ref
+
     from ._endpoint import PutMessages
     from ._payload import Headers, Payload
     from ._publisher import Publisher

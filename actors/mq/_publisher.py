@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 import attrs
 import trio
 
+from actors._supervision._backoff import is_number
 from leases import InstantPayloads, InstantStore, LeaseNotFound, LeasesError, ValueTooLarge
-from leases._running import running
+from lifecycle._util._background import running
 
-from .._backoff import is_number
 from ._convoy import Convoy
 from ._engine import CHANNEL_ENDED, Engine
 from ._errors import ChannelClosed, PayloadTooLarge, PutInterrupted, SettingRefused

@@ -8,9 +8,9 @@ from weakref import WeakKeyDictionary
 import attrs
 import trio
 
+from actors._supervision._backoff import is_number
 from leases import InstantPayloads, InstantStore, LeasesError
 
-from .._backoff import is_number
 from ._backlog import BacklogLimits
 from ._errors import ChannelClosed, DeliveryOver, SettingRefused
 from ._feed import Feed

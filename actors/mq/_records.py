@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeVar
 import msgspec
 
 from leases import NewerFormat, RecordDamaged
-from lifecycle._struct import Struct, field
+from lifecycle._util._struct import Struct, field
 
 if TYPE_CHECKING:
     from leases import KeyValue

@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from leases import NO_LEASE, Compare, CompareFailed, LeaseExists, LeaseNotFound, Put
-from lifecycle._struct import replace
+from lifecycle._util._struct import replace
 
 from ._keys import name_key
 from ._limits import PrefixScan

@@ -6,9 +6,8 @@ from typing import TYPE_CHECKING, Final, TypeVar, final
 
 import trio
 
+from actors._supervision._backoff import Backoff
 from leases import CertificateRefused, LeaseContractViolation, LeasesError, LoginRefused, NotAStore, PermissionRefused
-
-from .._backoff import Backoff
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any, Final, get_args
 
 import attrs
 
-from .._backoff import is_number
+from actors._supervision._backoff import is_number
+
 from ._errors import ChannelDiffers, SettingRefused
 from ._records import DeadLetterPolicy, Kind, Meta, Scope
 

@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 
 import attrs
 
-from leases._quiet_log import QuietLog
+from leases._rate_limited_log import QuietLog
 
 from ._limits import TransactionLimits
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from leases._running import running
+from lifecycle._util._background import running
 
 from ._claims import Claims
 from ._engine import Engine

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import attrs
 
-from lifecycle._metrics_names import Names
+from lifecycle._metrics._label_limit import Names
 
 from ._survey_local import ProducerSnapshot
 

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Final, Unpack, final
 
 import trio
 
+from actors._queue_worker import DEFAULT_BACKOFF, Worker
+from actors._supervision._backoff import Backoff
 from leases import LeasesError
-from leases._running import running
+from lifecycle._util._background import running
 
-from .._backoff import Backoff
-from .._worker import DEFAULT_BACKOFF, Worker
 from ._errors import ChannelBroken, ChannelClosed, ClientClosed, ConsumerPresent, DeliveryOver, SettingRefused
 from ._message import Message
 from ._retry import Retry
@@ -19,7 +19,8 @@ from ._settings import ChannelSettings, check_whole
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from .._worker import WorkerRun
+    from actors._queue_worker import WorkerRun
+
     from ._client import ChannelOptions, KvClient
     from ._consumer import Consumer
 

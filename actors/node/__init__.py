@@ -32,8 +32,8 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from ._cluster import Cluster, ClusterMember
-    from ._cluster_keeper import ClusterKeeper, GetMembers
+    from ._cluster._cluster import Cluster, ClusterMember
+    from ._cluster._keeper import ClusterKeeper, GetMembers
     from ._errors import (
         DeliveryUnknown,
         NameExported,
@@ -48,26 +48,26 @@ if TYPE_CHECKING:
         ProcessOverran,
         RemoteFailure,
     )
-    from ._in_process import in_process
     from ._keeper import GetNode, NodeKeeper
     from ._metrics import NodeMetrics
     from ._node import Node
+    from ._process._in_process import in_process
     from ._settings import NodeSettings
     from ._snapshot import NodeSnapshot, PeerSnapshot
 else:
-    from lifecycle._lazy import lazily
+    from lifecycle._util._lazy import lazily
 
     _PLACES = {
-        "_cluster": "Cluster ClusterMember",
-        "_cluster_keeper": "ClusterKeeper GetMembers",
+        "_cluster._cluster": "Cluster ClusterMember",
+        "_cluster._keeper": "ClusterKeeper GetMembers",
         "_errors": (
             "DeliveryUnknown NameExported NodeError NodeLost NodeStopped NotDelivered NotExported NotGranted "
             "NotPortable ProcessDied ProcessOverran RemoteFailure"
         ),
-        "_in_process": "in_process",
         "_keeper": "GetNode NodeKeeper",
         "_metrics": "NodeMetrics",
         "_node": "Node",
+        "_process._in_process": "in_process",
         "_settings": "NodeSettings",
         "_snapshot": "NodeSnapshot PeerSnapshot",
     }

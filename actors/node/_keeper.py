@@ -6,21 +6,21 @@ from typing import TYPE_CHECKING, Any, ClassVar, final
 
 import trio
 
-from actors._actor import Actor
-from actors._child import Child
-from actors._handlers import handles
-from actors._message import Request
-from actors._outlast import others_end
-from actors._supervision import one_for_one
+from actors._core._actor import Actor
+from actors._core._handlers import handles
+from actors._core._message import Request
+from actors._core._shutdown_order import others_end
+from actors._supervision._child import Child
+from actors._supervision._policy import one_for_one
 from lifecycle import leaves
 
 from ._snapshot import NodeSnapshot, look
 
 if TYPE_CHECKING:
-    from actors._ref import Ref
+    from actors._core._ref import Ref
 
     from ._node import Node
-    from ._recipe import Recipe
+    from ._remoting._spawn_spec import Recipe
 
 
 @final

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final, final
 
-from lifecycle._metric import NAMES, Metric
-from lifecycle._metrics_collector import Collector
-from lifecycle._metrics_names import Names
+from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._label_limit import Names
+from lifecycle._metrics._metric import NAMES, Metric
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from lifecycle._metrics_collector import Sample
+    from lifecycle._metrics._collector import Sample
 
     from ._node import Node
 

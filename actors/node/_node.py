@@ -13,27 +13,27 @@ from transport.link import Acceptor, Dialer, InsecureRefused, address_of
 from transport.wire import Messages, Operation
 
 from ._errors import DeliveryUnknown, NodeLost, NodeStopped, NotDelivered
-from ._home import Home
-from ._questions import Find, Spawn
-from ._remote_stand_in import Remote
-from ._session import Session
+from ._proxy._remote_proxy import Remote
+from ._remoting._control import Find, Spawn
+from ._remoting._local_node import Home
+from ._remoting._message_types import Vocabulary
+from ._remoting._session import Session
+from ._remoting._session_manager import Switchboard
+from ._remoting._wire_names import import_path, type_name
 from ._settings import NodeSettings
-from ._switchboard import Switchboard
-from ._vocabulary import Vocabulary
-from ._wire_names import import_path, type_name
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
     from typing import Concatenate
 
-    from actors._actor import Actor
-    from actors._group import Group
-    from actors._inbox import Inbox
-    from actors._ref import AnyRef, Ref
-    from actors._system import System
+    from actors._core._actor import Actor
+    from actors._core._ref import AnyRef, Ref
+    from actors._core._system import System
+    from actors._mailbox._inbox import Inbox
+    from actors._routing._group import Group
     from transport.link import Address
 
-    from ._gate import Gate
+    from ._remoting._admission import Gate
 
 M = TypeVar("M")
 P = ParamSpec("P")

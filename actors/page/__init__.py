@@ -11,11 +11,11 @@ __all__ = ["GetAddress", "LivePage", "PageSettings", "PageSources"]
 
 if TYPE_CHECKING:
     from ._live_page import GetAddress, LivePage
-    from ._parts import PageSources
+    from ._panels import PageSources
     from ._settings import PageSettings
 else:
-    from lifecycle._lazy import lazily
+    from lifecycle._util._lazy import lazily
 
-    _PLACES = {"_live_page": "GetAddress LivePage", "_parts": "PageSources", "_settings": "PageSettings"}
+    _PLACES = {"_live_page": "GetAddress LivePage", "_panels": "PageSources", "_settings": "PageSettings"}
 
     __getattr__, __dir__ = lazily(globals(), _PLACES)

@@ -7,16 +7,16 @@ from urllib.parse import parse_qsl
 
 import attrs
 
-from ._index import Pace
 from ._rows import row_of
+from ._tree_index import Pace
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from actors._cell import Cell
+    from actors._core._cell import Cell
 
-    from ._index import Tree
     from ._rows import Row
+    from ._tree_index import Tree
 
 SortKey: TypeAlias = Literal["path", "queued", "handled", "age", "restarts"]
 """*path* is tree order, parents first; by the others, the largest come first."""

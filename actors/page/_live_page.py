@@ -6,25 +6,25 @@ from typing import TYPE_CHECKING, ClassVar, final
 
 import trio
 
-from actors._actor import Actor
-from actors._handlers import handles
-from actors._message import Request
-from actors._outlast import others_end
+from actors._core._actor import Actor
+from actors._core._handlers import handles
+from actors._core._message import Request
+from actors._core._shutdown_order import others_end
 from transport import HttpSettings, HttpSite, HttpSurface, SocketClosed
-from transport._probes import Probes
+from transport._http._probes import Probes
 
-from ._answers import Answers
-from ._files import page_files
-from ._parts import PageSources, Parts
+from ._api import Answers
+from ._panels import PageSources, Parts
 from ._sampler import Sampler
 from ._settings import PageSettings
-from ._talk import SUBPROTOCOL, Talk
+from ._static_files import page_files
 from ._view import View
+from ._viewer_session import SUBPROTOCOL, Talk
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors._cell import Cell
+    from actors._core._cell import Cell
     from transport import HttpPage, HttpSocket
 
 REQUEST_BYTES = 32768

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
-from actors._box import Notice
-from actors._dump import cells_of, dump_actor
-from lifecycle._struct import Struct
+from actors._mailbox._queue import Notice
+from actors._telemetry._dump import cells_of, dump_actor
+from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from actors._cell import Cell
-    from actors._dump import ActorDump
+    from actors._core._cell import Cell
+    from actors._telemetry._dump import ActorDump
     from lifecycle import Budget
 
 MOST_NAMES: Final = 200

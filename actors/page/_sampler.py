@@ -15,15 +15,15 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
-from ._archive import Archive
+from ._actor_history import Archive
 from ._history import History
-from ._index import Index, Pace, Tree
+from ._tree_index import Index, Pace, Tree
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
-    from actors._cell import Cell
-    from actors._system import System
+    from actors._core._cell import Cell
+    from actors._core._system import System
 
     from ._history import Sample
 

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
-from lifecycle._struct import Struct
+from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from actors.mq import ChannelSnapshot
     from actors.node import NodeSnapshot
-    from actors.tubes._tube import Tube
+    from actors.tubes._jobs._tube import Tube
     from leases import LeaseManagerSnapshot
     from lifecycle import ScheduleSnapshot
 

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final
 import msgspec
 import trio
 
-from lifecycle._struct import Struct
+from lifecycle._util._struct import Struct
 
 from ._listing import SIZES, by_size, find_places, find_unfolded
-from ._parts import PartName
+from ._panels import PartName
 from ._rows import detail_of, row_of
 
 if TYPE_CHECKING:
-    from actors._cell import Cell
+    from actors._core._cell import Cell
 
-    from ._index import Tree
-    from ._parts import Parts
+    from ._panels import Parts
     from ._sampler import Look, Sampler
+    from ._tree_index import Tree
 
 MANY: Final = 100
 """An actor with more children than this is folded until somebody unfolds it."""

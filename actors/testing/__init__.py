@@ -39,28 +39,28 @@ __all__ = [
 if TYPE_CHECKING:
     from ._errors import Deadlocked, Endless, InjectedCrash, NotReplayed, PowerCutFailed, UncleanSystem, Unexpected
     from ._eventually import eventually
-    from ._explored import explore, explored
-    from ._failing_files import FailingFiles, FileCall, FileOperation
+    from ._explore._explorer import explore, explored
     from ._faults import Fault, FaultPlan
+    from ._files._crash_states import CutState, CutStates
+    from ._files._failing_files import FailingFiles, FileCall, FileOperation
+    from ._files._power_cut import CutReport, CutRule, PowerCut
     from ._open import open_test_system
-    from ._power_cut import CutReport, CutRule, PowerCut
-    from ._power_cut_states import CutState, CutStates
     from ._probe import Probe, open_probe
     from ._scheduler import run_virtual, seeded_scheduler
     from ._simulated import simulated
 else:
-    from lifecycle._lazy import lazily
+    from lifecycle._util._lazy import lazily
 
     # The pytest plugin is in this package, and pytest loads it for all who have Tenure installed: most never use it.
     _PLACES = {
         "_errors": "Deadlocked Endless InjectedCrash NotReplayed PowerCutFailed UncleanSystem Unexpected",
         "_eventually": "eventually",
-        "_explored": "explore explored",
-        "_failing_files": "FailingFiles FileCall FileOperation",
+        "_explore._explorer": "explore explored",
         "_faults": "Fault FaultPlan",
+        "_files._crash_states": "CutState CutStates",
+        "_files._failing_files": "FailingFiles FileCall FileOperation",
+        "_files._power_cut": "CutReport CutRule PowerCut",
         "_open": "open_test_system",
-        "_power_cut": "CutReport CutRule PowerCut",
-        "_power_cut_states": "CutState CutStates",
         "_probe": "Probe open_probe",
         "_scheduler": "run_virtual seeded_scheduler",
         "_simulated": "simulated",

@@ -130,6 +130,6 @@ class FaultPlan:
         that returns an actor gives one whose actors have faults; a function over an inbox gives one whose inbox has
         them (look it up by what `wrap` returns). What an actor becomes (`context.become`) has none. Raises `NotABody`.
         """
-        from ._faulty import with_faults
+        from ._injector import with_faults
 
         return with_faults(self, body)

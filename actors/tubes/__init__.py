@@ -46,7 +46,6 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from ._claim import claim_slots
     from ._client import (
         TubeClient,
         TubeDeadlineSoon,
@@ -59,6 +58,7 @@ if TYPE_CHECKING:
         TubeRefused,
         TubeTimedOut,
     )
+    from ._datadir._claim import claim_slots
     from ._errors import (
         DirectoryDamaged,
         DirectoryFailed,
@@ -77,27 +77,27 @@ if TYPE_CHECKING:
         TubesError,
         TubeSettingsInvalid,
     )
-    from ._frontend import Connect
+    from ._frontend._frontend import Connect
     from ._metrics import TubeMetrics
     from ._server import Drain, GetAddresses, TubeServer
     from ._settings import TubeSettings
     from ._worker import TubeWorker
 else:
-    from lifecycle._lazy import lazily
+    from lifecycle._util._lazy import lazily
 
     # The command line listens before it loads anything of this.
     _PLACES = {
-        "_claim": "claim_slots",
         "_client": (
             "TubeClient TubeDeadlineSoon TubeDisconnected TubeDraining TubeJob TubeJobTooBig TubeNotFound "
             "TubeNotIgnored TubeRefused TubeTimedOut"
         ),
+        "_datadir._claim": "claim_slots",
         "_errors": (
             "DirectoryDamaged DirectoryFailed DirectoryOfBeanstalkd DirectoryRefused DirectoryTaken LogDamaged "
             "LogFailed LogFileMissing LogForeign LogTooNew TopologyDamaged TopologyDiffers TopologyMissing "
             "TopologyTooNew TubeSettingsInvalid TubesError"
         ),
-        "_frontend": "Connect",
+        "_frontend._frontend": "Connect",
         "_metrics": "TubeMetrics",
         "_server": "Drain GetAddresses TubeServer",
         "_settings": "TubeSettings",

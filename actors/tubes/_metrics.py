@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 import trio
 
-from lifecycle._metric import NAMES, Metric
-from lifecycle._metrics_collector import Collector
-from lifecycle._metrics_names import MOST_NAMES, REST
+from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._label_limit import MOST_NAMES, REST
+from lifecycle._metrics._metric import NAMES, Metric
 
 from ._client import TubeClient
 from ._errors import TubesError, TubeSettingsInvalid
@@ -18,7 +18,7 @@ from ._errors import TubesError, TubeSettingsInvalid
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from lifecycle._metrics_collector import Sample
+    from lifecycle._metrics._collector import Sample
 
 Figures: TypeAlias = "dict[str, int | str]"
 

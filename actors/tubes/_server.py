@@ -6,29 +6,31 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import attrs
 
-from .._backoff import Backoff
-from .._child import Child
-from .._handlers import handles
-from .._message import Request
-from .._supervision import one_for_one
-from ._frontend import Connect, Frontend
-from ._gathering import ask_all
-from ._host import Host
+from actors._core._handlers import handles
+from actors._core._message import Request
+from actors._supervision._backoff import Backoff
+from actors._supervision._child import Child
+from actors._supervision._policy import one_for_one
+
+from ._frontend._frontend import Connect, Frontend
+from ._frontend._server_state import Lobby
+from ._frontend._stats import ask_all
 from ._limits import LOG_DESCRIPTORS, connection_limit
 from ._listen import close, listen, name_of
-from ._lobby import Lobby
-from ._owner import Owner
+from ._owner._owner import Owner
+from ._owner._slots import open_slots
+from ._server_base import Host
 from ._settings import TubeSettings
-from ._slots import open_slots
 
 if TYPE_CHECKING:
     import socket
     from collections import deque
     from collections.abc import Sequence
 
-    from .._ref import Ref
-    from .._reply import Later
-    from ._slots import Slots
+    from actors._core._ref import Ref
+    from actors._core._reply import Later
+
+    from ._owner._slots import Slots
 
 Address: TypeAlias = "tuple[str, int]"
 """A host and a port; `unix:PATH` and any number for a socket file."""

@@ -9,13 +9,13 @@ import attrs
 from transport.beanstalk import MAX_JOB_SIZE
 
 from ._errors import TubeSettingsInvalid
-from ._log_settings import LogSettings
+from ._wal._settings import LogSettings
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ._fence import Fence
-    from ._log_settings import SyncPolicy
+    from ._datadir._fence import Fence
+    from ._wal._settings import SyncPolicy
 
 LARGEST_JOB = 2**30
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
+from actors._queue_worker import DEFAULT_BACKOFF, Worker
+from actors._supervision._backoff import Backoff
 from transport.beanstalk import is_tube_name
 
-from .._backoff import Backoff
-from .._worker import DEFAULT_BACKOFF, Worker
 from ._client import TubeClient, TubeJob, TubeTimedOut
 from ._errors import TubesError, TubeSettingsInvalid
 from ._settings import is_whole
@@ -21,7 +21,7 @@ from ._settings import is_whole
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from .._worker import WorkerRun
+    from actors._queue_worker import WorkerRun
 
 REPLY_TIMEOUT: Final = 30
 """Seconds without a reply after which a connection counts as dead."""

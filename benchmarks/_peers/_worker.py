@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import IO
 
-#: As in benchmarks/_raw.py: messages told before the sender waits for the receiver to catch up.
+#: As in benchmarks/_common/_trio_baseline.py: messages told before the sender waits for the receiver to catch up.
 BURST = 512
 
 

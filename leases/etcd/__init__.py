@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ._calls import CallSettings
+from ._rpc_client import CallSettings
 from ._store import ETCD_LIMITS, EtcdStore
 from ._url import EtcdUrl
 

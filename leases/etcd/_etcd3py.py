@@ -14,17 +14,17 @@ from .._errors import Etcd3PyMissing
 from .._net._dial import Dialer
 from .._net._endpoint import TlsFiles
 from .._net._errors import NotSent
-from ._call import HttpAnswer
 from ._gateway import Gateway
 from ._http import ANSWER_LIMIT, Connection
+from ._protocol import HttpAnswer
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Mapping
 
     from .._net._endpoint import Endpoint
-    from ._call import CallKind
     from ._etcd3py_session import Session
+    from ._protocol import CallKind
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

@@ -22,8 +22,8 @@ from requests.structures import CaseInsensitiveDict
 
 from .._errors import NotAStore
 from .._net._errors import CallFailed, NotSent
-from ._call import AnswerTooLarge, SentUnanswered
 from ._http import ERROR_LIMIT, certificate_refusal
+from ._protocol import AnswerTooLarge, SentUnanswered
 
 if TYPE_CHECKING:
     import socket

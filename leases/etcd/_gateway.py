@@ -12,15 +12,15 @@ import trio
 from .._net._dial import Dialer
 from .._net._endpoint import TlsFiles
 from .._net._errors import NotSent
-from ._call import SentUnanswered
 from ._http import ANSWER_LIMIT, HttpConnection
+from ._protocol import SentUnanswered
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
     from .._net._endpoint import Endpoint
-    from ._call import CallKind, Chunks
     from ._http import Connection
+    from ._protocol import CallKind, Chunks
 
 _SILENT = 0.5  # seconds without an answer after which a connection is held to be dead
 

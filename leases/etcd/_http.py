@@ -11,7 +11,7 @@ import trio
 
 from .._errors import CertificateRefused, NotAStore
 from .._net._errors import CallFailed, NotSent
-from ._call import AnswerTooLarge, HttpAnswer, SentUnanswered
+from ._protocol import AnswerTooLarge, HttpAnswer, SentUnanswered
 
 if TYPE_CHECKING:
     from .._net._endpoint import Endpoint

@@ -9,15 +9,15 @@ import msgspec
 import trio
 
 from .._errors import StoreError, StoreUnavailable
-from ._calls import ENDPOINT_FAILED
-from ._objects import NotObjects, objects_of
+from ._json_stream import NotObjects, objects_of
+from ._rpc_client import ENDPOINT_FAILED
 from ._wire import Found, Header
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
     from .._net._endpoint import Endpoint
-    from ._calls import Calls
+    from ._rpc_client import Calls
 
 BODY_LIMIT = 512
 """Bytes of one body. Of a longer one etcd's gateway silently loses leases: it reads the rest of a body only until it

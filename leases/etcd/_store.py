@@ -11,9 +11,9 @@ import attrs
 import msgspec
 import trio
 
-from lifecycle._struct import replace
-
-from .._checks import (
+from leases._store._base import Conveniences, changes_something
+from leases._store._transaction import Get, List, Put, TransactionResult
+from leases._store._validation import (
     check_binding,
     check_key,
     check_lease_id,
@@ -24,7 +24,9 @@ from .._checks import (
     check_transaction,
     check_ttl,
 )
-from .._conveniences import Conveniences, changes_something
+from leases._store._values import NO_LEASE, LeaseGrant, LeaseInfo, StoreLimits, StoreStatus
+from lifecycle._util._struct import replace
+
 from .._errors import (
     Compacted,
     LeaseExists,
@@ -36,11 +38,9 @@ from .._errors import (
     StoreClosed,
     StoreUnavailable,
 )
-from .._transaction import Get, List, Put, TransactionResult
-from .._values import NO_LEASE, LeaseGrant, LeaseInfo, StoreLimits, StoreStatus
-from ._calls import Calls, CallSettings, concurrency
-from ._failure import EXISTS, NOT_FOUND, out_of_range
+from ._error_mapping import EXISTS, NOT_FOUND, out_of_range
 from ._keepalive import keep_alive
+from ._rpc_client import Calls, CallSettings, concurrency
 from ._transport import open_transport
 from ._url import EtcdUrl
 from ._watch import Clusters, Watched, open_watch
@@ -51,10 +51,11 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
-    from .._conveniences import TransactionCall
-    from .._transaction import Action, Compare
-    from .._values import KeyValue, Page
-    from ._call import CallKind
+    from leases._store._base import TransactionCall
+    from leases._store._transaction import Action, Compare
+    from leases._store._values import KeyValue, Page
+
+    from ._protocol import CallKind
     from ._watch import EtcdWatch
 
 ETCD_LIMITS = StoreLimits(min_ttl=5)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from .._net._endpoint import Endpoint
-    from ._call import CallKind, Chunks, Transport
+    from ._protocol import CallKind, Chunks, Transport
     from ._url import EtcdUrl
 
 HOT: frozenset[CallKind] = frozenset({"keepalive", "commit"})

@@ -11,22 +11,24 @@ import attrs
 import msgspec
 import trio
 
+from leases._store._values import Batch, Changed, KeyValue, Removed
+
 from .._errors import Compacted, NotAStore, PermissionRefused, RevisionNotReached, StoreUnavailable, WatchLost
-from .._values import Batch, Changed, KeyValue, Removed
-from ._call import SentUnanswered
-from ._calls import ENDPOINT_FAILED
-from ._failure import error_of
-from ._objects import NotObjects, Objects, TooLong
+from ._error_mapping import error_of
+from ._json_stream import NotObjects, Objects, TooLong
+from ._protocol import SentUnanswered
+from ._rpc_client import ENDPOINT_FAILED
 from ._wire import Found, Header, Item
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
+    from leases._store._values import Change
+
     from .._errors import LeasesError, StoreError
     from .._net._endpoint import Endpoint
-    from .._values import Change
-    from ._call import Chunks
-    from ._calls import Calls
+    from ._protocol import Chunks
+    from ._rpc_client import Calls
 
 MESSAGE_LIMIT = 64 << 20
 """Bytes of one message of a watch. A longer one ends it, as changes do that can no longer be had."""

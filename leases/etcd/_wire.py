@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from .._transaction import Delete, DeletePrefix, Get, List, Put
-from .._values import KeyValue, Page
+from leases._store._transaction import Delete, DeletePrefix, Get, List, Put
+from leases._store._values import KeyValue, Page
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from .._transaction import Action, Answer, Compare
+    from leases._store._transaction import Action, Answer, Compare
 
 _TARGETS = {
     "create_revision": "CREATE",

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from .._checks import (
+from leases._store._base import Conveniences, changes_something, succeeded
+from leases._store._validation import (
     check_binding,
     check_key,
     check_lease_id,
@@ -18,10 +19,10 @@ from .._checks import (
     check_transaction,
     check_ttl,
 )
-from .._conveniences import Conveniences, changes_something, succeeded
-from .._values import StoreStatus
+from leases._store._values import StoreStatus
+
 from ._faults import check_span
-from ._link import Call, Link
+from ._network import Call, Link
 from ._watch import MemoryWatch
 
 if TYPE_CHECKING:
@@ -29,9 +30,10 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
-    from .._conveniences import TransactionCall
-    from .._transaction import Action, Compare, Get, List, TransactionResult
-    from .._values import KeyValue, LeaseGrant, LeaseInfo, Page, StoreLimits
+    from leases._store._base import TransactionCall
+    from leases._store._transaction import Action, Compare, Get, List, TransactionResult
+    from leases._store._values import KeyValue, LeaseGrant, LeaseInfo, Page, StoreLimits
+
     from ..payload import MemoryPayloads
     from ._engine import Engine
     from ._faults import MemoryFaults

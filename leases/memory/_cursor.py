@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from leases._store._values import Batch
+
 from .._errors import Compacted, RevisionNotReached
-from .._values import Batch
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from .._values import Change
+    from leases._store._values import Change
+
     from ._keyspace import Keyspace
 
 _MOST = 1000  # changes in one batch, unless one revision has more

@@ -6,21 +6,23 @@ import operator
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from leases._store._lease_table import LeaseTable
+from leases._store._transaction import Delete, DeletePrefix, Get, List, Put, TransactionResult
+from leases._store._values import NO_LEASE, LeaseGrant, LeaseInfo
+
 from .._errors import LeaseExists, LeaseNotFound, StoreFull
-from .._transaction import Delete, DeletePrefix, Get, List, Put, TransactionResult
-from .._values import NO_LEASE, LeaseGrant, LeaseInfo
 from ._cursor import Cursor, Cursors
 from ._keyspace import Keyspace
-from ._lease_table import LeaseTable
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
     from random import Random
 
-    from .._transaction import Action, Answer, Compare
-    from .._values import KeyValue, Page
+    from leases._store._lease_table import Lease
+    from leases._store._transaction import Action, Answer, Compare
+    from leases._store._values import KeyValue, Page
+
     from ._keyspace import Retention
-    from ._lease_table import Lease
 
 _RELATIONS: dict[str, Callable[[Any, Any], bool]] = {
     "=": operator.eq,

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from lifecycle._struct import replace
+from leases._store._values import Changed, KeyValue, Page, Removed
+from lifecycle._util._struct import replace
 
 from .._errors import ArgumentRefused, Compacted, RevisionNotReached
-from .._values import Changed, KeyValue, Page, Removed
-from ._names import Names, bounds
-from ._past import Past
+from ._history import Past
+from ._key_index import Names, bounds
 
 if TYPE_CHECKING:
-    from .._values import Change
+    from leases._store._values import Change
 
 
 @attrs.frozen

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from .._values import StoreLimits
+    from leases._store._values import StoreLimits
+
     from ..payload import MemoryPayloads
     from ._keyspace import Retention
     from ._watch import MemoryWatch

@@ -6,7 +6,8 @@ from random import Random
 
 import attrs
 
-from .._values import StoreLimits
+from leases._store._values import StoreLimits
+
 from ._client import MemoryClient
 from ._faults import MemoryFaults, check_span
 from ._keyspace import Retention

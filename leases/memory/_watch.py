@@ -7,15 +7,16 @@ from typing import TYPE_CHECKING
 import trio
 
 from .._errors import ArgumentRefused, WatchLost
-from ._link import Call
+from ._network import Call
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from types import TracebackType
 
-    from .._values import Batch
+    from leases._store._values import Batch
+
     from ._cursor import Cursor
-    from ._link import Link
+    from ._network import Link
 
 
 class MemoryWatch:

@@ -23,18 +23,18 @@ if TYPE_CHECKING:
     from ._coordinated import PAYLOAD_KEYS, CoordinatedPayloads
     from ._memory import MEMORY_PAYLOAD_LIMITS, MemoryPayloads
     from ._open import open_payloads
-    from ._redis import REDIS_LIMITS, RedisPayloads
-    from ._redis_url import RedisUrl
+    from ._redis._store import REDIS_LIMITS, RedisPayloads
+    from ._redis._url import RedisUrl
     from ._store import InstantPayloads, Parts, PayloadStore, PayloadUsage
 else:
-    from lifecycle._lazy import lazily
+    from lifecycle._util._lazy import lazily
 
     _PLACES = {
         "_coordinated": "PAYLOAD_KEYS CoordinatedPayloads",
         "_memory": "MEMORY_PAYLOAD_LIMITS MemoryPayloads",
         "_open": "open_payloads",
-        "_redis": "REDIS_LIMITS RedisPayloads",
-        "_redis_url": "RedisUrl",
+        "_redis._store": "REDIS_LIMITS RedisPayloads",
+        "_redis._url": "RedisUrl",
         "_store": "InstantPayloads Parts PayloadStore PayloadUsage",
     }
 

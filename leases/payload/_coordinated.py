@@ -7,21 +7,23 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import attrs
 import trio
 
-from .._checks import check_lease_id
+from leases._store._keys import GIVEN, KeyRule, KeyTable
+from leases._store._transaction import Delete, Get, Put
+from leases._store._validation import check_lease_id
+from leases._store._values import KeyValue
+
 from .._errors import NewerFormat, OutcomeUnknown, RecordDamaged, StoreClosed, StoreSilent, ValueTooLarge
-from .._keys import GIVEN, KeyRule, KeyTable
-from .._transaction import Delete, Get, Put
-from .._values import KeyValue
 from ._frame import FORMAT, Unreadable, framed, unframed
-from ._parts import check_names, check_values, flat
 from ._store import PayloadUsage
+from ._validation import check_names, check_values, flat
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
-    from .._store import CoordinationStore
-    from .._transaction import Action, TransactionResult
-    from .._values import LeaseGrant, LeaseInfo, StoreLimits
+    from leases._store._protocol import CoordinationStore
+    from leases._store._transaction import Action, TransactionResult
+    from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
+
     from ._store import Parts
 
 PAYLOAD_KEYS: Final = KeyTable(

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from .._checks import check_binding, check_lease_id, check_lease_ids, check_prefix, check_ttl
+from leases._store._lease_table import LeaseTable
+from leases._store._validation import check_binding, check_lease_id, check_lease_ids, check_prefix, check_ttl
+from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
+
 from .._errors import LeaseExists, LeaseNotFound, PayloadsFull, StoreClosed
-from .._values import LeaseGrant, LeaseInfo, StoreLimits
-from ..memory._lease_table import LeaseTable
-from ._parts import check_name, check_names, kept
 from ._store import PayloadUsage
+from ._validation import check_name, check_names, kept
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

@@ -13,16 +13,16 @@ from .._open import EMBEDDED, open_store
 from ..memory import MemoryClient
 from ._coordinated import CoordinatedPayloads
 from ._memory import MEMORY_PAYLOAD_LIMITS, MemoryPayloads
-from ._redis import REDIS_LIMITS, RedisPayloads
-from ._redis_url import SCHEMES
+from ._redis._store import REDIS_LIMITS, RedisPayloads
+from ._redis._url import SCHEMES
 from ._store import PayloadStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
     from contextlib import AbstractAsyncContextManager
 
-    from .._store import CoordinationStore
-    from .._values import StoreLimits
+    from leases._store._protocol import CoordinationStore
+    from leases._store._values import StoreLimits
 
 
 @asynccontextmanager

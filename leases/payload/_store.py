@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 import attrs
 
-from .._store import LeaseStore
+from leases._store._protocol import LeaseStore
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

@@ -16,8 +16,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests._places import quick_place
-from tests.conformance import ROOT
+from tests._temp_dirs import quick_place
+from tools.conformance import ROOT
 
 LONGEST = 60.0
 """Seconds after which a program or a condition is given up."""

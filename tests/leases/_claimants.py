@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from leases import Claim, CoordinationStore, LeaseManager, WatchHub
-from leases._running import running as beside
 from leases.memory import MemoryClient
+from lifecycle._util._background import running as beside
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator

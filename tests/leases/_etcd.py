@@ -27,9 +27,9 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from tests._places import quick_place
+from tests._temp_dirs import quick_place
 
-from ._etcd_questions import EtcdFailed, Questions
+from ._etcd_queries import EtcdFailed, Questions
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

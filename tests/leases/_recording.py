@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Literal
 import attrs
 
 from leases import NO_LEASE, Delete, DeletePrefix, KeyNotInTable, Put
-from leases._keys import OWN
+from leases._store._keys import OWN
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -10,7 +10,7 @@ from importlib.metadata import packages_distributions
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.conformance import ROOT
+from tools.conformance import ROOT
 
 from ._snapshot import PACKAGES, syntax_nodes
 

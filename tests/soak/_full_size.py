@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from benchmarks._channels_cases import fleet, large_cases, sizes_of
-from benchmarks._channels_servers import servers
-from benchmarks._channels_tables import flow_lines, flows
-from benchmarks._channels_traffic import Crew
-from benchmarks._harness import interleave
+from benchmarks._common._harness import interleave
+from benchmarks.channels._cases import fleet, large_cases, sizes_of
+from benchmarks.channels._servers import servers
+from benchmarks.channels._tables import flow_lines, flows
+from benchmarks.channels._traffic import Crew
 
 
 def soak_full_size(say):

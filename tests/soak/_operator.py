@@ -17,9 +17,9 @@ import trio
 
 from actors.mq import Outgoing, channels, open_kv_client
 from actors.testing import eventually
-from tests.conformance import ROOT
 from tests.leases._etcd import EtcdServer
 from tests.leases.payload._redis import RedisServer, SentinelServer
+from tools.conformance import ROOT
 
 from . import _operator_service
 from ._operator_service import CONCURRENCY, LIMITS, SETTINGS, TTL, payload_of

@@ -21,7 +21,7 @@ from trio.testing import MockClock
 
 from actors.testing import run_virtual
 from actors.tubes import TubeClient, TubeJob, TubeTimedOut
-from actors.tubes._numbers import AHEAD
+from actors.tubes._datadir._ids import AHEAD
 from tests.soak._ledger import Ledger
 from tests.soak._tubes_books import Books
 from tests.soak._tubes_clients import TUBES, visit

@@ -23,13 +23,15 @@ import trio
 
 from actors import ActorCrashed, ActorStopped, System
 from actors.testing import FaultPlan, eventually, open_test_system
-from actors.tubes import TubeClient, _fence, _owner, _slot, _slots
-from actors.tubes._survey import survey
+from actors.tubes import TubeClient
+from actors.tubes._datadir import _fence
+from actors.tubes._offline._check import survey
+from actors.tubes._owner import _owner, _slot, _slots
 from lifecycle import FileData, LocalFiles, OpenFile
 from tests.actors.tubes.server._programs import children_of
 from tests.actors.tubes.server._servers import Served, serving
-from tests.conformance import ROOT
 from tests.soak._ledger import Ledger
+from tools.conformance import ROOT
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

@@ -16,7 +16,7 @@ from leases.memory import Operation
 from leases.memory._faults import Fault
 from tests.leases import _claimants
 from tests.leases._etcd import EtcdServer
-from tests.leases._etcd_questions import EtcdFailed
+from tests.leases._etcd_queries import EtcdFailed
 from tests.leases._proxy import TcpProxy, open_proxy
 from tests.soak._ledger import Outages
 

@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from leases import Compare, HeldClaim
-from leases._claim_attempt import Attempt
-from leases._registry import Registry
-from leases._registry_pace import Pace
+from leases._claims._attempt import Attempt
+from leases._keepalive._registry import Registry
+from leases._keepalive._timing import Pace
 from tests.soak._run import soak
 
 

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from actors.tubes._log_notes import Notes
-from actors.tubes._store import TubeStore
+from actors.tubes._jobs._store import TubeStore
+from actors.tubes._wal._buffer import Notes
 from tests.soak._tubes import soak_tubes
 
 if TYPE_CHECKING:
-    from actors.tubes._tube import Guest
+    from actors.tubes._jobs._tube import Guest
 
 SEED = 5
 

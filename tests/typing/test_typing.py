@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 import pytest
 
-from tests.conformance import ROOT
+from tools.conformance import ROOT
 
 HERE = Path(__file__).parent
 FILES = (

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from lifecycle._struct import Struct
+from lifecycle._util._struct import Struct
 
 
 class Put(Struct, frozen=True, gc=False, array_like=True, tag=True):

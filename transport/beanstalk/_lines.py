@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from lifecycle._struct import Struct
+from lifecycle._util._struct import Struct
 
 from ._commands import (
     Bury,

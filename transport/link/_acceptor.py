@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
+from transport._http._accept import AcceptPolicy
+
 from .._errors import AcceptFailed, ListenFailed
-from .._http_accept import AcceptPolicy
 from ._address import TcpAddress, UnixAddress, check_protection, encrypted, listen
 from ._errors import HandshakeFailed, HandshakeTimedOut
 

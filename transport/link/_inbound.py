@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, final
 
 from ..wire import BundleRefused, read_bundle
 from ..wire._bundle import BEAT, CREDIT, LAST, PIECE, item
+from ._flow_control import Window
+from ._heartbeat import RoundTrip
 from ._outbox import Lane
-from ._pulse import RoundTrip
-from ._window import Window
 
 if TYPE_CHECKING:
     from collections.abc import Callable

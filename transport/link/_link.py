@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
+from ._driver import Wire
 from ._errors import FrameTooLarge, LinkLost, OutboxFull, Why
-from ._fate import Fate
-from ._greeting import Greeting
+from ._handshake import Greeting
 from ._inbound import Inbound
 from ._outbox import Lane, Outbox, item_of
 from ._settings import LinkSettings
-from ._wire import Wire
+from ._state import Fate
 
 if TYPE_CHECKING:
     from collections.abc import Callable

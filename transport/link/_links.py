@@ -9,7 +9,7 @@ import trio
 from ._address import names_of
 from ._errors import Why
 from ._link import Link
-from ._seats import Seats
+from ._peer_table import Seats
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -6,6 +6,7 @@ a websocket. The format is in docs/wire.md.
 
 from __future__ import annotations
 
+from ._atoms import MOST_NAMES, NamesReceived, NamesSent
 from ._bundle import BUNDLE_VERSION, read_bundle
 from ._errors import (
     BundleRefused,
@@ -23,7 +24,6 @@ from ._errors import (
 )
 from ._frame import LONGEST_META, LONGEST_NAME, Buffer, Frame, Operation, Trace, read_frame
 from ._messages import Messages
-from ._names import MOST_NAMES, NamesReceived, NamesSent
 
 __all__ = [
     "BUNDLE_VERSION",

@@ -7,7 +7,7 @@ import struct
 from enum import IntEnum
 from typing import Final, TypeAlias
 
-from lifecycle._struct import Struct
+from lifecycle._util._struct import Struct
 
 from ._errors import FrameRefused, FrameUnfit, OperationUnknown
 

@@ -16,7 +16,7 @@ from cattrs import Converter
 from cattrs.fns import identity
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
-from ._shapes import Kind, Shapes, Unfit, arguments_of, class_of, field_kinds, members, origin_of, required
+from ._type_check import Kind, Shapes, Unfit, arguments_of, class_of, field_kinds, members, origin_of, required
 from ._union_tags import UntaggedResolver
 
 Writer: TypeAlias = Callable[[Any], Any]

@@ -7,19 +7,19 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, final
 
 import msgspec
 
+from ._atoms import HEAD, head_of
+from ._codec import Form, make_form, pack
 from ._errors import ClassNotAdded, ClassUnfit, ClassUnknown, MessageRefused, MessageUnfit
-from ._form import Form, make_form, pack
 from ._frame import LONGEST_NAME
 from ._hooks import explain
-from ._names import HEAD, head_of
-from ._shapes import Unfit, class_of
+from ._type_check import Unfit, class_of
 from ._union_tags import UntaggedResolver
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from ._atoms import NamesReceived, NamesSent
     from ._frame import Buffer
-    from ._names import NamesReceived, NamesSent
 
 M = TypeVar("M")
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any, final
 
-from ._shapes import Kind, Unfit, arguments_of, class_of, field_kinds, members, origin_of, sent_fields
+from ._type_check import Kind, Unfit, arguments_of, class_of, field_kinds, members, origin_of, sent_fields
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Set

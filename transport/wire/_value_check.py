@@ -16,7 +16,7 @@ from uuid import UUID
 
 import msgspec
 
-from ._shapes import Kind, arguments_of, class_of, field_kinds, has_init_logic, members, origin_of, sent_fields
+from ._type_check import Kind, arguments_of, class_of, field_kinds, has_init_logic, members, origin_of, sent_fields
 
 _LOSSLESS: Final = frozenset({types.NoneType, bool, int, float, str, bytes, date, timedelta, Decimal, UUID})
 

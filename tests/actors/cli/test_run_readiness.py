@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from actors import open_system
-from actors.cli._run_readiness import run_topology
+from actors.cli._commands._run_readiness import run_topology
 from lifecycle import ServiceLifecycle
 from tests.examples.programs import finish, start
 

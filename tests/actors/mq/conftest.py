@@ -27,7 +27,7 @@ def virtual_time(request: pytest.FixtureRequest) -> None:
 def never_suspended(monkeypatch: pytest.MonkeyPatch) -> None:
     """The managers of leases need not look for a suspended machine each second of virtual time, of which there are
     thousands. So a loss is announced in time only if they know when to wake."""
-    monkeypatch.setattr("leases._manager.KeepaliveSettings", partial(KeepaliveSettings, look_every=3600))
+    monkeypatch.setattr("leases._keepalive._manager.KeepaliveSettings", partial(KeepaliveSettings, look_every=3600))
 
 
 @pytest.fixture

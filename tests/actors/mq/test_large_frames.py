@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from actors.mq import open_kv_client
-from benchmarks import _channels_cases
-from benchmarks._channels_engines import Channel
-from benchmarks._channels_servers import servers
-from benchmarks._channels_tables import flow_lines, flows
-from benchmarks._channels_traffic import Crew
-from benchmarks._harness import CaseFailed, interleave
+from benchmarks._common._harness import CaseFailed, interleave
 from benchmarks._peers._flow import Job
+from benchmarks.channels import _cases
+from benchmarks.channels._engines import Channel
+from benchmarks.channels._servers import servers
+from benchmarks.channels._tables import flow_lines, flows
+from benchmarks.channels._traffic import Crew
 from leases import MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from benchmarks._channels_servers import Servers
+    from benchmarks.channels._servers import Servers
 
 CONSUMERS: Final = (1, 2, 4, 8)
 SMALL: Final = 256 * 1024
@@ -42,11 +42,11 @@ def running_servers() -> Iterator[Servers]:
 def test_throughput_is_recorded_for_each_number_of_consumers_as_bytes_and_as_arrays(
     running_servers: Servers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert (_channels_cases.FRAMES, _channels_cases.VIDEO) == (7 * 1024**2, 4_816_896)
-    monkeypatch.setattr(_channels_cases, "FRAMES", SMALL)
-    monkeypatch.setattr(_channels_cases, "VIDEO", SMALL)
+    assert (_cases.FRAMES, _cases.VIDEO) == (7 * 1024**2, 4_816_896)
+    monkeypatch.setattr(_cases, "FRAMES", SMALL)
+    monkeypatch.setattr(_cases, "VIDEO", SMALL)
     with Crew() as crew:
-        cases = _channels_cases.large_cases(running_servers, crew, quick=False, scale=0.125)
+        cases = _cases.large_cases(running_servers, crew, quick=False, scale=0.125)
         results = interleave(cases, 1)
     assert results.failed == {}
 
@@ -56,7 +56,7 @@ def test_throughput_is_recorded_for_each_number_of_consumers_as_bytes_and_as_arr
     for name, (sample,) in results.samples.items():  # each came, once, and every producer has put its part
         assert {key: sample.extra[key] for key in ("failed", "twice")} == {"failed": 0, "twice": 0}, name
 
-    recorded = flows(results, _channels_cases.sizes_of(list(results.samples)))
+    recorded = flows(results, _cases.sizes_of(list(results.samples)))
     assert set(recorded) == set(wanted)
     said = "\n".join(flow_lines(recorded))
     for name, flow in recorded.items():

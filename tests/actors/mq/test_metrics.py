@@ -14,8 +14,8 @@ from actors.mq._metrics import EVENTS, METRICS
 from actors.mq._payload import pack
 from leases import MemoryPayloads, MemoryStore
 from lifecycle import MetricsUnavailable
-from lifecycle._metrics_names import MOST_NAMES, REST
-from tests._series import Numbers, numbers_of
+from lifecycle._metrics._label_limit import MOST_NAMES, REST
+from tests._prometheus import Numbers, numbers_of
 
 if TYPE_CHECKING:
     import trio.testing

@@ -25,7 +25,7 @@ from actors.mq._records import (
     read,
 )
 from leases import KeyValue, NewerFormat, RecordDamaged
-from tests.conformance import ROOT
+from tools.conformance import ROOT
 
 FORMATS = ROOT / "tests" / "formats" / "channels-1"
 

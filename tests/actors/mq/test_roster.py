@@ -12,7 +12,7 @@ from actors.mq._keys import ChannelKeys
 from actors.mq._records import Role, Sub, encode_json
 from actors.mq._roster import Roster, SubChannel
 from leases import NewerFormat, RecordDamaged
-from tests.leases._playing import Played, played
+from tests.leases._simulated_processes import Played, played
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

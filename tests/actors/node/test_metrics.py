@@ -8,7 +8,7 @@ import trio
 from prometheus_client import generate_latest
 
 from actors.node import NodeMetrics
-from tests._series import Numbers, numbers_of
+from tests._prometheus import Numbers, numbers_of
 
 from ._pair import Ask, Recorder, Slowly, open_pair
 

@@ -8,10 +8,10 @@ import sys
 import msgspec
 import pytest
 
-from actors.node._failures import heard, pack, read_told, told
-from actors.node._released_names import RENAMED
-from actors.node._wire_names import resolve, type_name, wire_name
-from tests.conformance import ROOT
+from actors.node._remoting._error_codec import heard, pack, read_told, told
+from actors.node._remoting._released_names import RENAMED
+from actors.node._remoting._wire_names import resolve, type_name, wire_name
+from tools.conformance import ROOT
 
 from ._released_inventory import definitions, inventory
 

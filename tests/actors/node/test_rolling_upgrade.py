@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance import ROOT
+from tools.conformance import ROOT
 
 RELEASE = "859bd7e"
 PEER = [sys.executable, "-P", str(Path(__file__).with_name("_upgrade_peer.py"))]

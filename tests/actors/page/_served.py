@@ -12,7 +12,7 @@ import attrs
 
 from actors import Child, System, one_for_one, open_system
 from actors.page import GetAddress, LivePage, PageSettings, PageSources
-from tests.transport._client import Reply, talk
+from tests.transport.http._client import Reply, talk
 from transport import HttpPage
 
 TOKEN = "a-token-that-is-long-enough"

@@ -11,8 +11,8 @@ import pytest
 
 from actors import Child, one_for_one
 from actors.page import PageSettings, _sampler
-from benchmarks._browser import NoBrowser, Tab, browser, open_tab
-from tests._places import quick_place
+from benchmarks.page._browser import NoBrowser, Tab, browser, open_tab
+from tests._temp_dirs import quick_place
 
 from .._systems import Doer, Note, Recorder, busy
 from .._trees import raises, spawns

@@ -5,13 +5,13 @@ from __future__ import annotations
 import trio
 
 from actors import System
-from actors.page._archive import EVERY, KEPT, Archive
-from actors.page._index import Index
+from actors.page._actor_history import EVERY, KEPT, Archive
 from actors.page._sampler import PIECE, Sampler
+from actors.page._tree_index import Index
 
 from .._systems import Doer, Note, Recorder
 from .._trees import settled, spawns
-from ._looks import plant
+from ._sample_tree import plant
 
 
 async def test_the_tree_is_that_of_the_dump(actor_system: System) -> None:
@@ -117,7 +117,7 @@ async def test_an_archive_forgets_who_has_gone_and_gives_the_seat_to_another(act
 
 
 async def test_sampling_yields_whenever_its_time_slice_has_expired(actor_system: System, monkeypatch) -> None:
-    monkeypatch.setattr("actors.page._index.SLICE", -1.0)  # Always expired, so no timing is involved.
+    monkeypatch.setattr("actors.page._tree_index.SLICE", -1.0)  # Always expired, so no timing is involved.
     await plant(actor_system, *[PIECE] * 8)
     sampler, turns = Sampler(actor_system), 0
 

@@ -10,7 +10,7 @@ from lifecycle import Budget
 
 from .._systems import Break, Doer, Note, Recorder, busy, supervised
 from .._trees import settled, sleeps
-from ._looks import Screen, Wish, plant
+from ._sample_tree import Screen, Wish, plant
 
 
 async def test_the_first_message_has_the_lines_and_the_next_ones_what_has_changed(actor_system: System) -> None:

@@ -21,7 +21,7 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from tests._places import quick_place
+from tests._temp_dirs import quick_place
 
 from .._etcd import READY, _bound_to_this_process, _end, free_port
 

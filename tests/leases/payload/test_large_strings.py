@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leases.payload._redis_record import PartAssembler, Written
+from leases.payload._redis._record import PartAssembler, Written
 
 LARGE = 32 * 1024
 

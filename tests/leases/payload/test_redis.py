@@ -32,8 +32,8 @@ from leases import (
     StoreFull,
     StoreUnavailable,
 )
-from leases._running import running
 from leases.payload import REDIS_LIMITS
+from lifecycle._util._background import running
 
 from .._certificates import Certificates
 from .._etcd import free_port

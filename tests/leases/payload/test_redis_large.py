@@ -14,7 +14,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors.testing import eventually
 from leases import LeaseNotFound, PermissionRefused, RecordDamaged, RedisPayloads, StoreFull, StoreUnavailable
-from leases._running import running
+from lifecycle._util._background import running
 
 from ._redis import RedisServer
 

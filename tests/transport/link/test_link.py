@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from actors.testing import eventually
-from tests.transport.link._ends import End, Raw, identity, linked
+from tests.transport.link._link_pair import End, Raw, identity, linked
 from transport.link import ConnectFailed, FrameTooLarge, Lane, Link, LinkLost, LinkSettings, OutboxFull, Why
 from transport.wire import Frame, Operation, read_frame
 

@@ -15,7 +15,7 @@ import trio
 import trustme
 
 from actors.testing import eventually
-from tests.transport.link._ends import identity
+from tests.transport.link._link_pair import identity
 from transport import ListenFailed
 from transport.link import (
     Acceptor,

@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from transport.link import AlreadyLinked, Identity, LinkSettings, LinkSettingsInvalid, Peer, Redial, StaleIncarnation
+from transport.link._flow_control import Window
+from transport.link._heartbeat import RoundTrip, Watchdog
 from transport.link._outbox import COST, Outbox, item_of
-from transport.link._pulse import RoundTrip, Watchdog
-from transport.link._seats import Seats
-from transport.link._window import Window
+from transport.link._peer_table import Seats
 from transport.wire import BundleRefused, Frame, FrameUnfit, Operation, read_bundle, read_frame
 from transport.wire._bundle import LAST, PIECE
 

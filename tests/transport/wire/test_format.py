@@ -6,7 +6,7 @@ import math
 
 import attrs
 
-from tests.conformance import ROOT
+from tools.conformance import ROOT
 from transport.wire import (
     BUNDLE_VERSION,
     Frame,

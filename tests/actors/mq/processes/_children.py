@@ -30,7 +30,12 @@ if TYPE_CHECKING:
     from tests.leases.payload._redis import RedisServer
 
 # Forked from a process that has imported everything, once for all: a start takes some milliseconds, and not a second.
-_LATE = ["anyio._backends._trio", "leases.etcd._etcd3py_session", "leases.payload._redis_link", "actors._supervised"]
+_LATE = [
+    "anyio._backends._trio",
+    "leases.etcd._etcd3py_session",
+    "leases.payload._redis._pool",
+    "actors._supervision._handle",
+]
 _context = multiprocessing.get_context("forkserver")
 _context.set_forkserver_preload([main.__module__, *_LATE])
 

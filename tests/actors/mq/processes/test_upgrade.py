@@ -14,7 +14,7 @@ import trio
 
 from actors.mq import DeliveryOver
 from actors.testing import eventually
-from tests.conformance import ROOT
+from tools.conformance import ROOT
 
 from . import _released_member
 from ._released_member import TTL, number_of, outgoing

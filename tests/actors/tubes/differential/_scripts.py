@@ -7,8 +7,8 @@ import re
 import attrs
 from hypothesis import strategies as st
 
+from ._conversations import NO_JOB, Finish, Leave, Rest, Say, Step
 from ._differences import differs
-from ._talk import NO_JOB, Finish, Leave, Rest, Say, Step
 
 Words = st.SearchStrategy[bytes]
 Commands = st.SearchStrategy[tuple[bytes, ...]]

@@ -11,16 +11,16 @@ from hypothesis import given, reject
 from actors.testing import open_test_system
 from tests.actors.tubes._oracle import Beanstalkd, require_beanstalkd
 
-from ._converse import MOST_TRIES, TooSlow, converse
+from ._compare import MOST_TRIES, TooSlow, converse
+from ._conversations import listen_to_all
 from ._examples import examples
 from ._scripts import meetings, streams
 from ._servers import listening
-from ._talk import listen_to_all
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from ._talk import Step
+    from ._conversations import Step
 
 
 @pytest.fixture(autouse=True, scope="module")

@@ -11,9 +11,9 @@ from actors.testing import eventually
 from actors.tubes import TubeClient
 from tests.actors.tubes._oracle import split_replies
 
+from ._conversations import say_all
 from ._differences import LINES, REPLIES, Line, differs
 from ._servers import running
-from ._talk import say_all
 
 if TYPE_CHECKING:
     from pathlib import Path

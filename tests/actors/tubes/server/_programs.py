@@ -16,8 +16,8 @@ import trio
 
 from actors.testing import eventually
 from actors.tubes import TubeClient
-from tests.conformance import ROOT
 from tests.examples.programs import environment
+from tools.conformance import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -9,9 +9,9 @@ import trio
 from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
 from actors.tubes import Connect, Drain, TubeClient, TubeServer, TubeSettings
-from actors.tubes._frontend import Frontend
-from actors.tubes._owner import Owner
-from actors.tubes._session import Session
+from actors.tubes._frontend._frontend import Frontend
+from actors.tubes._frontend._session import Session
+from actors.tubes._owner._owner import Owner
 from tests.actors.tubes._invariants import check
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from actors import Ref, System
     from actors.testing import FaultPlan
-    from actors.tubes._lobby import Lobby
+    from actors.tubes._frontend._server_state import Lobby
 
 
 @final

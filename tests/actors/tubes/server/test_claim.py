@@ -12,8 +12,8 @@ import trio
 
 from actors.testing import eventually, open_test_system
 from actors.tubes import TubeClient, TubeDisconnected, TubeJob, TubeSettings, TubeSettingsInvalid, claim_slots
-from actors.tubes._claim import _hold
-from actors.tubes._fence import Fence
+from actors.tubes._datadir._claim import _hold
+from actors.tubes._datadir._fence import Fence
 from leases import ClaimLost, MemoryStore, open_leases
 
 from ._programs import LONGEST, children_of, running

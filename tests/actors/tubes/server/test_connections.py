@@ -13,7 +13,7 @@ from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_task
 
 from actors.testing import eventually, simulated
 from actors.tubes import Connect, GetAddresses, TubeClient, TubeDisconnected, TubeJob, TubeJobTooBig, TubeNotFound
-from actors.tubes._wire import Hangups, SocketWire
+from actors.tubes._frontend._connection import Hangups, SocketWire
 
 from ._servers import outcome, serving, waiting
 

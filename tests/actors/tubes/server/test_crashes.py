@@ -11,7 +11,7 @@ from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_task
 
 from actors.testing import FaultPlan, eventually, simulated
 from actors.tubes import Connect, TubeDisconnected, TubeJob, TubeNotFound, TubeTimedOut
-from actors.tubes._messages import Claim, FindBest, Stand, StopUsing, Withdraw, Work
+from actors.tubes._owner._messages import Claim, FindBest, Stand, StopUsing, Withdraw, Work
 from transport.beanstalk import Put, Use, Watch
 
 from ._servers import outcome, serving, waiting

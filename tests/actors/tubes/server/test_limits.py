@@ -23,7 +23,7 @@ from actors.tubes import (
     TubeSettings,
     TubeSettingsInvalid,
 )
-from actors.tubes._session import Session
+from actors.tubes._frontend._session import Session
 from lifecycle import LocalFiles
 
 from ._programs import running

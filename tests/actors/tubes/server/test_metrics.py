@@ -11,8 +11,8 @@ from prometheus_client import generate_latest
 from actors import ActorError
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeClient, TubeMetrics, TubeServer, TubeSettingsInvalid, _metrics
-from lifecycle._metrics_names import REST
-from tests._series import Numbers, numbers_of
+from lifecycle._metrics._label_limit import REST
+from tests._prometheus import Numbers, numbers_of
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from actors.cli._tubes import _settings, parser
-from actors.cli._tubes_server import _run
+from actors.cli._commands._tubes import _settings, parser
+from actors.cli._commands._tubes_server import _run
 from actors.testing import eventually
 from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig, TubeServer, TubeSettings
 
@@ -165,7 +165,7 @@ async def test_a_failed_final_fsync_is_reported(tmp_path, monkeypatch, capsys):
     async def put_then_stop():
         async with await TubeClient.connect("{}:{}".format(*listener.getsockname())) as client:
             await client.put(b"")
-        monkeypatch.setattr("actors.tubes._log.sync_file", broken)
+        monkeypatch.setattr("actors.tubes._wal._log.sync_file", broken)
         yield SIGTERM
 
     settings, signals = TubeSettings(directory=tmp_path, sync="never"), put_then_stop()

@@ -10,7 +10,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors.tubes import TubeDeadlineSoon, TubeJob, TubeNotFound, TubeTimedOut
-from actors.tubes._wire import StreamWire
+from actors.tubes._frontend._connection import StreamWire
 
 from ._servers import outcome, waiting
 

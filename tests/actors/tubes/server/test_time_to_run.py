@@ -10,8 +10,8 @@ import trio
 
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeClient, TubeServer, TubeTimedOut
-from actors.tubes._log import SlotLog
-from actors.tubes._wire import StreamWire
+from actors.tubes._frontend._connection import StreamWire
+from actors.tubes._wal._log import SlotLog
 
 from ._servers import outcome, serving, waiting
 

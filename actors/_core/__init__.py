@@ -1,0 +1,1 @@
+"""Actors, references, message dispatch and the actor system."""

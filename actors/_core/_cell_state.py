@@ -1,0 +1,80 @@
+"""The state machine of a `Cell`: its states, and the transitions between them.
+
+An actor runs as a series of incarnations in one task. `Cell.state` is where that task is:
+
+    starting --> running --> stopping --> ended
+      ^  |         |            ^
+      |  v         |            |        (starting --> stopping is possible too)
+    restarting <---+            |
+         +----------------------+
+
+Other tasks never interrupt it directly. They record a request, and the actor's task acts on it at its next checkpoint.
+A request can arrive in any state, so each independent concern has a small state variable of its own:
+
+| Variable      | Question                                          | Changed by                               |
+|---------------|---------------------------------------------------|------------------------------------------|
+| `state`       | Where is the actor's task?                        | `enter`                                  |
+| `instance`    | Does the instance need a hook call when it stops? | `ready`, `end_inbox`, `discard_instance` |
+| `ending`      | How was it asked to stop: drain, stop or kill?    | `end`, `reopen`                          |
+| `stop_origin` | Who asked?                                        | `end`, `reopen`                          |
+| `supervision` | Has the supervisor dealt with this incarnation?   | `halt`, the supervisor, `_runner`         |
+| `verdict`     | While *restarting*: what happens next?            | `decide`, `_runner`                       |
+| `signal`      | Why must the message loop return?                 | any request; reset by `_runner`           |
+| `shortfall`   | What must the shutdown report hold against it?    | `cleanup_timed_out`, `drain_failed`      |
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+State = Literal["starting", "running", "restarting", "stopping", "ended"]
+
+TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
+    # The factory and `started` run. A failed restart goes back to the supervisor; a failed first start is final.
+    "starting": ("running", "restarting", "stopping"),
+    # Messages are processed, also during a drain.
+    "running": ("restarting", "stopping"),
+    # No incarnation runs, and the mailbox is kept. Entered again for each step of a group restart.
+    "restarting": ("restarting", "starting", "stopping"),
+    # The mailbox is closed. Children stop, then the `stopping` hook runs.
+    "stopping": ("ended",),
+    # `Cell.exit` is set.
+    "ended": (),
+}
+
+InstanceState = Literal[
+    "never_started",  # -> started. A failure is raised in the spawner, not reported to the supervisor.
+    "started",  # -> inbox_ended, discarded. It gets one call of `restarting` or `stopping`.
+    "inbox_ended",  # -> discarded, or started if resumed. Like started, but it has read its inbox to the end.
+    "discarded",  # -> started. The previous instance is gone, and the next has not started.
+]
+
+StopOrigin = Literal[
+    "self",  # -> external, or None on restart. `context.stop()` or `context.drain()`; a permanent child restarts.
+    "external",  # Final. The actor restarts only to finish a drain.
+]
+
+SupervisionState = Literal[
+    "undecided",  # -> halting, decided. If the actor stops with a failure now, the report is unhealthy.
+    "halting",  # -> decided, or undecided if a stop intervenes. The supervisor ends this incarnation to restart it.
+    "decided",  # -> halting, or undecided with the next incarnation. The supervisor has handled the exit.
+]
+
+Verdict = Literal[
+    "clear",  # Discard the instance, then wait for the next verdict.
+    "restart",
+    "resume",  # Continue with the same instance.
+    "forget",  # The supervisor removes the child.
+    "end",  # Stop waiting for the supervisor: the actor or the supervisor was asked to stop.
+]
+
+LoopSignal = Literal[
+    "needs_scope",  # The next handler is async. Reenter the loop inside a cancel scope, which idle actors do not have.
+    "abandoned",  # The scope was cancelled because the asker left. Reenter the loop with a new one.
+    "leave",  # End the incarnation before the next message.
+]
+
+Shortfall = Literal[
+    "cleanup_timed_out",  # -> messages_left
+    "messages_left",  # Final. A drain discarded accepted messages.
+]

@@ -1,0 +1,391 @@
+"""The one task of an actor, from its first start to its end.
+
+A *life* begins with a fresh body from the factory and ends when the body does. Between lives the actor waits for the
+word of its supervisor; without one, the first life is the only one. Nothing but `Cancelled` and what is no `Exception`
+leaves the task: failures go to the supervisor or to the parent.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import trio
+from trio.lowlevel import current_task
+
+from actors._errors import EndedBeforeReady, NoReply
+from actors._mailbox._queue import NO_HANDLERS, uncharge
+from actors._telemetry._tracing import clear_trace_context
+
+from ._current import CURRENT
+from ._message import Exit
+
+if TYPE_CHECKING:
+    from actors._supervision._supervisor import Supervisor
+    from lifecycle import Outcome, StopMode
+
+    from ._actor import Actor
+    from ._cell import Cell
+    from ._cell_state import Verdict
+
+EXITS = {"drain": Exit("drained"), "stop": Exit("stopped"), "kill": Exit("killed")}
+FINISHED = Exit("finished")
+
+
+async def run(cell: Cell) -> None:
+    """The actor's task."""
+    cell.task = task = current_task()
+    cell.vars = task.context
+    CURRENT.set(cell)
+    clear_trace_context()
+    exit_ = EXITS["kill"]
+    cut = True
+    try:
+        try:
+            exit_ = await _lives(cell)
+        finally:
+            exit_ = await _finish(cell, exit_)  # noqa: ASYNC102 (what must await in it is shielded)
+        cut = False
+    finally:
+        _ended(cell, exit_, cut)
+
+
+async def _lives(cell: Cell) -> Exit:
+    fresh = True
+    while True:
+        exit_ = await _life(cell, fresh)
+        supervisor = cell.supervisor
+        if supervisor is None or not cell.is_ready:
+            return exit_
+        if cell.stop_requested:
+            verdict, exit_ = await _while_draining(cell, supervisor, exit_)
+        else:
+            verdict, exit_ = await _between(cell, supervisor, exit_)
+        if verdict == "end":
+            return exit_
+        fresh = verdict == "restart"
+        del exit_  # its traceback refers to the crashed instance
+
+
+def begin(cell: Cell) -> None:
+    """Make what a fresh life starts with: the object of a class actor. Sync; raises what the factory raises."""
+    cell.generation += 1
+    cell.body.begin(cell)
+
+
+async def _life(cell: Cell, fresh: bool) -> Exit:
+    """Run the body until it ends. Returns how; raises only what must leave the task."""
+    if cell.supervision == "decided":
+        cell.supervision = "undecided"
+    if cell.state == "restarting":
+        cell.enter("starting")
+    needs_scope = False
+    try:
+        if fresh and cell.target is None:  # otherwise the spawner has created the instance
+            cell.failures = None
+            begin(cell)
+            if cell.system.census is not None:
+                cell.system.census.begun(cell)
+        elif not fresh and cell.target is not None:
+            cell.bind(cell.target)  # resumed: the crash has switched inline dispatch off
+        while True:
+            cell.reset_signal()
+            if not needs_scope and not cell.body.may_await_at_once(cell, fresh):
+                if cell.ending != "kill":
+                    await cell.body.run(cell, fresh)
+                needs_scope = cell.signal == "needs_scope"
+                if not needs_scope:
+                    return _returned(cell)
+                fresh = False
+                continue
+            with trio.CancelScope() as cell.scope:
+                if cell.ending != "kill" and not cell.failures:
+                    try:
+                        await cell.body.run(cell, fresh)
+                    except (trio.Cancelled, BaseExceptionGroup) as raised:
+                        cell.system.count_interrupted_(cell, raised)
+                        raise
+                    return _returned(cell)
+            cell.raise_fault()
+            if cell.failures:
+                return cell.fell()
+            if cell.ending == "kill" or cell.signal != "abandoned":  # told to end, or halted by force
+                cell.drop_in_hand(cell.cause if cell.halting and cell.ending is None else None)
+                return _returned(cell)
+            fresh = False
+            if cell.in_hand is not None:  # its asker has gone
+                cell.skip(cell.in_hand)
+                cell.in_hand = None
+    except Exception as exc:
+        return cell.crashed(exc)
+    except BaseExceptionGroup as group:
+        failures, rest = group.split(Exception)
+        if failures is not None:
+            cell.crashed(failures)
+        assert rest is not None, "a group without anything else is an Exception"
+        raise rest from None
+    finally:
+        cell.scope = None
+        if cell.fault is not None:  # an inline handler raised, and the loop was cancelled before it saw that
+            fault, cell.fault = cell.fault, None
+            cell.crashed(fault)
+
+
+def _returned(cell: Cell) -> Exit:
+    """The body has returned, or was cancelled without a failure."""
+    item, cell.in_hand = cell.in_hand, None
+    if item is not None:  # a function actor left its loop in the middle of a message
+        cell.handled += 1
+        uncharge(item)
+        message, _, ask = item
+        if ask is not None:
+            ask.fail(NoReply(cell.path, message))
+    if cell.failures:
+        return cell.fell()
+    if cell.ending is not None:
+        return EXITS[cell.ending]
+    if cell.halting:
+        return EXITS["stop"]
+    if not cell.has_instance:
+        raise EndedBeforeReady(cell.path)
+    return FINISHED
+
+
+async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
+    """The life is over. Wait for the supervisor's word, and clear the old life away where a new one follows."""
+    if not supervisor.may_resume(cell, exit_):
+        exit_ = await _end_old_children(cell, exit_)
+    supervisor_knows = cell.halting
+    reported = 0
+    while not cell.stop_requested and not supervisor.is_draining_:
+        reported = len(cell.failures or ())
+        verdict = _halted(cell)
+        if verdict is None:
+            cell.enter("restarting")
+            cell.verdict = None
+            if not supervisor_knows:
+                supervisor_knows = True
+                supervisor.child_down(cell, exit_)
+            verdict = await cell.wait_verdict()
+        if verdict == "forget":
+            return "end", exit_
+        if verdict == "end" or (cell.stop_requested and not cell.is_draining):
+            break
+        if verdict == "resume":
+            cell.failures = (cell.failures or [])[reported:]
+            return "resume", exit_
+        exit_ = await _clear(cell, exit_)
+        if cell.ending is not None:
+            break
+        if verdict == "restart" and not cell.halting:
+            return "restart", exit_
+    if await _must_restart_to_drain(cell, exit_):
+        return await _restart_to_drain(cell, supervisor, exit_)
+    if cell.ending is None or cell.supervision != "decided":
+        return "end", exit_  # a failure that nobody has decided about stays what it is
+    cell.failures = (cell.failures or [])[reported:]
+    return "end", EXITS[cell.ending]
+
+
+def _halted(cell: Cell) -> Verdict | None:
+    """Whether the supervisor itself has ended the life, in order to restart the child with others."""
+    if not cell.halting:
+        return None
+    cell.supervision = "decided"
+    cell.enter("restarting")
+    cell.verdict = "clear"
+    return "clear"
+
+
+async def _while_draining(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
+    """Decide what follows an incarnation that ended after a request to stop."""
+    if not cell.is_draining or (cell.instance == "inbox_ended" and not cell.backlog()):
+        return "end", exit_  # a restart could only hide a failure of the final cleanup
+    if exit_.failed or (cell.halting and cell.backlog()):
+        _detach(cell, exit_)
+        return await _restart_to_drain(cell, supervisor, exit_)
+    return "end", exit_
+
+
+def _detach(cell: Cell, exit_: Exit) -> None:
+    """Stop waiting for the supervisor, which processes no messages during a shutdown."""
+    if cell.halting:
+        cell.supervision = "decided" if cell.is_restart_decided or not exit_.failed else "undecided"
+    cell.enter("restarting")
+    cell.verdict = "end"
+    cell.box.inline = NO_HANDLERS
+    cell.changed()
+
+
+async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
+    """Return whether an actor that is down has work left. Waits as long as draining siblings may still send some."""
+    _detach(cell, exit_)
+    while not cell.stop_requested or cell.is_draining:
+        if cell.backlog() or cell.links.restart_waiters or (cell.box.waiting and not cell.box.has_space):
+            return True
+        if cell.stop_requested:
+            break
+        await cell.box.park()
+    return False
+
+
+async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
+    """Restart or resume the actor without its siblings, if the strategy and the shutdown deadline allow it."""
+    if cell.supervision != "decided":
+        verdict = supervisor.while_draining(cell, exit_)
+        if verdict == "resume":
+            cell.failures = None
+        if verdict != "restart":
+            return verdict, exit_
+    exit_ = await _end_old_children(cell, exit_)
+    while not _drain_overruled(cell):
+        if cell.links.restart_at >= cell.group.deadline.work:
+            return "end", exit_
+        with trio.CancelScope() as cell.scope:  # cancelled by every new request to stop
+            await supervisor.wait_to_restart_(cell)
+            break
+    cell.scope = None
+    if not _drain_overruled(cell):
+        exit_ = await _clear(cell, exit_)
+    if cell.ending is not None and _drain_overruled(cell):
+        cell.failures = None
+        return "end", EXITS[cell.ending]
+    return "restart", exit_
+
+
+def _drain_overruled(cell: Cell) -> bool:
+    return cell.stop_requested and cell.ending != "drain"
+
+
+def _check_drained(cell: Cell, exit_: Exit) -> Exit:
+    """Report the messages that a drain is about to discard. Return the exit, which is then not *drained*."""
+    draining = cell.ending == "drain" or (
+        cell.ending is None and cell.supervisor is not None and cell.supervisor.is_draining_
+    )
+    if draining and cell.is_ready and not cell.body.interrupt_on_stop and (unprocessed := cell.backlog()):
+        if exit_.kind != "killed":
+            cell.drain_failed(unprocessed)
+        if exit_.kind == "drained":
+            return EXITS["stop"]
+    return exit_
+
+
+async def _end_old_children(cell: Cell, exit_: Exit) -> Exit:
+    """Nothing of a life that has ended runs on beside the next one."""
+    if cell.own is not None:
+        await _end_children(cell, "kill")
+        cell.group.absorb(cell.own)
+        cell.own = None
+    return cell.exit_with_failures(exit_)
+
+
+async def _clear(cell: Cell, exit_: Exit) -> Exit:
+    """Clear the life that is over away, once, for one that is to follow."""
+    exit_ = await _end_old_children(cell, exit_)
+    cell.failures = None
+    cell.reopen()
+    made = cell.made
+    cause = cell.cause if exit_.cause is None else exit_.cause
+    if cell.linked is not None:
+        cell.linked.end_life(Exit("failed", cause))
+    if made is not None and cell.has_instance:
+        await _hook(cell, made, "restarting", cause)
+    cell.discard_instance()
+    return exit_
+
+
+async def _finish(cell: Cell, exit_: Exit) -> Exit:
+    """What follows the last life, also when the task is being cancelled: children, then the actor's own clean-up."""
+    cell.enter("stopping")
+    exit_ = _check_drained(cell, exit_)
+    cell.close_box()
+    cell.drop_in_hand()
+    cell.box.flush("stopped")
+    if cell.linked is not None:
+        cell.linked.give_up_stash()
+        cell.linked.end_timers()
+    try:
+        if cell.own is not None:
+            violent = exit_.kind in ("failed", "killed")
+            await _end_children(cell, cell.ending or ("kill" if violent else "stop"))
+    finally:
+        exit_ = cell.exit_with_failures(exit_)
+        made = cell.made
+        if made is not None and cell.has_instance:
+            failure = await _hook(cell, made, "stopping", exit_)  # noqa: ASYNC102 (shielded in there)
+            if failure is not None:
+                cell.failures = [*(cell.failures or ()), failure]
+                cell.supervision = "undecided"  # the supervisor has only decided about an earlier failure
+    return exit_
+
+
+async def _end_children(cell: Cell, mode: StopMode) -> None:
+    """End what is below the actor and wait for it: a parent does not end before its children."""
+    own = cell.own
+    assert own is not None
+    try:
+        await cell.body.end_children(cell, own, mode)
+        await own.wait_over()
+    except BaseException:
+        own.close("kill")
+        with trio.CancelScope(shield=True):
+            await own.wait_over()
+        raise
+
+
+async def _hook(cell: Cell, made: Actor[Any], name: str, argument: object) -> Exception | None:
+    """Call a hook of the actor's object, shielded. Returns what it raised."""
+    if name not in made.hooks_:
+        return None
+    try:
+        with cell.system.cleanup() as scope:
+            try:
+                await getattr(made, name)(argument)
+            except (trio.Cancelled, BaseExceptionGroup) as raised:
+                cell.system.count_interrupted_(cell, raised)
+                raise
+    except Exception as exc:
+        cell.system.count_crash(cell, exc)
+        return exc
+    if scope.cancelled_caught:
+        cell.cleanup_timed_out(name)
+    return None
+
+
+def _ended(cell: Cell, exit_: Exit, cut: bool) -> None:
+    """Sync and last: nobody is told of the end before all of it is true."""
+    exit_ = cell.exit_with_failures(exit_)
+    if exit_.failed and cell.supervisor is not None and cell.is_ready and not cell.is_awaited:
+        cell.system.failed_unseen(cell, exit_)
+    cell.exit = exit_
+    cell.enter("ended")
+    cell.target = cell.cause = None
+    cell.node.forget(cell)
+    if cell.system.census is not None:
+        cell.system.census.ended(cell)
+    if cell.linked is not None:
+        cell.linked.ended(exit_)
+    if cell.supervisor is not None:
+        cell.supervisor.child_gone(cell)
+    elif cell.failures and cell.is_ready:
+        cell.node.child_failed(cell.failures)
+    cancelled = cut or cell.shortfall == "cleanup_timed_out" or exit_.kind == "killed"
+    late = cancelled and cell.group.deadline.is_past_work(trio.current_time())
+    if not late and cell.system.group.stop_requested:
+        late = trio.current_time() > cell.system.deadline.end  # a blocking call delays the cancellation too
+    outcome = _outcome(cell, exit_, late)
+    cell.group.settle(cell, outcome, timed_out=late and outcome == "aborted", own=cell.own, end=exit_.kind)
+    cell.changed()
+
+
+def _outcome(cell: Cell, exit_: Exit, late: bool) -> Outcome:
+    if exit_.failed and cell.is_ready:
+        if cell.supervisor is None:
+            # Below an actor it is this that has failed, and its supervisor, if it has one, that decides.
+            return "panicked" if cell.node.cell is None else "completed"
+        # Nobody decides about a failure at the end.
+        return "completed" if cell.supervision == "decided" and cell.shortfall != "messages_left" else "failed"
+    if cell.shortfall == "messages_left":
+        return "failed"
+    if late or cell.shortfall == "cleanup_timed_out":
+        return "aborted"
+    return "cancelled" if exit_.kind == "killed" else "completed"

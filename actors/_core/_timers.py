@@ -1,0 +1,197 @@
+"""Timers: one task and one heap for all timers of a system."""
+
+from __future__ import annotations
+
+from itertools import chain
+from math import inf
+from typing import TYPE_CHECKING, Any, Literal, final
+
+import trio
+from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
+
+from actors._errors import ActorStopped, TimerInvalid, TooManyTimers
+from actors._mailbox._queue import TimerEnvelope, timer_of
+
+from ._timer_queue import TimerQueue, check_delay, check_period, fixed_rate
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from actors._mailbox._queue import Parked
+
+    from ._cell import Cell
+    from ._timer_queue import TimerEntry
+
+LIMIT = 10_000
+"""Timers that one actor may have at a time."""
+
+Mode = Literal["fixed_delay", "fixed_rate"]
+
+
+@final
+class Timer:
+    """A message that an actor will be sent, once or again and again. It ends with its actor, or by `cancel`."""
+
+    __slots__ = (
+        "_blocked", "_cell", "_entry", "_first", "_message", "_mode", "_number", "_period", "_timers", "_to", "missed",
+    )  # fmt: skip
+
+    def __init__(self, timers: Timers, cell: Cell, to: Cell, message: Any, period: float | None, mode: Mode) -> None:
+        self._timers = timers
+        self._cell = cell
+        self._message = message
+        self._period = period
+        self._mode: Mode = mode
+        self._number = 0
+        self._first = 0.0
+        self._entry: TimerEntry[Callable[[], None]] | None = None
+        self._to = to
+        self._blocked: Parked | None = None
+        """The tick that waits for mailbox space."""
+        self.missed: int = 0
+        """Ticks of a periodic timer that were left out: the one before was still unread, or time had run past them."""
+
+    def __repr__(self) -> str:
+        return f"<Timer {type(self._message).__qualname__} to {self._to.path}, {'active' if self.active else 'ended'}>"
+
+    @property
+    def active(self) -> bool:
+        """Whether it will fire (again)."""
+        return self._entry is not None or self._blocked is not None
+
+    def cancel(self) -> bool:
+        """End the timer. True if it was active. Sync. A message that is already in a mailbox stays there."""
+        self._cell.check_thread()
+        was_active = self.active
+        entry, self._entry = self._entry, None
+        blocked, self._blocked = self._blocked, None
+        self._cell.links.timers.discard(self)
+        if entry is not None:
+            self._timers.cancel(entry)
+        if blocked is not None:
+            blocked.abort(None)
+        return was_active
+
+    def begin_(self, delay: float) -> None:
+        self._first = trio.current_time() + delay
+        self._entry = self._timers.add(self._first, self.fire_)
+
+    def fire_(self) -> None:
+        """The time has come: send, and set up the next tick."""
+        period = self._period
+        if self._entry is None:
+            return  # cancelled by another that was due at the same time
+        if period is None or self._to.exit is not None:
+            self._entry = None
+            self._send()
+            return
+        if self._is_unread():
+            self.missed += 1  # one unread tick says all that two would say
+        else:
+            self._send()
+        now = trio.current_time()
+        if self._mode == "fixed_delay":
+            due = now + period
+        else:
+            tick = fixed_rate(self._first, period, self._number, now)
+            self._number = tick.number
+            self.missed += tick.missed
+            due = tick.due
+        self._entry = self._timers.add(due, self.fire_)
+
+    def _is_unread(self) -> bool:
+        if self._blocked is not None:
+            return True
+        waiting = (parked.item for parked in self._to.box.waiting or ())  # a disconnected remote ref buffers here
+        return any(timer_of(item) is self for item in chain(self._to.unread(), waiting))
+
+    def _send(self) -> None:
+        box = self._to.box
+        tick = TimerEnvelope((self._message, self._cell, None))
+        tick.timer = self
+        try:
+            if not box.offer_tick(tick):
+                blocked = box.wait_for_room(tick, self._sent)
+                blocked.notify_on_close = True
+                box.admit()
+                if box.waiting and box.waiting[-1] is blocked:
+                    self._blocked = blocked
+                    return
+        except Exception as error:  # such as an unserializable message; it must not stop the shared timer task
+            self._cell.task_failed(error)
+        self._sent()
+
+    def _sent(self) -> None:
+        # A one-shot timer counts toward LIMIT until now, which bounds the number of blocked ticks.
+        self._blocked = None
+        if self._entry is None:
+            self._cell.links.timers.discard(self)
+
+
+@final
+class Timers:
+    """The timers of one system. `run` is the task that fires them."""
+
+    def __init__(self) -> None:
+        self._queue: TimerQueue[Callable[[], None]] = TimerQueue()
+        self._sleeper: trio.lowlevel.Task | None = None
+        self._until = inf
+
+    def __len__(self) -> int:
+        return len(self._queue)
+
+    def add(self, due: float, call: Callable[[], None]) -> TimerEntry[Callable[[], None]]:
+        """Call `call()` at `due`, a time on Trio's clock. Sync."""
+        entry = self._queue.add(due, call)
+        if due < self._until and self._sleeper is not None:
+            reschedule(self._sleeper)
+            self._sleeper = None
+        return entry
+
+    def call_after(self, delay: float, call: Callable[[], None]) -> TimerEntry[Callable[[], None]]:
+        """Call `call()` in `delay` seconds. Sync."""
+        return self.add(trio.current_time() + delay, call)
+
+    def cancel(self, entry: TimerEntry[Callable[[], None]]) -> bool:
+        """Forget a call. True if it had not been made."""
+        return self._queue.cancel(entry)
+
+    def start(
+        self, cell: Cell, to: Cell, message: Any, delay: float, period: float | None = None, mode: Mode = "fixed_delay"
+    ) -> Timer:
+        """A new timer of `cell`'s. Raises `TimerInvalid`, `TooManyTimers`, `ActorStopped`."""
+        cell.check_thread()
+        to.check_thread()
+        if cell.exit is not None:
+            raise ActorStopped(cell.path, cell.exit)
+        check_delay(delay)
+        if period is not None:
+            check_period(period)
+        if mode not in ("fixed_delay", "fixed_rate"):
+            raise TimerInvalid(f"mode is fixed_delay or fixed_rate, not {mode!r}")
+        timers = cell.links.timers
+        if len(timers) >= LIMIT:
+            raise TooManyTimers(cell.path, LIMIT)
+        timer = Timer(self, cell, to, message, period, mode)
+        timers.add(timer)
+        timer.begin_(delay)
+        return timer
+
+    async def run(self) -> None:
+        """Fire what is due, for ever."""
+        while True:
+            self._fire_due()
+            self._until = self._queue.next_due()
+            with trio.CancelScope(deadline=self._until):
+                self._sleeper = current_task()
+                await wait_task_rescheduled(self._wake)
+            self._sleeper = None
+
+    def _fire_due(self) -> None:
+        # A separate frame, so that the last entry is not retained while `run` sleeps.
+        for entry in self._queue.pop_due(trio.current_time()):
+            entry.payload()
+
+    def _wake(self, _: object) -> Abort:
+        self._sleeper = None
+        return Abort.SUCCEEDED

@@ -1,0 +1,1 @@
+"""Bounded mailboxes, overflow policies and dead letters."""

@@ -1,0 +1,649 @@
+"""The mailbox: two bounded lanes, a policy for when there is no room, one wake-up slot.
+
+A deque and a slot, not a memory channel: the loop that empties it takes many messages for one trip through the
+scheduler. The lanes are made on first use, so that an idle actor costs little. `data` is looked into by `Ref.tell` and
+`Ref.ask` directly; everything that is not the plain case (closed, full, first use, another policy, control) goes
+through `Box.offer`, to which `room = 0` leads.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias, final
+
+import trio
+from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
+
+from actors._core._deadlock import Wait
+from actors._errors import ActorStopped, MailboxFull, MessageDropped, WrongThread
+
+from ._settings import Coalesce, DropStale
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Hashable
+
+    from actors._core._cell import Cell
+    from actors._core._deadlock import Edge
+    from actors._core._message import ControlTypes, DeadReason
+    from actors._core._reply import Ask
+    from actors._core._time_slice import Slice
+    from actors._core._timers import Timer
+    from actors._telemetry._tracing import TracedMessage
+    from lifecycle import Permit
+
+    from ._settings import Mailbox
+
+Item: TypeAlias = "tuple[object, Cell | None, Ask | None]"
+"""A message, the actor that sent it, and the ask that waits for its answer."""
+
+NO_ITEM: Item = (None, None, None)
+"""A placeholder to unpack when there is no message."""
+
+INLINE: Any = "inline"
+"""Stands in an item for the sender of an ask that is handled inline: who that is, is looked up only if asked for."""
+
+NO_HANDLERS: dict[type[object], Any] = {}
+"""What stands for the handlers of an actor that must not be run inline now: it is closed, crashed, or not in its
+loop."""
+
+NONE_INLINE: dict[type[object], Any] = {}
+"""The same for one that could, were it not switched off."""
+
+_NO_ITEMS: deque[Item] = deque(maxlen=0)
+
+
+@final
+class Notice(tuple[object, "Cell | None", "Ask | None"]):
+    """An item of the framework's own. `about` is the actor whose end it tells of, None for other matters."""
+
+    about: Cell | None = None
+
+
+@final
+class Told(tuple[object, "Cell | None", "Ask | None"]):
+    """An item that is in a trace, and has no ask to say so."""
+
+    trace: TracedMessage
+
+
+@final
+class TimerEnvelope(tuple[object, "Cell | None", "Ask | None"]):
+    """A message that a timer sent."""
+
+    timer: Timer
+
+
+@final
+class Charged(tuple[object, "Cell | None", "Ask | None"]):
+    """An item of a mailbox with a budget, and the permit that covers it."""
+
+    permit: Permit
+    aside: bool = False
+    """Whether it is stashed: it is charged on when its turn has ended."""
+    trace: TracedMessage | None = None
+    """As that of `Told`."""
+    timer: Timer | None = None
+
+
+def timer_of(item: Item) -> Timer | None:
+    """Return the timer that sent this message, if any."""
+    return getattr(item, "timer", None)
+
+
+def is_abandoned(item: Item) -> bool:
+    """Return whether this is an ask whose caller has stopped waiting."""
+    _, _, ask = item
+    return ask is not None and ask.abandoned
+
+
+def uncharge(item: Item) -> None:
+    """The item is out of hand."""
+    if isinstance(item, Charged) and not item.aside:
+        item.permit.release()
+
+
+@final
+class Parked:
+    """A message that waits for room, and the sender's task (None for an ask, which waits for its answer)."""
+
+    __slots__ = ("box", "error", "gone", "item", "notify_on_close", "taken", "task")
+
+    def __init__(self, box: Box, item: Item) -> None:
+        self.box: Box = box
+        self.item: Item = item
+        self.task: trio.lowlevel.Task | None = None
+        self.error: ActorStopped | MailboxFull | None = None
+        self.gone: bool = False
+        self.taken: Callable[[], None] | None = None
+        """Called when there is room, for one that came from another process and has no task here."""
+        self.notify_on_close: bool = False
+        """Whether `taken` is also called when the mailbox closes."""
+
+    @property
+    def given_up(self) -> bool:
+        """Whether the sender or asker was cancelled meanwhile."""
+        _, _, ask = self.item
+        return self.gone if ask is None else ask.abandoned
+
+    def abort(self, _: object) -> Abort:
+        self.gone = True
+        self.task = None
+        self.box.forget_parked()
+        return Abort.SUCCEEDED
+
+    def wake(self) -> None:
+        task, self.task = self.task, None
+        if task is not None:
+            reschedule(task)
+        elif self.taken is not None:
+            self.taken()
+
+
+class Box:
+    """One actor's mailbox, as the framework sees it."""
+
+    charged: ClassVar[bool] = False
+    """Whether its messages are charged to a budget: a `ChargedBox`."""
+
+    __slots__ = (
+        "accepted", "cell", "closed", "control", "data", "data_types", "dropped", "forgotten", "gone", "inline",
+        "is_control", "keys", "room", "slice", "spec", "times", "waiter", "waiting",
+    )  # fmt: skip
+
+    def __init__(self, spec: Mailbox, cell: Cell, slice_: Slice, is_control: ControlTypes) -> None:
+        self.spec: Mailbox = spec
+        self.cell: Cell = cell
+        self.slice: Slice = slice_
+        self.is_control: ControlTypes = is_control
+        self.data_types: set[type[object]] = is_control.data_types
+        self.data: deque[Item] = _NO_ITEMS
+        self.control: deque[Item] = _NO_ITEMS
+        self.room: int = 0
+        self.waiter: trio.lowlevel.Task | None = None
+        self.inline: dict[type[object], Any] = NO_HANDLERS
+        self.waiting: deque[Parked] | None = None
+        self.forgotten: int = 0
+        """Of those that wait for room, how many have given up, at most."""
+        self.gone: int = 0
+        """Of the asks that are queued, how many have been abandoned, at most."""
+        self.closed: bool = False
+        self.dropped: int = 0
+        # Of the two policies that need them.
+        self.accepted: int = 0
+        self.keys: dict[Hashable, int] | None = None
+        self.times: deque[float] | None = None
+
+    @property
+    def depth(self) -> int:
+        """Messages queued, those that wait for room left out."""
+        return len(self.data) + len(self.control)
+
+    @property
+    def has_space(self) -> bool:
+        """Whether the mailbox is open and its data lane is below the limit. Ignores the budget."""
+        return not self.closed and self.depth - len(self.control) < self.spec.limit
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the actor is processing messages, as opposed to starting, restarting or stopping."""
+        cell = self.cell
+        return cell.state == "running" and not self.closed and not cell.failures and cell.fault is None
+
+    @property
+    def is_available(self) -> bool:
+        """Whether a router should choose this mailbox."""
+        if len(self.data) < self.room:  # the common case, inlined: a local mailbox that is open and has space
+            cell = self.cell
+            return cell.state == "running" and not cell.failures and cell.fault is None
+        return self.has_space and self.is_running
+
+    # -- waking the loop
+
+    def wake(self) -> None:
+        """Let the loop look again. Sync; does nothing if it is awake."""
+        waiter = self.waiter
+        if waiter is not None:
+            reschedule(waiter)
+            self.waiter = None
+
+    def abort_park(self, _: object) -> Abort:
+        self.waiter = None
+        return Abort.SUCCEEDED
+
+    async def park(self) -> None:
+        """Wait until there may be something to do. A cancel point."""
+        if self.waiter is not None:
+            raise trio.BusyResourceError(f"another task waits for the inbox of {self.cell.path}")
+        self.waiter = current_task()
+        await wait_task_rescheduled(self.abort_park)
+
+    # -- putting in
+
+    def post(self, message: object, about: Cell | None = None) -> None:
+        """A message of the framework's own: into the control lane, whatever its depth, unless the actor has closed."""
+        if not self.closed:
+            notice = Notice((message, None, None))
+            notice.about = about
+            self._put_control(notice)
+
+    def offer(self, item: Item) -> bool:
+        """Accept the message if that needs no waiting. False if it must wait for room; otherwise it is queued, dropped
+        by the policy, a dead letter (a tell to a closed mailbox), or an error (`MailboxFull`, `ActorStopped` for an
+        ask)."""
+        if self.slice.thread != get_ident():
+            raise WrongThread(self.cell.path)
+        if self.closed:
+            self._refuse_closed(item)
+            return True
+        message, _, _ = item
+        if self.is_control[type(message)]:
+            self._check_control_limit()
+            self._put_control(item)
+            return True
+        if self.data is _NO_ITEMS:
+            self.open()
+        if self.gone and len(self.data) >= self.spec.limit:
+            self._reclaim()
+        policy = self.spec.policy
+        if isinstance(policy, Coalesce):
+            self._coalesce(policy, item)
+        elif isinstance(policy, DropStale):
+            self._put_timed(policy, item)
+        elif len(self.data) < self.spec.limit:
+            self.data.append(item)
+            self.wake()
+        elif policy == "wait":
+            return False
+        elif policy == "reject":
+            raise self.full()
+        elif policy == "drop_newest":
+            self._displace(item, "displaced")
+        else:
+            self._displace(self.data.popleft(), "displaced")
+            self.data.append(item)
+        return True
+
+    def offer_quietly(self, item: Item) -> bool:
+        """`offer` for senders that neither wait nor make a dead letter of a closed mailbox. False if the message was
+        not accepted."""
+        dropped = self.dropped
+        try:
+            if self.closed or not self.offer(item):
+                return False
+        except MailboxFull:
+            return False
+        return self.dropped == dropped or self.spec.policy != "drop_newest"
+
+    def offer_tick(self, item: Item) -> bool:
+        """Offer a timer's message. Return False if it must wait for space, which it may under every policy."""
+        if self.spec.policy == "drop_newest" and not self.closed and self.free() <= 0:
+            message, _, _ = item
+            if not self.is_control[type(message)]:
+                return False
+        try:
+            return self.offer(item)
+        except MailboxFull:
+            self.open()
+            return False
+
+    def _check_control_limit(self) -> None:
+        control, limit = self.control, self.spec.control_limit
+        if len(control) < limit:
+            return
+        for _ in range(len(control)):
+            item = control.popleft()
+            if is_abandoned(item):
+                self.cell.skip(item)
+            else:
+                control.append(item)
+        if len(control) >= limit:
+            raise MailboxFull(self.cell.path, limit, len(control))
+
+    def free(self) -> int:
+        """Room in the data lane."""
+        if isinstance(self.spec.policy, DropStale) and self.times:
+            self._drop_stale(self.spec.policy, trio.current_time())
+        if self.gone:
+            self._reclaim()
+        return self.spec.limit - len(self.data)
+
+    def full(self) -> MailboxFull:
+        """The error for a message that found no room."""
+        return MailboxFull(self.cell.path, self.spec.limit, len(self.data) + len(self.waiting or ()))
+
+    async def send(self, item: Item) -> None:
+        """Put the message in, waiting for room if the policy says so. A cancel point; suspends only to wait for
+        room."""
+        await trio.lowlevel.checkpoint_if_cancelled()
+        if self.closed:
+            raise ActorStopped(self.cell.path, self.cell.exit)
+        if not self.offer(item):
+            _, sender, _ = item
+            if sender is self.cell and self.cell.must_await(current_task()):
+                raise self.full()  # it would wait for itself
+            await self._send_when_space(item)
+
+    async def _send_when_space(self, item: Item) -> None:
+        parked: Parked | None = None
+
+        def edges() -> list[Edge]:
+            is_over = parked is not None and parked.task is None
+            return [(self.cell,)] if not is_over and self._needs_receiver(item) else []
+
+        with Wait(edges):
+            parked = self.wait_for_room(item)
+            if self.waiting and self.waiting[-1] is parked:
+                parked.task = current_task()
+                await wait_task_rescheduled(parked.abort)
+        if parked.error is not None:
+            raise parked.error
+
+    def _needs_receiver(self, item: Item) -> bool:
+        """Return whether only the receiver can make space for `item`."""
+        return len(self.data) >= self.spec.limit
+
+    def open(self) -> None:
+        """Make the data lane, if that is not done."""
+        if self.data is not _NO_ITEMS:
+            return
+        self.data = deque()
+        if isinstance(self.spec.policy, Coalesce):
+            self.keys = {}
+        elif isinstance(self.spec.policy, DropStale):
+            self.times = deque()
+        else:
+            self.room = self.spec.limit
+
+    def _put_control(self, item: Item) -> None:
+        self._control_lane().append(item)
+        self.wake()
+
+    def _control_lane(self) -> deque[Item]:
+        if self.control is _NO_ITEMS:
+            self.control = deque()
+        return self.control
+
+    # -- the policies that need more than a deque
+
+    def _coalesce(self, policy: Coalesce, item: Item) -> None:
+        assert self.keys is not None
+        message, _, _ = item
+        key = key_of(policy, message)
+        place = self._place_of(key)
+        if place >= 0:
+            old = self.data[place]
+            self.data[place] = item
+            self._displace(old, "displaced")
+            return
+        if len(self.data) >= self.spec.limit:
+            raise self.full()
+        self._put_keyed(key, item)
+
+    def _place_of(self, key: Hashable) -> int:
+        """Where the message of that key is queued; below 0 if it is not."""
+        assert self.keys is not None
+        number = self.keys.get(key)
+        return -1 if number is None else number - (self.accepted - len(self.data))
+
+    def _put_keyed(self, key: Hashable, item: Item) -> None:
+        assert self.keys is not None
+        if len(self.keys) > 2 * self.spec.limit:  # keys of messages that were taken long ago
+            taken = self.accepted - len(self.data)
+            self.keys = {k: n for k, n in self.keys.items() if n >= taken}
+        self.keys[key] = self.accepted
+        self.accepted += 1
+        self.data.append(item)
+        self.wake()
+
+    def _number_anew(self) -> None:
+        """Under `coalesce`: note again where each key is queued, its newest message counts."""
+        policy = self.spec.policy
+        if isinstance(policy, Coalesce):
+            self.keys = {key_of(policy, message): number for number, (message, _, _) in enumerate(self.data)}
+            self.accepted = len(self.data)
+
+    def _put_timed(self, policy: DropStale, item: Item) -> None:
+        assert self.times is not None
+        now = trio.current_time()
+        self._drop_stale(policy, now)
+        if len(self.data) >= self.spec.limit:
+            raise self.full()
+        self.data.append(item)
+        self.times.append(now)
+        self.wake()
+
+    def _drop_stale(self, policy: DropStale, now: float) -> None:
+        assert self.times is not None
+        while self.times and now - self.times[0] > policy.age:
+            self.times.popleft()
+            self._displace(self.data.popleft(), "stale")
+        if self.waiting:
+            self.admit()
+
+    # -- taking out
+
+    def taker(self) -> Callable[[], Item | None]:
+        """The function that takes the next message of the data lane; the caller has seen that there is one."""
+        return self.data.popleft if self.times is None else self._take_fresh
+
+    def take(self) -> Item | None:
+        """The next message of both lanes, and room for one that waits. None if there is none."""
+        if self.control:
+            return self.control.popleft()
+        if not self.data:
+            return None
+        item = self.taker()()
+        if item is not None and self.waiting:
+            self.admit()
+        return item
+
+    def _take_fresh(self) -> Item | None:
+        assert self.times is not None
+        policy = self.spec.policy
+        assert isinstance(policy, DropStale)
+        self._drop_stale(policy, trio.current_time())
+        if not self.data:
+            return None
+        self.times.popleft()
+        return self.data.popleft()
+
+    def put_first(self, item: Item) -> None:
+        """Put back the message that was just taken: it is the next one again."""
+        self._control_lane().appendleft(item)
+
+    def put_back(self, items: list[Item]) -> None:
+        """Put messages that were taken ahead of all that is queued in their lanes, in their order. Limits do not hold,
+        and what is put back is as fresh as what is put in now."""
+        self.open()
+        control: list[Item] = []
+        data: list[Item] = []
+        for item in items:
+            if isinstance(item, Charged):
+                item.aside = False
+            message, _, _ = item
+            (control if isinstance(item, Notice) or self.is_control[type(message)] else data).append(item)
+        if control:
+            self._control_lane().extendleft(reversed(control))
+        self.data.extendleft(reversed(data))
+        if self.times is not None:
+            self.times.extendleft([trio.current_time()] * len(data))
+        self._number_anew()
+        self.wake()
+
+    def has_notice(self, about: Cell) -> bool:
+        """Whether a notice of the end of `about` is unread."""
+        return any(isinstance(item, Notice) and item.about is about for item in self.control)
+
+    def take_notices(self, about: Cell | None = None) -> None:
+        """Take out the unread notices of the end of `about`, or of every actor's end."""
+        for place in range(len(self.control) - 1, -1, -1):
+            item = self.control[place]
+            if isinstance(item, Notice) and item.about is not None and about in (None, item.about):
+                del self.control[place]
+
+    # -- waiting for room
+
+    def wait_for_room(self, item: Item, taken: Callable[[], None] | None = None) -> Parked:
+        """Queue the message behind the full mailbox, first come, first served. `taken` is for one from elsewhere."""
+        parked = Parked(self, item)
+        parked.taken = taken
+        _, _, ask = item
+        if ask is not None:
+            ask.parked = True
+        if self.waiting is None:
+            self.waiting = deque()
+        self.waiting.append(parked)
+        return parked
+
+    def admit(self) -> None:
+        """Room has been made: move in those that have waited longest."""
+        waiting = self.waiting
+        while waiting and len(self.data) < self.spec.limit:
+            parked = waiting.popleft()
+            if parked.given_up:
+                self._count_gone(parked)
+                continue
+            _, _, ask = parked.item
+            if ask is not None:
+                ask.parked = False
+            self._enqueue(parked.item)
+            parked.wake()
+
+    def _enqueue(self, item: Item) -> None:
+        """Append a message that has waited for space to the data lane."""
+        policy = self.spec.policy
+        if isinstance(policy, Coalesce):
+            message, _, _ = item
+            self._put_keyed(key_of(policy, message), item)
+            return
+        self.data.append(item)
+        if self.times is not None:
+            self.times.append(trio.current_time())
+        self.wake()
+
+    def watch_space(self, notify: Callable[[], None]) -> None:
+        """Call `notify` once, when there may be space, the actor has restarted or the mailbox closes."""
+        # An already withdrawn send: it reserves nothing, and costs the message loop no additional check.
+        parked = Box.wait_for_room(self, NO_ITEM, notify)
+        parked.gone = parked.notify_on_close = True
+
+    def forget_parked(self) -> None:
+        """Somebody that waited for room has gone. Now and then, remove those from the queue."""
+        self.forgotten += 1
+        if self.waiting and 2 * self.forgotten > len(self.waiting):
+            self.forgotten = 0
+            waiting: deque[Parked] = deque()
+            for parked in self.waiting:
+                if parked.given_up:
+                    self._count_gone(parked)
+                else:
+                    waiting.append(parked)
+            self.waiting = waiting
+
+    def forget(self, ask: Ask) -> None:
+        """An ask that the actor has not in hand was abandoned."""
+        if ask.parked:
+            self.forget_parked()
+        else:
+            self.gone += 1
+
+    def _reclaim(self) -> None:
+        """Give the room of abandoned asks to others, those that wait first. In place, since the loop holds the
+        deque."""
+        self.gone = 0
+        kept: list[Item] = []
+        times: list[float] = []
+        since = iter(self.times or ())
+        for item in self.data:
+            time = next(since, 0.0)
+            if is_abandoned(item):
+                self.cell.skip(item)
+            else:
+                kept.append(item)
+                times.append(time)
+        if len(kept) == len(self.data):
+            return
+        self.data.clear()
+        self.data.extend(kept)
+        if self.times is not None:
+            self.times.clear()
+            self.times.extend(times)
+        self._number_anew()
+        self.admit()
+
+    def _count_gone(self, parked: Parked) -> None:
+        _, _, ask = parked.item
+        if ask is not None:
+            self.cell.abandoned += 1
+        if parked.taken is not None:
+            parked.taken()
+
+    # -- the end
+
+    def close(self) -> None:
+        """Take nothing more. Those that wait for room fail at once; what is queued stays."""
+        self.closed = True
+        self.room = 0
+        self.inline = NO_HANDLERS
+        waiting, self.waiting = self.waiting, None
+        for parked in waiting or ():
+            message, sender, ask = parked.item
+            if ask is not None:
+                self.cell.give_up(parked.item, "stopped")
+            elif parked.task is not None:
+                parked.error = ActorStopped(self.cell.path, self.cell.exit)
+                parked.wake()
+            elif not parked.gone:
+                self.cell.dead(message, sender, "stopped")
+            if parked.notify_on_close:
+                parked.wake()
+
+    def reopen(self) -> None:
+        """Take messages again."""
+        self.closed = False
+        if self.data is not _NO_ITEMS and self.keys is None and self.times is None:
+            self.room = self.spec.limit
+
+    def flush(self, reason: DeadReason) -> None:
+        """Give up all that is queued, in order: asks fail, tells become dead letters."""
+        for lane in (self.control, self.data):
+            while lane:
+                self.cell.give_up(lane.popleft(), reason)
+        if self.times is not None:
+            self.times.clear()
+
+    def _refuse_closed(self, item: Item) -> None:
+        message, sender, ask = item
+        if ask is not None:
+            raise ActorStopped(self.cell.path, self.cell.exit)
+        self.cell.dead(message, sender, "stopped")
+
+    def _displace(self, item: Item, reason: DeadReason) -> None:
+        message, sender, ask = item
+        uncharge(item)
+        if ask is not None and ask.abandoned:
+            self.cell.abandoned += 1
+            return
+        if (
+            timer_of(item) is not None
+            and not isinstance(self.spec.policy, Coalesce)
+            and len(self.control) < self.spec.control_limit // 2  # the other half stays free for control messages
+        ):
+            self._put_control(item)  # sustained load would otherwise shed every tick
+            return
+        self.dropped += 1
+        if ask is not None:
+            ask.fail(MessageDropped(self.cell.path, self.spec.policy_name))
+        else:
+            self.cell.dead(message, sender, reason)
+
+
+def key_of(policy: Coalesce, message: object) -> Hashable:
+    """The key of a message. One that the function has none for is like no other: the sender cannot help it."""
+    try:
+        key = policy.key(message)
+        hash(key)
+    except Exception:
+        return object()
+    return key

@@ -1,0 +1,73 @@
+"""Mailboxes of a system with a tracer, which is told of every message that is told.
+
+They send everything through `offer` (`room` is 0), so that a mailbox without a tracer pays nothing for it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+
+from actors._telemetry._tracing import TracedMessage
+
+from ._queue import Box, Told
+
+if TYPE_CHECKING:
+    from actors._core._cell import Cell
+
+    from ._queue import Item
+    from ._settings import Mailbox
+
+    _Base = Box
+else:
+    _Base = object
+
+
+class Telling(_Base):
+    """What any mailbox has beside, under a tracer."""
+
+    __slots__ = ()
+
+    def offer(self, item: Item) -> bool:
+        return super().offer(_noted(self.cell, item))
+
+    async def send(self, item: Item) -> None:
+        await super().send(_noted(self.cell, item))  # now, in the task of the sender: it may have to wait for room
+
+    def open(self) -> None:
+        super().open()
+        self.room = 0
+
+    def reopen(self) -> None:
+        super().reopen()
+        self.room = 0
+
+
+def _noted(cell: Cell, item: Item) -> Item:
+    """The same item, with what the tracer has said of it. It is asked once."""
+    message, sender, ask = item
+    tracer = cell.system.tracer
+    if tracer is None or ask is not None or item.__class__ is not tuple:
+        return item
+    trace = TracedMessage(None if sender is None else sender.path, cell.path, message, is_told=True)
+    if not tracer.telling(trace):
+        return item
+    told = Told(item)
+    told.trace = trace
+    return told
+
+
+@final
+class TracedBox(Telling, Box):
+    """A mailbox without a budget."""
+
+    __slots__ = ()
+
+
+def traced_box(spec: Mailbox, cell: Cell) -> Box:
+    """The mailbox of an actor."""
+    system = cell.system
+    if spec.budget is None:
+        return TracedBox(spec, cell, system.slice, system.control_types)
+    from ._budgeted import TracedChargedBox
+
+    return TracedChargedBox(spec, spec.budget, cell, system.slice, system.control_types)

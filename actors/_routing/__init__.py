@@ -1,0 +1,1 @@
+"""Groups, routers, pools and topics."""

@@ -1,0 +1,411 @@
+"""The supervisor: an actor that carries out what `SupervisionPolicy` decides.
+
+A child whose life has ended waits in its own task for the supervisor's word. So a restart keeps the child's ref and
+mailbox, and a supervisor that is busy with one group of children delays others but loses none.
+"""
+
+from __future__ import annotations
+
+import weakref
+from collections import OrderedDict
+from math import inf
+from typing import TYPE_CHECKING, Any, ClassVar, final
+
+import attrs
+import trio
+
+from actors._core._actor import Actor
+from actors._core._body import mailbox_of
+from actors._core._deadlock import Wait
+from actors._core._handlers import handles
+from actors._core._spawn import await_ready, start_cell
+from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered
+
+from ._policy import Escalate, Forget, GiveUp, Restart, Resume, SupervisionPolicy
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from actors._core._cell import Cell
+    from actors._core._cell_state import Verdict
+    from actors._core._message import Exit
+    from actors._core._ref import Ref
+    from actors._core._timer_queue import TimerEntry
+    from lifecycle import StopMode
+
+    from ._child import AnyChild
+    from ._policy import Decision, RestartKind, Strategy
+
+EXPIRY_SLACK = 0.001
+"""Seconds added to the end of the restart window, so that rounding cannot make the expiry timer fire early."""
+
+SHUTDOWN = 5.0
+"""Seconds that a child may take to end where no deadline and no `shutdown` says otherwise."""
+
+
+@attrs.frozen(eq=False)
+class ChildDown:
+    """A child's life has ended; it waits for a word."""
+
+    cell: Cell
+    generation: int
+    exit: Exit
+
+
+@attrs.define(eq=False)
+class RestartDue:
+    """A scheduled restart, posted when its backoff is over."""
+
+    cells: dict[Cell, None]
+    """In start order. A child is removed when it stops or a later restart includes it."""
+    cause: Exception
+    is_group: bool
+    timer: TimerEntry[Callable[[], None]] | None = None
+
+
+@attrs.frozen(eq=False)
+class RestartWanted:
+    """Somebody outside the tree wants a child to begin anew."""
+
+    cell: Cell
+
+
+@final
+class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
+    """Starts its children in order, restarts them by its strategy, ends them in reverse order, a rank at a time.
+
+    Made by `supervise`, or nested: `Child(Supervisor, one_for_all(), Child(...), Child(...), name="db")`. It fails with
+    `RestartLimitExceeded` when it gives up, or with the failure that it escalates.
+    """
+
+    interrupt_on_stop_: ClassVar[bool] = True
+
+    def __init__(self, strategy: Strategy, *children: AnyChild) -> None:
+        self.strategy = strategy
+        self._specs = children
+        self._children: dict[Cell, AnyChild] = {}
+        self.before_stop_: Callable[[], Awaitable[None]] | None = None
+        self.outlasts_ = 0
+        """Its rank for `others_end`."""
+        self.is_draining_ = False
+        """Whether the supervisor is draining its children, which then carry out their own restarts."""
+        self._scheduled: dict[Cell, RestartDue] = {}
+        self._expiry_scheduled = False
+        # In a group restart: the children still to be started, with the cause, and the one that failed to start.
+        self._rest: OrderedDict[Cell, Exception] = OrderedDict()
+        self._stuck: Cell | None = None
+        # While the children end: the wait for the present rank.
+        self._rank: trio.CancelScope | None = None
+
+    async def started(self) -> None:
+        self._policy = SupervisionPolicy(self.strategy, self.context.cell_.system.random)
+        try:
+            for spec in self._specs:
+                await self.start_child(spec)
+        except BaseException:
+            with self.context.cleanup():
+                await self.end_children_()  # noqa: ASYNC102 (shielded by cleanup(), which ends)
+            raise
+
+    @property
+    def children(self) -> tuple[tuple[Cell, AnyChild], ...]:
+        """The living children, in start order."""
+        return tuple(self._children.items())
+
+    async def start_child(self, spec: AnyChild) -> Ref[Any]:
+        """Start one more child, after all others. Raises `StartFailed`."""
+        node = self.context.cell_.links.own_node()
+        cell = start_cell(
+            node, spec.body, spec.args, spec.name, mailbox_of(spec.body, spec.mailbox), spec.inline, supervisor=self,
+            transparent=spec.name is None and spec.body is Supervisor,
+        )  # fmt: skip
+        self._children[cell] = spec
+        self._policy.add(_key(cell), spec.restart)
+        await await_ready(cell)
+        return cell.ref
+
+    # -- what the cells of the children tell; sync, in their tasks
+
+    def child_ready(self, cell: Cell) -> None:
+        """A child's life has begun."""
+        self._unschedule(cell)
+        if cell in self._children and _key(cell) in self._policy:
+            self._policy.started(_key(cell), trio.current_time())
+
+    def child_down(self, cell: Cell, exit_: Exit) -> None:
+        """A child's life has ended; the child waits for a word."""
+        self.context.cell_.box.post(ChildDown(cell, cell.generation, exit_))
+
+    def child_gone(self, cell: Cell) -> None:
+        """A child has ended."""
+        self._unschedule(cell)
+        if self._stuck is cell:
+            self._stuck = None
+        if self._children.pop(cell, None) is not None and _key(cell) in self._policy:
+            self._policy.remove(_key(cell))
+
+    def may_resume(self, cell: Cell, exit_: Exit) -> bool:
+        """Whether the child whose life has ended may be told to go on with it."""
+        spec = self._children.get(cell)
+        failure = exit_.cause
+        return (
+            spec is not None
+            and spec.restart != "temporary"
+            and isinstance(failure, Exception)
+            and self.strategy.directive(failure) == "resume"
+            and cell.body.can_resume(cell)
+        )
+
+    def while_draining(self, cell: Cell, exit_: Exit) -> Verdict:
+        """Decide about a child that went down during a drain. It restarts alone, within the restart limit."""
+        if cell not in self._children or _key(cell) not in self._policy:
+            return "end"
+        match self._consult_policy(cell, exit_, alone=True):
+            case Restart(delay=delay):
+                restart_at = trio.current_time() + delay
+                # If the backoff does not fit, an immediate retry is the last chance for the mailbox.
+                cell.links.restart_at = restart_at if restart_at < cell.group.deadline.work else -inf
+                cell.cause = ChildEnded(cell.name)  # used only if the exit has no cause
+                return "restart"
+            case Resume():
+                return "resume"
+            case Forget():
+                cell.supervision = "decided"
+                return "end"
+            case Escalate() | GiveUp():
+                return "end"
+
+    async def wait_to_restart_(self, cell: Cell) -> None:
+        """Wait out the backoff of a draining child and, in a group strategy, the restart of earlier siblings."""
+        await trio.sleep_until(cell.links.restart_at)
+        if self.strategy.kind == "one_for_one":
+            return
+        for earlier in list(self._children):
+            if earlier is cell:
+                return
+            while earlier.state in ("starting", "restarting"):
+                earlier.links.restart_waiters += 1
+                earlier.box.wake()
+                try:
+                    await earlier.wait_change()
+                finally:
+                    earlier.links.restart_waiters -= 1
+
+    # -- decisions
+
+    def _consult_policy(self, cell: Cell, exit_: Exit, *, alone: bool = False) -> Decision:
+        failure = exit_.cause if isinstance(exit_.cause, Exception) else None
+        resumable = cell.body.can_resume(cell)
+        decision = self._policy.ended(_key(cell), failure, trio.current_time(), resumable=resumable, alone=alone)
+        self._schedule_expiry()
+        return decision
+
+    def _schedule_expiry(self) -> None:
+        """Release old failures even if no new one follows: their tracebacks refer to the crashed instances."""
+        if self._expiry_scheduled or self._policy.next_expiry == inf:
+            return
+        self._expiry_scheduled = True
+        weak = weakref.ref(self)  # the timer may outlive the supervisor
+
+        def expire() -> None:
+            if (supervisor := weak()) is not None:
+                supervisor._expiry_scheduled = False
+                supervisor._policy.expire(trio.current_time())
+                supervisor._schedule_expiry()
+
+        self.context.system.timers.add(self._policy.next_expiry + EXPIRY_SLACK, expire)
+
+    @handles(ChildDown)
+    async def on_child_down(self, msg: ChildDown) -> None:
+        """Decide what comes after the end of a child's life, and carry it out."""
+        cell = msg.cell
+        # Otherwise it has ended, or was restarted with the others meanwhile.
+        if cell in self._children and cell.generation == msg.generation and cell.waits:
+            await self._decide(cell, msg.exit)
+        await self._start_rest()
+
+    async def _decide(self, cell: Cell, exit_: Exit) -> None:
+        decision = self._consult_policy(cell, exit_)
+        cell.supervision = "decided"
+        cause = exit_.cause if isinstance(exit_.cause, Exception) else ChildEnded(cell.name)
+        match decision:
+            case Restart(halt=(), delay=delay):
+                self._schedule(RestartDue({cell: None}, cause, is_group=False), delay)
+            case Restart(halt=halt, start=start, delay=delay):
+                group = self._cells(start)  # before halting: meanwhile a name may pass to a new child
+                await self._halt([cell, *self._cells(halt)], set(start), cause)
+                halted = dict.fromkeys(member for member in group if member.waits)
+                self._schedule(RestartDue(halted, cause, is_group=True), delay)
+            case Resume():
+                cell.decide("resume")
+            case Forget():
+                cell.decide("forget")
+            case Escalate():
+                cell.decide("forget")
+                raise decision.cause
+            case GiveUp(causes=causes):
+                cell.decide("forget")
+                strategy = self.strategy
+                raise RestartLimitExceeded.flat(
+                    self.context.path, strategy.max_restarts, strategy.within, causes
+                ) from causes[-1]
+
+    @handles(RestartDue)
+    async def on_restart_due(self, msg: RestartDue) -> None:
+        """Restart the children whose backoff is over."""
+        self._begin_restart(msg)
+        await self._start_rest()
+
+    @handles(RestartWanted)
+    async def on_restart_wanted(self, msg: RestartWanted) -> None:
+        """Restart one child alone, whatever the strategy says of failures, and at once. It is not counted."""
+        cell = msg.cell
+        if self.can_restart(cell):
+            cause = RestartOrdered(cell.path)
+            await self._halt_child(cell, cause)
+            cell.decide("restart", cause)
+        await self._start_rest()
+
+    def restart_of(self, cell: Cell) -> RestartKind | None:
+        """After which ends a child is started again; None for what is no living child."""
+        spec = self._children.get(cell)
+        return None if spec is None else spec.restart
+
+    def can_restart(self, cell: Cell) -> bool:
+        """Whether a child could be restarted now: it runs, and is not *temporary*."""
+        return self.restart_of(cell) not in (None, "temporary") and cell.state == "running" and cell.ending is None
+
+    def _schedule(self, due: RestartDue, delay: float) -> None:
+        restart_at = trio.current_time() + delay
+        for cell in due.cells:
+            self._unschedule(cell)
+            self._scheduled[cell] = due
+            cell.links.restart_at = restart_at
+            cell.cause = due.cause
+        if delay > 0:
+            box = self.context.cell_.box
+            due.timer = self.context.system.timers.add(restart_at, lambda: box.post(due))
+        else:
+            self._begin_restart(due)
+
+    def _unschedule(self, cell: Cell) -> None:
+        """Cancel the pending restart of this child only. The rest of its group stays scheduled."""
+        self._rest.pop(cell, None)
+        due = self._scheduled.pop(cell, None)
+        if due is not None:
+            del due.cells[cell]
+            if not due.cells and due.timer is not None:
+                self.context.system.timers.cancel(due.timer)
+                due.timer = None
+
+    async def _halt(self, cells: list[Cell], restarted: set[str], cause: Exception) -> None:
+        """End the present lives of these children, one after the other, and the temporary ones for good."""
+        for cell in cells:
+            self._unschedule(cell)
+            if cell.is_draining:
+                continue  # halting it would lose its mailbox
+            if _key(cell) in restarted:
+                await self._halt_child(cell, cause)
+            else:
+                cell.end("stop")
+                with trio.move_on_after(self._share(cell, 1, trio.current_time())):
+                    await cell.wait_ended()
+                cell.end("kill")
+                await cell.wait_ended()
+
+    async def _halt_child(self, cell: Cell, cause: Exception) -> None:
+        cell.halt(cause)
+        with trio.move_on_after(self._share(cell, 1, trio.current_time())):
+            await cell.wait_halted()
+        cell.halt_now()
+        await cell.wait_halted()
+        if cell.waits:
+            cell.supervision = "decided"
+
+    def _begin_restart(self, due: RestartDue) -> None:
+        for cell in list(due.cells):
+            self._unschedule(cell)
+            if due.is_group:
+                self._rest[cell] = due.cause
+            else:
+                cell.decide("restart", due.cause)
+
+    async def _start_rest(self) -> None:
+        """Start what is left of a group, each child when the one before runs."""
+        while self._rest and (self._stuck is None or self._stuck.supervision == "decided" or not self._stuck.waits):
+            cell, cause = self._rest.popitem(last=False)
+            cell.decide("restart", cause)
+            # One that fails again says so in a message of its own; the others go on after the decision about that.
+            self._stuck = None if await _wait_restarted(cell) else cell
+
+    def _cells(self, keys: tuple[str, ...]) -> list[Cell]:
+        by_key = {_key(cell): cell for cell in self._children}
+        return [by_key[key] for key in keys if key in by_key]
+
+    # -- the end
+
+    async def end_children_(self) -> None:
+        """End the children in reverse start order. A rank that uses up its share keeps running; the next one is
+        told."""
+        told: list[Cell] = []
+        if self._mode == "drain":
+            self.is_draining_ = True
+            for cell in self._children:
+                cell.decide("end")
+        if self.before_stop_ is not None:
+            await self.before_stop_()
+        waiting = list(self._children)
+        while waiting:
+            cell = waiting.pop()
+            cell.end(self._mode, in_turn=True)
+            told.append(cell)
+            await self._wait_rank(cell, self._rank_deadline(cell, len(waiting) + 1), told)
+        if self.context.cell_.group.deadline.work < inf:
+            for cell in told:
+                await self._wait_rank(cell, inf, told)  # the work deadline ends them
+        elif self._mode == "drain":
+            for cell in told:  # those still running are killed next
+                if cell.exit is None and (unprocessed := cell.backlog() + (cell.in_hand is not None)):
+                    cell.drain_failed(unprocessed)
+
+    def _rank_deadline(self, cell: Cell, ranks: int) -> float:
+        """Return when to move on to the next child. A draining child's share of the time starts after its backoff."""
+        start = trio.current_time()
+        if cell.is_draining and cell.linked is not None and cell.linked.restart_at < cell.group.deadline.work:
+            start = max(start, cell.linked.restart_at)
+        return start + self._share(cell, ranks, start)
+
+    async def _wait_rank(self, cell: Cell, until: float, told: list[Cell]) -> None:
+        mode = self._mode
+        while cell.exit is None and trio.current_time() < until:
+            with trio.CancelScope(deadline=until) as self._rank:
+                await cell.wait_ended()
+            if self._mode != mode:
+                mode = self._mode
+                for earlier in told:
+                    earlier.end(mode, in_turn=True)
+
+    @property
+    def _mode(self) -> StopMode:
+        return self.context.cell_.ending or "stop"
+
+    def end_children_harder_(self) -> None:
+        """The supervisor was told to end more strongly: what was told already is told so too."""
+        if self._rank is not None:
+            self._rank.cancel()
+
+    def _share(self, cell: Cell, ranks: int, start: float) -> float:
+        spec = self._children.get(cell)
+        if spec is not None and spec.shutdown is not None:
+            return spec.shutdown
+        work = self.context.cell_.group.deadline.work
+        return (work - start) / ranks if work < inf else SHUTDOWN
+
+
+async def _wait_restarted(cell: Cell) -> bool:
+    with Wait(lambda: [(cell,)] if cell.state == "starting" and cell.is_starting else []):
+        return await cell.wait_restarted()
+
+
+def _key(cell: Cell) -> str:
+    return cell.name

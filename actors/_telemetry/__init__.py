@@ -1,0 +1,1 @@
+"""Actor statistics, metrics, logging, tracing and tree dumps."""

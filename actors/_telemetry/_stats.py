@@ -1,0 +1,165 @@
+"""The census: the numbers of a system's actors, summed up by class. For those who want metrics.
+
+Handling a message costs nothing more for it. Each cell has counters anyway; a task looks at all of them in turn, some
+at a time, and adds what is new to the sums. What is rare (a start, an end, a crash, a dead letter) is counted at once.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from itertools import islice
+from typing import TYPE_CHECKING, Final, final
+
+import trio
+
+from actors._core._cell import Cell
+from lifecycle._metrics._label_limit import Names
+
+if TYPE_CHECKING:
+    from actors._core._system import System
+
+AT_ONCE: Final = 100
+"""Actors that are looked at without letting others run: a tenth of a millisecond."""
+
+
+@final
+class ClassCounts:
+    """The sums of one class. The first ones only grow; those from `alive` on are how it is now."""
+
+    __slots__ = (
+        "abandoned", "alive", "asks", "busy", "crashes", "dead", "handled", "interrupted_errors", "late_replies",
+        "queued", "restarts", "started",
+    )  # fmt: skip
+
+    def __init__(self) -> None:
+        self.started: int = 0
+        self.restarts: int = 0
+        self.crashes: int = 0
+        self.interrupted_errors: int = 0
+        self.late_replies: int = 0
+        self.handled: int = 0
+        self.abandoned: int = 0
+        self.dead: int = 0
+        self.alive: int = 0
+        self.busy: int = 0
+        self.queued: int = 0
+        self.asks: int = 0
+
+
+@final
+class _Seen:
+    """What of one actor's numbers is in the sums."""
+
+    __slots__ = ("abandoned", "asks", "busy", "handled", "queued", "sums")
+
+    def __init__(self, sums: ClassCounts) -> None:
+        self.sums = sums
+        self.handled = self.abandoned = self.queued = self.asks = 0
+        self.busy = False
+
+    def look(self, cell: Cell) -> None:
+        """Add what is new."""
+        sums, box = self.sums, cell.box
+        if cell.handled != self.handled:
+            sums.handled += cell.handled - self.handled
+            self.handled = cell.handled
+        if cell.abandoned != self.abandoned:
+            sums.abandoned += cell.abandoned - self.abandoned
+            self.abandoned = cell.abandoned
+        self.stand(
+            len(box.data) + len(box.control), cell.in_hand is not None, 0 if cell.asks is None else len(cell.asks)
+        )
+
+    def stand(self, queued: int, busy: bool, asks: int) -> None:
+        """How it is now."""
+        sums = self.sums
+        if queued != self.queued:
+            sums.queued += queued - self.queued
+            self.queued = queued
+        if busy is not self.busy:
+            sums.busy += busy - self.busy
+            self.busy = busy
+        if asks != self.asks:
+            sums.asks += asks - self.asks
+            self.asks = asks
+
+
+@final
+class Census:
+    """The sums of one system, from when it was made. Actors that were there before count with all that they have
+    done."""
+
+    def __init__(self, system: System) -> None:
+        self._names = Names()
+        self._sums: dict[str, ClassCounts] = {}
+        self._seen: OrderedDict[Cell, _Seen] = OrderedDict()
+        """All that have not ended. Whoever was looked at last is the last."""
+        for group in system.group.walk():
+            for record in group.records():
+                if isinstance(record, Cell) and record.generation and record.exit is None:
+                    self.begun(record)
+                    self._of(record).restarts += record.generation - 1
+
+    def classes(self) -> dict[str, ClassCounts]:
+        """The sums by the name of the class: of this moment if there are few actors, else as old as a round of
+        `run`."""
+        if len(self._seen) <= AT_ONCE:
+            self._look(AT_ONCE)
+        return self._sums
+
+    async def run(self, every: float) -> None:
+        """Look at all actors, again and again, with a pause of so many seconds. Until it is cancelled."""
+        while True:
+            await trio.sleep(every)
+            for _ in range(0, len(self._seen), AT_ONCE):
+                self._look(AT_ONCE)
+                await trio.lowlevel.checkpoint()
+
+    def _look(self, most: int) -> None:
+        seen = self._seen
+        for cell, each in list(islice(seen.items(), most)):
+            each.look(cell)
+            seen.move_to_end(cell)
+
+    def _of(self, cell: Cell) -> ClassCounts:
+        name = self._names.of(cell.body.kind)
+        sums = self._sums.get(name)
+        if sums is None:
+            sums = self._sums[name] = ClassCounts()
+        return sums
+
+    # -- what happens to actors
+
+    def begun(self, cell: Cell) -> None:
+        """There is one more, or a life follows another one."""
+        sums = self._of(cell)
+        if cell in self._seen:
+            sums.restarts += 1
+            return
+        sums.started += 1
+        sums.alive += 1
+        self._seen[cell] = _Seen(sums)
+
+    def crashed(self, cell: Cell) -> None:
+        """An exception has left a handler or a hook."""
+        self._of(cell).crashes += 1
+
+    def interrupted_error(self, cell: Cell) -> None:
+        """Count an exception that a cancellation replaced."""
+        self._of(cell).interrupted_errors += 1
+
+    def late_reply(self, cell: Cell) -> None:
+        """Count a reply that came after the caller stopped waiting."""
+        self._of(cell).late_replies += 1
+
+    def dead_letter(self, recipient: Cell) -> None:
+        """A message was not handled."""
+        self._of(recipient).dead += 1
+
+    def ended(self, cell: Cell) -> None:
+        """There is one less."""
+        seen = self._seen.pop(cell, None)
+        if seen is not None:
+            seen.look(cell)
+            seen.stand(0, busy=False, asks=0)
+            seen.sums.alive -= 1

@@ -1,0 +1,100 @@
+"""How a system with a tracer tells it of its messages: around the wait of an asker, and around the handler."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any, Self, final
+
+from ._tracing import TracedMessage
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+    from types import TracebackType
+
+    from actors._core._cell import Cell
+    from actors._core._handlers import HandlerTable
+    from actors._core._reply import Ask
+    from actors._mailbox._inbox import Inbox
+    from actors._mailbox._queue import Item
+
+    from ._tracing import Tracer
+
+
+async def ask_traced(tracer: Tracer, ask: Ask, answer: Coroutine[Any, Any, Any]) -> Any:
+    """Await `answer` under the tracer's eyes."""
+    ask.trace = TracedMessage(None if ask.sender is None else ask.sender.path, ask.cell.path, ask.message)
+    try:
+        return await tracer.traced(ask.trace, answer)
+    finally:
+        answer.close()  # a tracer that raises may never have awaited it
+
+
+def trace_of(item: Item | None) -> TracedMessage | None:
+    """The trace that a message belongs to, if there is one."""
+    if item is None:
+        return None
+    return getattr(item if item[2] is None else item[2], "trace", None)
+
+
+def traced_handlers(
+    tracer: Tracer, cell: Cell, table: HandlerTable
+) -> tuple[dict[type[object], Any], dict[type[object], Any]]:
+    """The handlers of a table, plain and awaiting, with the tracer around them."""
+    plain = {message: _plain(tracer, cell, fn) for message, fn in table.plain.items()}
+    awaiting = {message: _awaiting(tracer, cell, fn) for message, fn in table.awaiting.items()}
+    return plain, awaiting
+
+
+def _plain(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    def handler(target: object, message: object) -> object:
+        trace = trace_of(cell.in_hand)
+        if trace is None:
+            return fn(target, message)
+        with tracer.handling(trace):
+            return fn(target, message)
+
+    return handler
+
+
+def _awaiting(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    async def handler(target: object, message: object) -> object:
+        trace = trace_of(cell.in_hand)
+        if trace is None:
+            return await fn(target, message)
+        with tracer.handling(trace):
+            return await fn(target, message)
+
+    return handler
+
+
+@final
+class TracedInbox:
+    """An inbox that tells the tracer when the turn of a message begins and ends. Left when the body ends."""
+
+    def __init__(self, tracer: Tracer, cell: Cell, inbox: Inbox[Any]) -> None:
+        self._tracer = tracer
+        self._cell = cell
+        self._inbox = inbox
+        self._turn = ExitStack()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inbox, name)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
+    ) -> bool | None:
+        return self._turn.__exit__(kind, exc, traceback)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Any:
+        self._turn.close()
+        message = await self._inbox.__anext__()
+        trace = trace_of(self._cell.in_hand)
+        if trace is not None:
+            self._turn.enter_context(self._tracer.handling(trace))
+        return message

@@ -1,0 +1,1 @@
+"""One module per `tenure` command, with its helpers."""

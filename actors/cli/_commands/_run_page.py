@@ -1,0 +1,64 @@
+"""The live page beside a topology that `tenure run` runs, with its metrics."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING
+
+from actors import Child, StartFailed, one_for_one
+from actors.cli._help import Refused
+from actors.page import GetAddress, LivePage, PageSettings, PageSources
+from lifecycle import DiagnosticsSampler, MetricsUnavailable, RuntimeMetrics, ServiceLifecycle, metrics_page
+from lifecycle._util._address import is_ip_address, split_host_port
+from transport.link import TcpAddress
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from actors import System
+    from transport import HttpPage
+
+NAME = "live-page"
+"""Of the actor: one that no topology takes by chance."""
+
+
+class PageRefused(Refused):
+    """There can be no page at that place."""
+
+
+def page_settings(place: str, admin_token_file: Path | None) -> PageSettings:
+    """Of PORT or HOST:PORT. Raises `PageRefused`."""
+    parts = split_host_port(place.strip() if ":" in place else f":{place}")
+    if parts is None or not is_ip_address(host := parts[0] or "127.0.0.1"):
+        raise PageRefused(f"Invalid --page {place!r}. Use PORT or IP:PORT, such as 127.0.0.1:9100.")
+    return PageSettings(host=host, port=parts[1], admin_token_file=admin_token_file)
+
+
+async def open_page(system: System, settings: PageSettings) -> ServiceLifecycle:
+    """Serve the dashboard until the system stops, and print its URL. Raises `PageRefused`.
+
+    Returns the service behind the probes, which is not ready yet.
+    """
+    service = ServiceLifecycle()
+    await service.start(system.service)
+    page = Child(LivePage, settings, PageSources(service=service), _metrics(system), name=NAME)
+    try:
+        await system.supervise(one_for_one(), page)
+    except StartFailed as error:
+        raise PageRefused(str(error.cause)) from error
+    host, port = await system.find(f"/{NAME}", LivePage).ask(GetAddress())
+    print(f"tenure run: the live page is at http://{TcpAddress(host, port)}", file=sys.stderr, flush=True)
+    return service
+
+
+def _metrics(system: System) -> dict[str, HttpPage]:
+    """Those of the runtime and of the actors, where prometheus-client is installed."""
+    from actors import ActorMetrics
+
+    sampler = DiagnosticsSampler(system.service)
+    try:
+        page = metrics_page(RuntimeMetrics(sampler.sample), ActorMetrics(system))
+    except MetricsUnavailable:
+        return {}
+    system.service.group.spawn_cancellable(sampler.run, name="metrics")
+    return {"/metrics": page}

@@ -1,0 +1,130 @@
+"""Runs the tube server as a program of its own."""
+
+from __future__ import annotations
+
+import logging
+import os
+import signal
+from functools import partial
+from typing import TYPE_CHECKING, TypeAlias
+
+import trio
+
+from actors import StartFailed, open_system
+from actors.cli._help import fail
+from actors.tubes import Drain, TubesError, TubeServer
+from actors.tubes._listen import BACKLOG, close, name_of
+from lifecycle import leaves
+from lifecycle._runtime._watchdog import DeadlineWatchdog
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import AsyncIterator, Callable, Sequence
+
+    from actors.tubes import TubeSettings
+    from actors.tubes._listen import Arrivals
+    from actors.tubes._multiprocess._server import TubeProcesses
+
+    Make: TypeAlias = Callable[[TubeSettings], TubeServer | TubeProcesses]
+    Signals: TypeAlias = AsyncIterator[int]
+
+_log = logging.getLogger("tenure.tubes")
+
+SHUTDOWN_WITHIN = 10.0
+"""Seconds for what is still to be made durable at the end."""
+
+
+def serve(
+    settings: TubeSettings,
+    listeners: Sequence[socket.socket],
+    arrivals: Arrivals,
+    frontends: int | None = None,
+    claim: tuple[str, int] | None = None,
+) -> int:
+    """Serve until a signal says otherwise; in several processes, if `frontends` says how many have the clients. Returns
+    the exit status. `claim` is the store in which the directory is claimed first, and the TTL."""
+    arrivals.stop()
+
+    def make(settings: TubeSettings) -> TubeServer | TubeProcesses:
+        if frontends is not None:
+            from actors.tubes._multiprocess._server import TubeProcesses
+
+            return TubeProcesses(settings, listeners, frontends=frontends)
+        return TubeServer(settings, listeners=listeners, arrivals=arrivals.times)
+
+    try:
+        status = trio.run(_main, settings, make, listeners, claim)
+    except BaseExceptionGroup as group:
+        status = 1
+        for leaf in leaves(group):
+            _fail(leaf, status)
+    except Exception as error:
+        status = _fail(error, 1)
+    for listener in listeners:
+        close(listener)
+    return status
+
+
+def _fail(error: BaseException, status: int) -> int:
+    from leases import LeasesError
+
+    return fail("tubes", str(error) if isinstance(error, (TubesError, LeasesError)) else repr(error), status)
+
+
+async def _main(
+    settings: TubeSettings, make: Make, listeners: Sequence[socket.socket], claim: tuple[str, int] | None
+) -> int:
+    with (
+        trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGUSR1) as signals,
+        DeadlineWatchdog("tenure tubes", SHUTDOWN_WITHIN),
+    ):
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
+        if claim is None:
+            return await _run(partial(make, settings), listeners, signals)
+        from actors.tubes import claim_slots
+        from leases import open_leases
+
+        where, ttl = claim
+        status = 0
+        async with trio.open_nursery() as nursery:
+            waiting = trio.CancelScope()
+            nursery.start_soon(_end_when_told, signals, waiting, nursery.cancel_scope)
+            async with open_leases(where) as leases, claim_slots(leases, settings, ttl=ttl) as claimed:
+                waiting.cancel()
+                for listener in listeners:
+                    listener.listen(BACKLOG)
+                status = await _run(partial(make, claimed), listeners, signals)
+    return status
+
+
+async def _end_when_told(signals: Signals, waiting: trio.CancelScope, all_: trio.CancelScope) -> None:
+    """Obey signals while the server waits for its turn."""
+    with waiting:
+        async for number in signals:
+            if number != signal.SIGUSR1:
+                all_.cancel()
+
+
+async def _run(
+    make: Callable[[], TubeServer | TubeProcesses], listeners: Sequence[socket.socket], signals: Signals
+) -> int:
+    async with open_system(name="tubes", shutdown_within=SHUTDOWN_WITHIN) as system:
+        try:
+            server = await system.spawn(make, name="tubes")
+        except StartFailed as error:
+            logging.getLogger("tenure").setLevel(logging.CRITICAL)  # what went wrong is said once
+            system.stop()
+            return _fail(error.cause, 2)
+        _log.info("Listening on %s (pid %d).", ", ".join(map(name_of, listeners)), os.getpid())
+        async for number in signals:
+            if number != signal.SIGUSR1:
+                break
+            await server.ask(Drain())
+            _log.info("Drain mode: new jobs are refused.")
+        # The next server may be started at once, on the same address.
+        for listener in listeners:
+            close(listener)
+        system.stop()
+    if system.report is not None and not system.report.is_healthy():
+        return fail("tubes", f"unclean shutdown; recent jobs may not be on disk\n{system.report.render()}", 1)
+    return 0

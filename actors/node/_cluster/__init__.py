@@ -1,0 +1,1 @@
+"""Cluster membership and the links between members."""

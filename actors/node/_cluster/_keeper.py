@@ -1,0 +1,64 @@
+"""The actor that makes a node a member of its cluster."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, ClassVar, final
+
+import trio
+
+from actors._core._actor import Actor
+from actors._core._handlers import handles
+from actors._core._message import Request
+from actors._core._shutdown_order import others_end
+
+from ._cluster import ClusterMember
+
+if TYPE_CHECKING:
+    from ._cluster import Cluster
+
+
+@final
+class GetMembers(Request[tuple[ClusterMember, ...]]):
+    """Answered with the members of the cluster; see `Cluster.members`."""
+
+    shield: ClassVar[bool] = True
+
+
+class ClusterKeeper(Actor[GetMembers]):
+    """Runs a cluster: `Child(ClusterKeeper, cluster, name="cluster")`. Ready when the node is a member.
+
+    The node's keeper and those of the leases and watches must run beside it; see `Cluster.children`. Told to end, it
+    goes on while other actors are ending and may need other nodes, and then leaves. After a crash the node joins anew,
+    and for all others it has started anew.
+    """
+
+    outlasts_: ClassVar[int] = 1
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+
+    async def started(self) -> None:
+        ready = trio.Event()
+        self.context.start_service(self._run, ready, name="membership")
+        await ready.wait()  # cancelled, if the node cannot join for a reason that stays
+
+    async def _run(self, ready: trio.Event) -> None:
+        stopping = self.context.service.stopping
+        async with trio.open_nursery() as nursery:
+
+            async def join() -> None:
+                await nursery.start(self.cluster.run)
+                ready.set()
+
+            nursery.start_soon(join)
+            await stopping.wait()
+            if self.context.stopping and self.cluster.has_joined:
+                system = self.context.system
+                await others_end(system, lambda: bool(self.cluster.node.others), lambda: system.deadline.work, rank=1)
+                await self.cluster.leave()
+            nursery.cancel_scope.cancel()
+
+    @handles(GetMembers)
+    def get(self, msg: GetMembers) -> tuple[ClusterMember, ...]:
+        """See `GetMembers`."""
+        return self.cluster.members

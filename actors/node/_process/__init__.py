@@ -1,0 +1,1 @@
+"""Actors that run in child processes."""

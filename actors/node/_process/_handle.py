@@ -1,0 +1,114 @@
+"""The process of an actor, seen from the program: started, linked, killed by its own id."""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import socket
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, final
+
+import trio
+
+from actors.node._node import Node
+from actors.node._settings import NodeSettings
+from lifecycle._util._child_process import ChildProcess
+from transport.link import LinkError
+
+from ._main import LINKS, PROGRAM, node_name
+
+if TYPE_CHECKING:
+    from actors._core._system import System
+
+    from ._main import Setup
+
+_BOOT = Path(__file__).with_name("_boot.py")
+
+
+@final
+class Process:
+    """One process, and the node that is linked with nobody else."""
+
+    def __init__(self, child: ChildProcess, stream: trio.SocketStream, lifeline: int, system: System) -> None:
+        self._child = child
+        self._stream = stream
+        self._lifeline = lifeline
+        self.pid = child.pid
+        self.node = Node(NodeSettings(PROGRAM, grants={node_name(self.pid): ("stop",)}, patience=0, links=LINKS))
+        self.node.bind(system)
+
+    def __repr__(self) -> str:
+        return f"<Process {self.pid}>"
+
+    @staticmethod
+    async def start(name: str, system: System, within: float) -> Process:
+        """Start a process for the actor `name`. Raises `OSError`. Cancelling leaves none behind."""
+        ours, theirs = socket.socketpair()
+        heard, lifeline = os.pipe()
+        # -P: the folder of the program is no place to import from.
+        command = [sys.executable, "-P", str(_BOOT), str(theirs.fileno()), str(heard)]
+        try:
+            child = await ChildProcess.start(command, (theirs.detach(), heard))
+        except BaseException:
+            ours.close()
+            os.close(lifeline)
+            raise
+        process = Process(child, trio.SocketStream(trio.socket.from_stdlib_socket(ours)), lifeline, system)
+        try:
+            await _greet(lifeline, _setup(name, within))
+        except BaseException:
+            await process.bury()  # noqa: ASYNC102, ASYNC120 (shielded, and it ends at once)
+            raise
+        return process
+
+    @property
+    def name(self) -> str:
+        """What its node is called."""
+        return node_name(self.pid)
+
+    @property
+    def status(self) -> int | None:
+        """What it has ended with; None while it runs."""
+        return self._child.status
+
+    def kill(self) -> None:
+        """End it now, with all that it has started. Sync; may be called again."""
+        self._child.kill()
+
+    async def carry(self, task_status: trio.TaskStatus[None]) -> None:
+        """Be linked with it, until either side has ended that. Started when the node can be asked."""
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self.node.run)
+            task_status.started()
+            try:
+                await self.node.carry(self._stream, dials=True)
+            except LinkError:
+                pass  # it has died before it could say a word
+            self.node.lose_all("its process has ended")
+            nursery.cancel_scope.cancel()
+
+    async def bury(self, within: float = 0.0) -> None:
+        """Give it so many seconds to end by itself, then kill it, and wait until it has ended. Not ended by
+        cancellation."""
+        with trio.CancelScope(shield=True):
+            with trio.move_on_after(within):
+                await self._child.wait()
+            await self._child.bury()
+            os.close(self._lifeline)
+            await trio.aclose_forcefully(self._stream)
+
+
+def _setup(name: str, within: float) -> Setup:
+    root = logging.getLogger()
+    formatter = root.handlers[0].formatter if root.handlers else None
+    # logging has no public accessor for the format, and a custom formatter may not have one at all.
+    text = (getattr(formatter, "_fmt", None) or "%(message)s") if root.handlers else None
+    return {"name": name, "within": within, "level": root.level, "format": text}
+
+
+async def _greet(lifeline: int, setup: Setup) -> None:
+    """Say what it needs to know first. The other end is not read while this is too long for the pipe."""
+    async with trio.lowlevel.FdStream(os.dup(lifeline)) as stream:
+        await stream.send_all(json.dumps({"path": sys.path, **setup}).encode() + b"\n")

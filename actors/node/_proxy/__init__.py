@@ -1,0 +1,1 @@
+"""Local proxies that supervise actors in other processes."""

@@ -1,0 +1,182 @@
+"""Messages that an actor elsewhere has, for the actor that stands for it here."""
+
+from __future__ import annotations
+
+import logging
+from math import inf
+from typing import TYPE_CHECKING, final
+
+from actors._core._reply import Ask
+from actors._errors import ActorCrashed, ActorStopped, MailboxFull, MessageDropped, MessageRefused, NoReply
+from actors._mailbox._queue import uncharge
+from actors._telemetry._trace_hooks import trace_of
+from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered, NotPortable
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from actors._core._cell import Cell
+    from actors._mailbox._queue import Item
+
+_log = logging.getLogger("tenure.actors.node")
+
+
+@final
+class Errand(Ask):
+    """One of them, from when it leaves the mailbox here until it is out of hand there.
+
+    It leaves as a request, also if it was told, so that its end is known.
+    """
+
+    __slots__ = ("_errands", "item", "unsent")
+
+    def __init__(self, item: Item, there: Cell, errands: Errands) -> None:
+        super().__init__(item[0], item[1], there)
+        self.item = item
+        self.unsent = False
+        """Whether it has never left this process."""
+        self._errands = errands
+        trace = trace_of(item)
+        if trace is not None:
+            self.trace = trace
+
+    def deadline(self) -> float:
+        ask = self.item[2]
+        return inf if ask is None else ask.deadline()
+
+    def settle(self, value: object) -> None:
+        if not self.done:
+            self.done = True
+            ask = self.item[2]
+            if ask is not None and not ask.done:
+                ask.settle(value)
+            self._errands.end(self)
+
+    def fail(self, error: BaseException) -> None:
+        if self.done:
+            return
+        match error:
+            case NotDelivered():
+                self.unsent = True
+            case DeliveryUnknown() | NodeLost():
+                pass  # the end of the actor there will say more
+            case ActorStopped():
+                self._errands.doubted(self, error)
+            case ActorCrashed():
+                self._answer(error)
+                self._errands.doubted(self, error)
+            case _:
+                self.end(error)
+
+    def end(self, error: BaseException | None = None) -> None:
+        """It is out of hand there. `error` is the answer, unless there is one already."""
+        if error is not None:
+            self._answer(error)
+        self.done = True
+        self._errands.end(self)
+
+    def _answer(self, error: BaseException) -> None:
+        if self.done:
+            return
+        self.done = True
+        message, sender, ask = self.item
+        here = self._errands.cell
+        if isinstance(error, (ActorCrashed, ActorStopped, MessageRefused, NoReply, NotPortable)):
+            error.path = here.path  # who has asked knows nothing of another actor
+        if ask is not None:
+            ask.fail(error)
+        elif isinstance(error, ActorCrashed):
+            here.dead(message, sender, "crashed")
+        elif isinstance(error, (MessageRefused, NotPortable)):
+            if isinstance(error, NotPortable):
+                _log.warning("Dropped a queued message: %s", error)
+            here.dead(message, sender, "refused")
+        elif isinstance(error, ActorStopped):
+            here.dead(message, sender, "killed")
+        elif isinstance(error, (MailboxFull, MessageDropped)):
+            here.dead(message, sender, "full")
+
+
+@final
+class Errands:
+    """All of one actor, at most `most` at a time.
+
+    `doubted(errand, error)` is told of one that has failed with `ActorStopped` or `ActorCrashed`. If the actor there
+    said so of itself, it is ending: nothing more is sent until that is over. If it passed on what another one said, it
+    goes on, and the errand is to be ended. `gone(errand)` is told that nobody waits any more for one.
+    """
+
+    def __init__(
+        self, cell: Cell, most: int, doubted: Callable[[Errand, Exception], object], gone: Callable[[Errand], object]
+    ) -> None:
+        self.cell = cell
+        self.doubted = doubted
+        self._gone = gone
+        self._most = most
+        self._open: dict[Errand, None] = {}
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    @property
+    def room(self) -> bool:
+        """Whether there may be one more."""
+        return len(self._open) < self._most
+
+    def begin(self, item: Item, there: Cell) -> Errand:
+        """The message leaves the mailbox for the actor `there`."""
+        errand = Errand(item, there, self)
+        self._open[errand] = None
+        if item[2] is not None:
+            self.cell.links.passed_on[item[2]] = lambda: self._abandon(errand)
+        if self.cell.in_hand is None:
+            self._show_first()
+        return errand
+
+    def end(self, errand: Errand) -> None:
+        """It is out of hand there."""
+        if errand in self._open:
+            self._forget(errand)
+            self.cell.handled += 1
+            uncharge(errand.item)
+            self.cell.box.wake()
+
+    def give_back(self, cause: Exception | None, *, known: bool, killed: bool) -> None:
+        """The actor there has ended.
+
+        If that is `known` from itself, it has answered before to all that it had begun, but for the message in hand
+        when it was `killed`; the others go back into the mailbox. Otherwise nobody knows what became of them, as of a
+        message in hand at a crash.
+        """
+        items: list[Item] = []
+        for errand in list(self._open):
+            if errand.done:
+                self.end(errand)
+            elif errand.unsent or (known and not killed):
+                self._forget(errand)
+                errand.done = True
+                items.append(errand.item)
+            else:
+                killed = False
+                path = self.cell.path
+                errand.end(ActorStopped(path, None) if cause is None else ActorCrashed(path, errand.message, cause))
+        self.cell.box.put_back(items)
+
+    def _abandon(self, errand: Errand) -> None:
+        self.cell.abandoned += 1
+        errand.abandoned = True
+        self._gone(errand)
+
+    def _forget(self, errand: Errand) -> None:
+        del self._open[errand]
+        if errand.item[2] is not None:
+            self.cell.links.passed_on.pop(errand.item[2], None)
+        if self.cell.in_hand is errand.item:
+            self._show_first()
+
+    def _show_first(self) -> None:
+        """The oldest is what the actor has in hand, for those who look at its load, or at what it does."""
+        first = next(iter(self._open), None)
+        self.cell.in_hand = None if first is None else first.item
+        if first is not None:
+            self.cell.hand_out()

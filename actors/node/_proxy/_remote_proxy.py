@@ -1,0 +1,120 @@
+"""The actor that stands for one on another node, which it has started there."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, final
+
+import trio
+
+from actors._core._actor import Actor
+from actors.node._remoting._spawn_spec import Recipe
+
+from ._proxy import StandIn, check_ahead
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from actors._core._message import Exit
+    from actors._core._ref import Ref
+    from actors._mailbox._settings import Mailbox
+    from actors.node._node import Node
+    from lifecycle import StopMode
+
+    from ._forwarding import Errand
+
+WEIGH: Final = 1.0
+"""Seconds that an actor which says that it has ended may take until it has."""
+
+
+@final
+class RemoteStandIn(StandIn):
+    """Starts the actor anew where the other node has been lost, once that is back."""
+
+    def __init__(self, node: Node, at: str, body: Any, args: tuple[Any, ...], ahead: int) -> None:
+        super().__init__(ahead)
+        self._node = node
+        self._at = at
+        self._body = body
+        self._args = args
+        self._there: Ref[Any] | None = None
+        self._watching = trio.CancelScope(shield=True)
+        self._ended = trio.Event()
+
+    async def arrive(self, nursery: trio.Nursery) -> Ref[Any] | None:
+        self._nursery = nursery
+        connecting, watching = trio.CancelScope(), trio.CancelScope()
+        nursery.start_soon(self._cancel_on_stop, connecting, watching)
+        try:
+            with connecting:
+                await self._node.wait_for(self._at)
+        finally:
+            watching.cancel()
+        if connecting.cancelled_caught:
+            return None
+        self._there = await self._node.spawn_on(self._at, self._body, *self._args)
+        nursery.start_soon(self._watch, self._there)
+        return self._there
+
+    async def _cancel_on_stop(self, connecting: trio.CancelScope, watching: trio.CancelScope) -> None:
+        """Stop waiting for a node that may never return, unless a drain still has messages to deliver."""
+        with watching:
+            while self.cell.ending is None or (self.cell.ending == "drain" and self.cell.box.depth):
+                await self.cell.box.park()
+            connecting.cancel()
+
+    async def _watch(self, there: Ref[Any]) -> None:
+        with self._watching:
+            while there.alive:
+                await there.box_.cell.wait_change()
+            self.over = True
+            self._ended.set()
+            self.cell.box.wake()
+
+    def tell_end(self, mode: StopMode) -> None:
+        assert self._there is not None
+        self._there.box_.cell.end(mode)
+
+    async def depart(self) -> None:
+        if self._there is not None and not self.over:
+            self._there.box_.cell.end("kill")
+            with trio.CancelScope(shield=True, deadline=self.last_moment()):
+                await self._ended.wait()
+        self._watching.cancel()
+
+    def abandoned(self, errand: Errand) -> None:
+        assert self._there is not None
+        self._there.box_.cell.asker_gone(errand)
+        errand.end()
+
+    def doubted(self, errand: Errand, error: Exception) -> None:
+        self._nursery.start_soon(self._weigh, errand, error)
+
+    async def _weigh(self, errand: Errand, error: Exception) -> None:
+        with trio.CancelScope(shield=True, deadline=trio.current_time() + WEIGH):
+            await self._ended.wait()
+        if not self.over:
+            errand.end(error)
+
+    def loss(self, exit_: Exit) -> Exception | None:
+        return exit_.cause if isinstance(exit_.cause, Exception) else None
+
+
+@final
+class Remote:
+    """Makes the actors that stand here for those on another node."""
+
+    def __init__(self, node: Node, at: str, body: Callable[..., object], ahead: int) -> None:
+        check_ahead(ahead)
+        self.stands_for_ = Recipe(body).body
+        self.mailbox: Mailbox = getattr(body, "mailbox", Actor.mailbox)
+        self.__name__ = body.__name__
+        self.__qualname__ = body.__qualname__
+        self._node = node
+        self._at = at
+        self._ahead = ahead
+
+    def __repr__(self) -> str:
+        return f"<{self.__qualname__} at node {self._at}>"
+
+    def __call__(self, *args: object) -> Actor[Any]:
+        return RemoteStandIn(self._node, self._at, self.stands_for_, args, self._ahead)

@@ -1,0 +1,1 @@
+"""Sessions between nodes, and remote references, asks and spawns."""

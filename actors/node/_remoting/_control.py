@@ -1,0 +1,172 @@
+"""What one node asks of the other itself: to find an actor, to start one, to end one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, final
+
+import msgspec
+import trio
+
+from actors.node._errors import DeliveryUnknown, NotDelivered, RemoteFailure
+from lifecycle._util._struct import Struct
+from transport.wire import Operation
+
+from ._error_codec import heard
+
+if TYPE_CHECKING:
+    from actors._core._ref import Ref
+    from lifecycle import StopMode
+    from transport.wire import Frame
+
+    from ._error_codec import Told
+    from ._outbound import Speech
+    from ._remote_cell import RemoteCell
+    from ._session import Session
+
+T = TypeVar("T")
+
+
+class Find(Struct, frozen=True):
+    """Who is exported by this name?"""
+
+    name: str
+    specimen: str
+    """The body that it should be made from."""
+
+
+class Spawn(Struct, frozen=True):
+    """Start an actor. Its arguments are the body of the frame."""
+
+    body: str
+    name: str = ""
+    arguments: bytes = b""
+    import_path: str = ""
+    """Where the sender imports the body from. Version 0.1.0 omits it."""
+
+
+class Found(Struct, frozen=True):
+    """An actor, as an answer to either."""
+
+    address: str
+    generation: int = 1
+
+
+class Stop(Struct, frozen=True):
+    """End an actor. The frame's deadline is when it is to be over."""
+
+    mode: Literal["stop", "drain", "kill"]
+
+
+_read_found: Final = msgspec.msgpack.Decoder(Found).decode
+
+
+@final
+class Question:
+    """One that waits for its answer."""
+
+    __slots__ = ("answered", "error", "found", "sent")
+
+    def __init__(self) -> None:
+        self.answered = trio.Event()
+        self.found: Ref[Any] | None = None
+        self.error: Exception | None = None
+
+    def fail(self, error: Exception) -> None:
+        self.error = error
+        self.answered.set()
+
+
+@final
+class Questions:
+    """Those of one session."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._open: dict[int, tuple[Question, str, object]] = {}
+        self._stops: dict[int, tuple[RemoteCell, StopMode]] = {}
+
+    async def ask(self, operation: Operation, content: Struct, about: str) -> Ref[Any]:
+        """Ask, and wait for the answer. `about` is what an error will name. Raises what the other side did,
+        `NotDelivered` while there is no link, and `DeliveryUnknown` if it breaks meanwhile. A checkpoint; cancelled,
+        nothing is known of what was asked."""
+        await trio.lowlevel.checkpoint_if_cancelled()
+        speech = self._session.speech
+        if speech is None:
+            raise NotDelivered(about, "there is no link now")
+        serial = self._session.next_serial()
+        question = Question()
+        self._open[serial] = question, about, content
+        try:
+            speech.say(operation, content, id=serial, deadline=trio.current_effective_deadline())
+            await question.answered.wait()
+        finally:
+            self._open.pop(serial, None)
+        if question.error is not None:
+            raise question.error
+        assert question.found is not None
+        return question.found
+
+    def stop(self, cell: RemoteCell, mode: StopMode) -> None:
+        """Tell an actor there to end. Said again by the next link, if this one breaks."""
+        serial = self._session.next_serial()
+        self._stops[serial] = cell, mode
+        if self._session.speech is not None:
+            self._say_stop(self._session.speech, serial, cell, mode)
+
+    def _say_stop(self, speech: Speech, serial: int, cell: RemoteCell, mode: StopMode) -> None:
+        until = self._session.home.system.deadline.work
+        speech.say(Operation.STOP, Stop(mode), id=serial, about=cell.address, deadline=until)
+
+    def ended(self, cell: RemoteCell) -> None:
+        """The actor has ended: it need not be told."""
+        for serial in [serial for serial, (each, _) in self._stops.items() if each is cell]:
+            del self._stops[serial]
+
+    def renew(self, speech: Speech) -> None:
+        """There is another link."""
+        for serial, (cell, mode) in list(self._stops.items()):
+            self._say_stop(speech, serial, cell, mode)
+
+    def interrupt(self, why: str) -> None:
+        """The link has ended."""
+        for question, about, _ in list(self._open.values()):
+            question.fail(DeliveryUnknown(about, why))
+
+    def lose(self, lost: Exception) -> None:
+        """The session is over."""
+        self._stops.clear()
+        for question, _, _ in list(self._open.values()):
+            question.fail(lost)
+
+    def replied(self, frame: Frame) -> None:
+        """An answer came, perhaps to a question that nobody asks any more."""
+        entry = self._open.get(frame.id)
+        if entry is not None:
+            question, about, _ = entry
+            try:
+                found = _read_found(frame.meta)
+            except msgspec.MsgspecError:
+                question.fail(RemoteFailure("InvalidReply", f"the reply about {about} cannot be decoded"))
+                raise
+            # Create the ref now: the next frame may report that the actor stopped, before the caller resumes.
+            question.found = self._session.cell(found.address, found.generation).ref
+            question.answered.set()
+
+    def failed(self, serial: int, said: Told) -> None:
+        """A refusal came."""
+        entry = self._open.get(serial)
+        if entry is not None:
+            question, about, content = entry
+            question.fail(heard(said, about, content))
+            return
+        stop = self._stops.pop(serial, None)
+        if stop is not None:
+            cell = stop[0]
+            cell.refusal = heard(said, cell.path, None)
+            cell.changed()
+
+
+def say_found(session: Session, serial: int, found: Found) -> None:
+    """Answer a question of the other node."""
+    if session.speech is not None:
+        session.speech.say(Operation.REPLY, found, id=serial)

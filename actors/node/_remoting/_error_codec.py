@@ -1,0 +1,181 @@
+"""Errors on their way between processes: the same class on both sides, with what its fields can carry."""
+
+from __future__ import annotations
+
+import traceback
+from typing import TYPE_CHECKING, Any, Final, cast
+
+import attrs
+import msgspec
+
+from actors._core._message import Exit, ExitKind
+from actors._errors import (
+    ActorCrashed,
+    ActorStopped,
+    MailboxFull,
+    MessageDropped,
+    MessageRefused,
+    NameInvalid,
+    NameTaken,
+    NoReply,
+    NotABody,
+    StartFailed,
+    StashFull,
+    SystemStopped,
+    WrongSpecimen,
+)
+from actors.node._errors import NotExported, NotGranted, NotPortable, RemoteFailure
+from lifecycle._util._struct import Struct
+from transport.wire import Refused, WireError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+LONGEST_TEXT: Final = 2000
+"""Characters of an exception's text, and of its traceback, that are told."""
+
+
+class Told(Struct, frozen=True):
+    """An error as it crosses a link."""
+
+    code: str
+    """The class of the error, where both sides have it."""
+    fields: tuple[str | int | None, ...] = ()
+    """What it holds, where that is plain."""
+    kind: str = ""
+    """The class of the exception that it is about."""
+    text: str = ""
+    trace: str = ""
+    exit: str = ""
+
+
+class Ending(Struct, frozen=True):
+    """How an actor ended, as it crosses a link."""
+
+    kind: str
+    cause: Told | None = None
+
+
+pack: Final = msgspec.msgpack.encode
+_decode_error: Final = msgspec.msgpack.Decoder(Told).decode
+_decode_exit: Final = msgspec.msgpack.Decoder(Ending).decode
+
+_PLAIN: Final[dict[str, Any]] = {
+    kind.__name__: kind
+    for kind in (
+        MailboxFull, MessageDropped, StashFull, NameInvalid, NameTaken, NotABody, NotExported, NotGranted,
+        SystemStopped, WrongSpecimen,
+    )
+}  # fmt: skip
+"""Errors whose fields are plain."""
+
+_STRUCTURED: Final = (ActorStopped, ActorCrashed, StartFailed, MessageRefused, NoReply)
+"""Errors that the receiver rebuilds around its own path and message. A subclass is sent as its base."""
+
+_EXITS: Final[dict[str, ExitKind]] = {
+    "finished": "finished", "stopped": "stopped", "drained": "drained", "killed": "killed", "failed": "failed",
+    "lost": "lost",
+}  # fmt: skip
+
+
+def read_told(data: bytes) -> Told:
+    """Decode an error. An invalid one is still an error, because its asker would otherwise wait forever."""
+    try:
+        return _decode_error(data)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        return Told("", kind="InvalidReply", text=f"the peer's error cannot be decoded: {error}")
+
+
+def read_ending(data: bytes) -> Ending:
+    """Decode an exit. An invalid one counts as `lost`, because watchers would otherwise wait forever."""
+    try:
+        return _decode_exit(data)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        return Ending("lost", Told("", kind="InvalidReply", text=f"the actor's exit cannot be decoded: {error}"))
+
+
+def told(error: BaseException) -> Told:
+    """What the other side is told of an exception."""
+    code = next((cls for cls in _STRUCTURED if isinstance(error, cls)), type(error)).__name__
+    match error:
+        case ActorStopped():
+            return _about(error.exit.cause if error.exit else None, code, error.exit.kind if error.exit else "")
+        case ActorCrashed() | StartFailed():
+            return _about(error.cause, code)
+        case MessageRefused() | NoReply():
+            return Told(code)
+        case Refused() | WireError():
+            return Told("Refused" if isinstance(error, Refused) else "WireError", text=_encodable(str(error)))
+        case _ if type(error) is _PLAIN.get(code):
+            return Told(code, attrs.astuple(cast("attrs.AttrsInstance", error)))
+        case _:
+            return _about(error, "")
+
+
+def heard(said: Told, path: str, message: object) -> Exception:
+    """The exception that stands for it here. `message` is what was asked of the actor at `path`."""
+    failure = RemoteFailure(said.kind or "Exception", said.text, said.trace)
+    match said.code:
+        case "ActorStopped":
+            exit_ = Exit(_EXITS[said.exit], failure if said.kind else None) if said.exit in _EXITS else None
+            return ActorStopped(path, exit_)
+        case "ActorCrashed":
+            return ActorCrashed(path, message, failure)
+        case "StartFailed":
+            return StartFailed(path, failure)
+        case "MessageRefused":
+            return MessageRefused(path, type(message))
+        case "NoReply":
+            return NoReply(path, message)
+        case "Refused":
+            return NotPortable(path, type(message), f"it was refused there ({said.text})")
+        case "WireError":
+            return NotPortable(path, type(message), f"its answer cannot be sent back ({said.text})")
+        case code if code in _PLAIN:
+            return _plain(_PLAIN[code], said.fields, path) or failure
+        case _:
+            return failure
+
+
+def _plain(kind: Callable[..., Exception], fields: tuple[str | int | None, ...], path: str) -> Exception | None:
+    """An error of plain fields, which names the actor as this side does."""
+    names = [field.name for field in attrs.fields(cast("Any", kind))]
+    if len(names) != len(fields):
+        return None  # of another version
+    found = dict(zip(names, fields, strict=True))
+    if kind is MailboxFull:
+        found["name"] = path
+    elif "path" in found:
+        found["path"] = path
+    return kind(**found)
+
+
+def ending(exit_: Exit) -> Ending:
+    """What the other side is told of an end."""
+    return Ending(exit_.kind, None if exit_.cause is None else _about(exit_.cause, ""))
+
+
+def ended(said: Ending) -> Exit:
+    """The end as this side sees it."""
+    cause = said.cause
+    failure = None if cause is None else RemoteFailure(cause.kind, cause.text, cause.trace)
+    return Exit(_EXITS.get(said.kind, "lost"), failure)
+
+
+def _about(cause: BaseException | None, code: str, exit_: str = "") -> Told:
+    if cause is None:
+        return Told(code, exit=exit_)
+    if isinstance(cause, RemoteFailure):  # it has come from further away
+        return Told(code, (), cause.kind, cause.text, cause.trace, exit_)
+    try:
+        text = _encodable(str(cause))
+    except Exception:  # a failing __str__ must not hide the failure that it stands for
+        text = ""
+    frames = traceback.extract_tb(cause.__traceback__)[-8:]
+    trace = "".join(f"  {frame.filename}:{frame.lineno} in {frame.name}\n" for frame in frames)[-LONGEST_TEXT:]
+    return Told(code, (), type(cause).__qualname__, text, _encodable(trace), exit_)
+
+
+def _encodable(text: str) -> str:
+    """Truncate `text` and escape lone surrogates, which file names may contain and UTF-8 cannot."""
+    return text[:LONGEST_TEXT].encode(errors="backslashreplace").decode()

@@ -1,0 +1,291 @@
+"""What another node says by one link: messages for actors here, answers, and the words that they rest on."""
+
+from __future__ import annotations
+
+from copy import copy
+from typing import TYPE_CHECKING, Final, final
+
+import msgspec
+from trio.lowlevel import reschedule
+
+from actors._errors import ActorCrashed, ActorError, ActorStopped, MessageRefused
+from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused
+
+from ._error_codec import ended, heard, pack, read_ending, read_told
+from ._load_reporter import LoadTeller
+from ._remote_cell import WINDOW, RemoteAsk, cost_of, path_in
+from ._trace import ReceivedHeaders, traced_item
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from actors._core._cell import Cell
+    from actors._core._message import DeadReason
+    from actors._mailbox._queue import Item
+    from transport.link import Link
+
+    from ._exports import Entry
+    from ._remote_cell import RemoteCell
+    from ._session import Session
+
+TURN_MESSAGES: Final = 1024
+TURN_SECONDS: Final = 1e-3
+"""What a link may handle itself, in idle actors, before others have their turn."""
+
+_ASK: Final = int(Operation.ASK)
+_read_load: Final = msgspec.msgpack.Decoder(int).decode
+
+
+@final
+class Inlet:
+    """An actor here that the other node sends to, and what may be granted it to send more."""
+
+    __slots__ = ("_grant", "_target", "cell", "due", "entry", "teller")
+
+    def __init__(self, entry: Entry | None, target: int | str, grant: Callable[..., None]) -> None:
+        self.entry = entry
+        self.cell = None if entry is None else entry.cell
+        """None for one that has ended, or never was."""
+        self._target = target
+        self._grant = grant
+        self.due = 0
+        self.teller: LoadTeller | None = None
+
+    def taken(self, cost: int) -> None:
+        """A message is out of the way."""
+        self.due += cost
+        if 2 * self.due >= WINDOW:
+            due, self.due = self.due, 0
+            self._grant(self._target, due)
+        if self.teller is not None:
+            self.teller.stir()
+
+    def tell(self, load: int) -> None:
+        """Tell how much the actor has to do, with all that it has taken."""
+        due, self.due = self.due, 0
+        self._grant(self._target, due, pack(load))
+
+
+@final
+class Hearing:
+    """Reads the frames of one link, in their order. Sync: it puts messages into mailboxes and wakes who waits."""
+
+    __slots__ = (
+        "_headers", "_inlets", "_known", "_left", "_messages", "_operations", "_senders", "_session", "_traces",
+        "_turn", "_until", "link",
+    )  # fmt: skip
+
+    def __init__(self, link: Link, session: Session) -> None:
+        self.link: Link = link
+        self._session = session
+        self._messages = session.home.vocabulary.messages
+        self._known = NamesReceived()
+        self._inlets: dict[str, Inlet] = {}
+        self._senders: dict[str, RemoteCell] = {}
+        self._traces = session.home.system.tracer is not None
+        self._headers = ReceivedHeaders()
+        self._turn = 0
+        self._left = 0
+        self._until = 0.0
+        self._operations: dict[int, Callable[[Frame], None]] = {
+            Operation.TELL: self._message,
+            Operation.ASK: self._message,
+            Operation.REPLY: self._reply,
+            Operation.ATOM: self._known.learn,
+            Operation.ERROR: self._error,
+            Operation.CANCEL: self._cancel,
+            Operation.CREDIT: self._credit,
+            Operation.WATCH: self._watch,
+            Operation.DOWN: self._down,
+            Operation.STOP: lambda frame: session.home.stop(session, frame, self._known.name(frame.target)),
+            Operation.FIND: lambda frame: session.home.find(session, frame),
+            Operation.SPAWN: lambda frame: session.home.spawn(session, frame),
+            Operation.CONTEXT: self._headers.add,
+            Operation.LOAD: self._observe,
+            Operation.PLACE: lambda frame: session.home.groups.heard(session, frame),
+        }
+
+    def take(self, frame: Frame) -> None:
+        """Do what a frame says. Raises `Refused` for what makes no sense."""
+        operation = self._operations.get(frame.operation)
+        if operation is not None:
+            operation(frame)
+
+    # -- messages
+
+    def _message(self, frame: Frame) -> None:
+        address = self._known.name(frame.target)
+        inlet = self._inlets.get(address) or self._inlet(address, frame.target)
+        cell = inlet.cell
+        cost = cost_of(len(frame.meta) + len(frame.body))
+        asked = frame.operation == _ASK
+        sender = message = None
+        if frame.sender:
+            origin = self._known.name(frame.sender)
+            sender = self._senders.get(origin) or self._sender(origin)
+        try:
+            message = self._messages.read(frame.meta, frame.body, self._known)
+            if cell is None or cell.exit is not None:
+                raise ActorStopped("", None if cell is None else cell.exit)
+            takes = None if inlet.entry is None else inlet.entry.takes  # it may have been exported since
+            if takes is not None and type(message) not in takes:
+                raise MessageRefused(cell.path, type(message))
+        except (Refused, ActorError) as error:
+            inlet.taken(cost)
+            if asked:
+                self._session.refuse(frame.id, error)
+            else:
+                self._dead_letter(cell or path_in(address), message, sender, error)
+            return
+        ask = None
+        if asked:
+            ask = RemoteAsk(message, sender, cell, self._session, frame.id, frame.deadline)
+            self._session.in_hand[frame.id] = ask
+        box = cell.box
+        if self._traces:
+            self._offer(
+                traced_item(frame.trace, self._headers.take(frame.id), (message, sender, ask), cell), cell, inlet, cost
+            )
+        elif box.waiter is not None and self._handle(cell, (message, sender, ask)):
+            inlet.taken(cost)
+        elif len(box.data) < box.room and not box.is_control[type(message)]:  # as `Ref.tell` does it
+            waiter = box.waiter
+            if waiter is not None:
+                reschedule(waiter)
+                box.waiter = None
+            box.data.append((message, sender, ask))
+            inlet.taken(cost)
+        else:
+            self._offer((message, sender, ask), cell, inlet, cost)
+
+    def _dead_letter(self, recipient: Cell | str, message: object, sender: Cell | None, error: Exception) -> None:
+        """Record a tell that cannot be delivered. `recipient` is only a path if the actor is gone."""
+        home = self._session.home
+        home.refused += 1
+        reason: DeadReason = "stopped" if isinstance(error, ActorStopped) else "refused"
+        if isinstance(error, Refused):
+            home.warn_undecodable(
+                self._session.node, recipient if isinstance(recipient, str) else recipient.path, error
+            )
+            # Dead letters are retained. A copy has no traceback, which would keep the frame's body alive.
+            message, reason = copy(error), "undecodable"
+        if isinstance(recipient, str):
+            home.system.dead_letters.add(recipient, message, sender, reason)
+        else:
+            recipient.dead(message, sender, reason)
+
+    def _handle(self, cell: Cell, item: Item) -> bool:
+        """Handle a message at once, as `Ref.ask` does with an idle actor. False if it has to go by the mailbox."""
+        message, _, ask = item
+        box = cell.box
+        handler = box.inline.get(type(message))
+        if handler is None or not self._may_go_on(box.slice.clock):
+            return False
+        cell.in_hand = item
+        try:
+            value: object = cell.vars.run(handler, cell.target, message)
+        except BaseException as exc:  # noqa: ASYNC103 (what is no Exception is raised in there)
+            try:
+                cell.crashed_inline(item, exc)
+            except ActorCrashed as crashed:
+                if ask is not None:
+                    ask.fail(crashed)
+        else:
+            if cell.in_hand is item:
+                cell.in_hand = None
+                cell.handled += 1
+                if ask is not None:
+                    ask.settle(value)
+        return True
+
+    def _may_go_on(self, clock: Callable[[], float]) -> bool:
+        """Whether this turn of the link has time for another message. What is left goes by the mailboxes."""
+        if self._turn != self.link.messages:
+            self._turn = self.link.messages
+            self._left = TURN_MESSAGES
+            self._until = clock() + TURN_SECONDS
+        self._left -= 1
+        return self._left >= 0 and clock() < self._until
+
+    def _offer(self, item: Item, cell: Cell, inlet: Inlet, cost: int) -> None:
+        try:
+            if not cell.box.offer(item):
+                cell.box.wait_for_room(item, lambda: inlet.taken(cost))
+                return
+        except ActorError as error:
+            if item[2] is not None:
+                item[2].fail(error)
+            else:
+                cell.dead(item[0], item[1], "full")
+        inlet.taken(cost)
+
+    def _inlet(self, address: str, target: int | str) -> Inlet:
+        entry = self._session.home.directory.entry(address)
+        inlet = Inlet(entry, target, self._grant)
+        if entry is not None:
+            self._inlets[address] = inlet
+        return inlet
+
+    def _grant(self, target: int | str, cost: int, load: bytes = b"") -> None:
+        if not self.link.lost:
+            self.link.press(Frame(Operation.CREDIT, cost, target, meta=load))
+
+    def _observe(self, frame: Frame) -> None:
+        address = self._known.name(frame.target)
+        inlet = self._inlets.get(address) or self._inlet(address, frame.target)
+        if inlet.cell is not None and inlet.teller is None:
+            inlet.teller = LoadTeller(inlet.cell, inlet.tell, lambda: self.link.lost is not None)
+            inlet.teller.stir()
+
+    def _sender(self, address: str) -> RemoteCell:
+        cell = self._session.cell(address)
+        if cell.exit is None:
+            self._senders[address] = cell
+        return cell
+
+    def forget(self, address: str) -> None:
+        """An actor here has ended."""
+        self._inlets.pop(address, None)
+
+    # -- answers
+
+    def _reply(self, frame: Frame) -> None:
+        entry = self._session.asks.pop(frame.id, None)
+        if entry is None:
+            self._session.questions.replied(frame)
+            return
+        ask, box, *_ = entry
+        box.load -= 1
+        try:
+            ask.settle(self._messages.read_answer(type(ask.message), frame.meta, frame.body))
+        except (Refused, ClassNotAdded) as error:
+            ask.fail(error)
+
+    def _error(self, frame: Frame) -> None:
+        entry = self._session.asks.pop(frame.id, None)
+        said = read_told(frame.meta)
+        if entry is None:
+            self._session.questions.failed(frame.id, said)
+            return
+        ask, box, *_ = entry
+        box.load -= 1
+        ask.fail(heard(said, ask.cell.path, ask.message))
+
+    def _cancel(self, frame: Frame) -> None:
+        self._session.abandon(frame.id)
+
+    # -- what they rest on
+
+    def _credit(self, frame: Frame) -> None:
+        self._session.credited(frame.target, frame.id, _read_load(frame.meta) if frame.meta else None)
+
+    def _watch(self, frame: Frame) -> None:
+        self._session.watched(self._known.name(frame.target))
+
+    def _down(self, frame: Frame) -> None:
+        address = self._known.name(frame.target)
+        self._senders.pop(address, None)
+        self._session.places.ended(address)
+        cell = self._session.known(address)
+        if cell is not None:
+            cell.has_ended(ended(read_ending(frame.meta)))

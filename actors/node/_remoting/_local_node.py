@@ -1,0 +1,191 @@
+"""This side of all sessions: the actors of this process, and what others may do with them."""
+
+from __future__ import annotations
+
+import logging
+from math import inf
+from typing import TYPE_CHECKING, Any, final
+
+import msgspec
+import trio
+
+from actors._errors import ActorError, NotABody
+from actors.node._errors import NotGranted
+
+from ._control import Find, Found, Spawn, Stop, say_found
+from ._exports import Directory, check_made_from
+from ._groups import Groups
+from ._link_counters import Traffic
+from ._spawn_spec import Recipe
+from ._wire_names import resolve
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from actors._core._cell import Cell
+    from actors._core._ref import Ref
+    from actors._core._system import System
+    from actors.node._settings import Grant
+    from transport.wire import Frame
+
+    from ._message_types import Vocabulary
+    from ._remote_cell import RemoteAsk
+    from ._session import Session
+
+_log = logging.getLogger("tenure.actors.node")
+
+_WARNING_INTERVAL = 60.0
+_MAX_WARNINGS = 100
+
+_read_find = msgspec.msgpack.Decoder(Find).decode
+_read_spawn = msgspec.msgpack.Decoder(Spawn).decode
+_read_stop = msgspec.msgpack.Decoder(Stop).decode
+
+
+@final
+class Home:
+    """What all sessions of a node share."""
+
+    def __init__(
+        self, node: str, vocabulary: Vocabulary, grants: Mapping[str, frozenset[Grant]], *, imports: bool = False
+    ) -> None:
+        self.node = node
+        self.vocabulary = vocabulary
+        self.directory: Directory = Directory(node, self._ended)
+        self.groups: Groups = Groups(self)
+        self.recipes: dict[str, Recipe] = {}
+        self.sessions: dict[str, Session] = {}
+        """By node, those that are not lost."""
+        self.traffic: Traffic = Traffic()
+        """What links to other nodes have carried."""
+        self.refused: int = 0
+        """Messages from other processes that nobody here could take, and nobody waits for."""
+        self.spawner: Callable[[Recipe, tuple[object, ...], str], Any] | None = None
+        """Starts an actor for another node."""
+        self._warned: set[tuple[str, str]] = set()
+        self._warned_until = -inf
+        self._grants = grants
+        self._imports = imports
+        self._system: System | None = None
+        self._nursery: trio.Nursery | None = None
+
+    @property
+    def system(self) -> System:
+        assert self._system is not None
+        return self._system
+
+    def bind(self, system: System) -> None:
+        """From now on actors of this system are meant."""
+        self._system = system
+        system.node_id = self.node
+
+    def open(self, nursery: trio.Nursery) -> None:
+        """What has to await runs there."""
+        self._nursery = nursery
+
+    # -- what happens here
+
+    def _ended(self, address: str, cell: Cell) -> None:
+        for session in list(self.sessions.values()):
+            session.has_ended(address, cell)
+
+    def warn_undecodable(self, node: str, path: str, error: Exception) -> None:
+        """Log a tell that cannot be deserialized, at most once a minute for each node and message class."""
+        now = trio.current_time()
+        if now >= self._warned_until:
+            self._warned.clear()
+            self._warned_until = now + _WARNING_INTERVAL
+        key = node, getattr(error, "name", "")
+        if key not in self._warned and len(self._warned) < _MAX_WARNINGS:
+            self._warned.add(key)
+            _log.warning("Cannot deserialize a message from node %r to %s; it is a dead letter: %s", node, path, error)
+
+    def answer_unfit(self, ask: RemoteAsk, error: Exception) -> None:
+        """A handler has answered with what cannot be sent."""
+        _log.error("%s gave an answer that cannot leave the process: %s", ask.cell.path, error)
+
+    # -- what other nodes ask
+
+    def may(self, session: Session, what: Grant) -> None:
+        """Raise `NotGranted` unless that node may do it."""
+        for who in (session.node, "*"):
+            if what in self._grants.get(who, ()):
+                return
+        raise NotGranted(self.node, what)
+
+    def find(self, session: Session, frame: Frame) -> None:
+        """Tell the address of an exported actor."""
+        asked = _read_find(frame.meta)
+        try:
+            entry = self.directory.found(asked.name)
+            check_made_from(entry.cell, asked.specimen)
+        except ActorError as error:
+            session.refuse(frame.id, error)
+            return
+        session.known_there.add(entry.address)
+        say_found(session, frame.id, Found(entry.address, entry.cell.generation))
+
+    def stop(self, session: Session, frame: Frame, address: str) -> None:
+        """End an actor; the other node hears of it when it has. What is not over by the frame's deadline is killed."""
+        mode = _read_stop(frame.meta).mode
+        entry = self.directory.entry(address)
+        if entry is None:
+            session.watched(address)
+            return
+        try:
+            if not session.has_started(entry.cell):
+                self.may(session, "stop")
+        except NotGranted as error:
+            session.refuse(frame.id, error)
+            return
+        cell = entry.cell
+        cell.end(mode)
+        if mode != "kill" and frame.deadline < inf:
+            left = max(0.0, frame.deadline - trio.current_time())
+            timer = self.system.timers.call_after(left, lambda: cell.end("kill"))
+
+            def cancel_timer(_: Cell) -> None:
+                self.system.timers.cancel(timer)
+
+            cell.links.endings.append(cancel_timer)
+
+    def spawn(self, session: Session, frame: Frame) -> None:
+        """Start an actor, and tell its address when it is ready."""
+        assert self._nursery is not None
+        # Decode here, where an invalid frame counts against the link. In the task it would crash the node.
+        self._nursery.start_soon(self._spawn, session, frame, _read_spawn(frame.meta))
+
+    async def _spawn(self, session: Session, frame: Frame, asked: Spawn) -> None:
+        try:
+            self.may(session, "spawn")
+            recipe = self._recipe(asked.body, asked.import_path)
+            args = recipe.unpack(asked.arguments, self.vocabulary.messages)
+            assert self.spawner is not None
+            with trio.CancelScope(deadline=frame.deadline):
+                ref: Ref[Any] = await self.spawner(recipe, args, asked.name)
+                entry = self.directory.open(ref.box_.cell)
+                session.guest(ref)
+                session.known_there.add(entry.address)
+                say_found(session, frame.id, Found(entry.address, ref.generation))
+                if entry.cell.exit is not None:  # It finished before this task resumed.
+                    self.directory.forget(entry.cell)
+        except Exception as error:  # whatever its constructor raised is the other side's to know
+            _log.warning("Cannot spawn an actor for node %r: %s", session.node, error)
+            session.refuse(frame.id, error)
+
+    def _recipe(self, name: str, path: str) -> Recipe:
+        recipe = self.recipes.get(name)
+        if recipe is None:
+            if not self._imports:
+                raise NotABody(name, "nothing that this node lets others spawn")
+            recipe = self.allow(resolve(name, path))
+        return recipe
+
+    def allow(self, body: Any) -> Recipe:
+        """Let others spawn from this body."""
+        recipe = Recipe(body)
+        if recipe.name not in self.recipes:
+            recipe.add_to(self.vocabulary.messages)
+            self.vocabulary.learn(body)
+            self.recipes[recipe.name] = recipe
+        return self.recipes[recipe.name]

@@ -1,0 +1,96 @@
+"""The message classes that may cross the links of a node: those of the actors that it exports or looks up."""
+
+from __future__ import annotations
+
+import sys
+import typing
+from typing import TYPE_CHECKING, Any, final
+
+from actors._core._actor import Actor
+from actors._core._body import accepted_types, original
+from actors._core._message import Request
+from actors.node._errors import NotPortable
+from transport.wire import ClassNotAdded, ClassUnfit, NamesSent, WireError
+
+from ._wire_names import wire_name
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from transport.wire import Messages
+
+
+@final
+class Vocabulary:
+    """Adds to `Messages` what an actor takes, once for each class.
+
+    A class that cannot be sent is left out, since an actor may take messages that only come from its own process; the
+    reason is kept for who tries to send one.
+    """
+
+    def __init__(self, messages: Messages) -> None:
+        self.messages = messages
+        self._unfit: dict[type[object], ClassUnfit] = {}
+
+    def learn(self, specimen: object) -> None:
+        """Add the messages that such an actor takes: a class, an object, or a function over an inbox."""
+        self.add(messages_of(specimen))
+
+    def add(self, classes: Iterable[type[object]]) -> None:
+        """Add these classes, but for those that are there."""
+        for cls in classes:
+            if cls in self.messages or cls in self._unfit:
+                continue
+            try:
+                self.messages.add(cls, name=wire_name(cls), answer=answer_of(cls))
+            except ClassUnfit as error:
+                self._unfit[cls] = error
+
+    def check(self, path: str, message: object) -> None:
+        """Raise `NotPortable` unless `message` can be serialized for the actor at `path`."""
+        try:
+            self.messages.write(message, NamesSent(lambda _: None, most=0))
+        except WireError as error:
+            raise self.not_portable(path, message, error) from error
+
+    def not_portable(self, path: str, message: object, error: Exception) -> NotPortable:
+        """Return the error for the sender of a message that failed to serialize with `error`."""
+        problem = self.problem(type(message)) if isinstance(error, ClassNotAdded) else str(error)
+        return NotPortable(path, type(message), problem)
+
+    def problem(self, cls: type[object]) -> str:
+        """Why a message of this class cannot be sent."""
+        unfit = self._unfit.get(cls)
+        if unfit is not None:
+            return str(unfit)
+        return "the actor was not known to take it: add the class to the node's messages, on both sides"
+
+
+def messages_of(specimen: object) -> tuple[type[object], ...]:
+    """The message classes that the handlers, or the annotation of the inbox, name."""
+    specimen = original(specimen)
+    actor = specimen if isinstance(specimen, type) else type(specimen)
+    if issubclass(actor, Actor):
+        table = actor.handlers_
+        return (*table.plain, *table.awaiting)
+    return accepted_types(typing.cast("Any", specimen)) or ()
+
+
+def answer_of(cls: type[object]) -> object:
+    """The `R` of a `Request[R]`; None for a message that is only told. Raises `ClassUnfit`."""
+    for base in cls.__mro__:
+        for written in vars(base).get("__orig_bases__", ()):
+            if typing.get_origin(written) is Request:
+                (answer,) = typing.get_args(written)
+                return evaluate(answer, getattr(sys.modules.get(base.__module__), "__dict__", {}), cls, "(answer)")
+    return None
+
+
+def evaluate(annotation: object, namespace: dict[str, Any], owner: object, field: str) -> object:
+    """Resolve the forward references in the annotation of a reply or parameter. Raises `ClassUnfit` for `field`."""
+    holder = type("Holder", (), {"__annotations__": {"value": annotation}})
+    try:
+        return typing.get_type_hints(holder, namespace, include_extras=True)["value"]
+    except Exception as error:
+        problem = f"the annotation cannot be evaluated at run time ({error})"
+        raise ClassUnfit(wire_name(owner), field, problem) from error

@@ -1,0 +1,161 @@
+"""What this node says by one link: messages for actors there, answers, and the words that they rest on."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Final, final
+
+from actors._core._message import Request
+from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
+from transport.wire import Frame, NamesSent, Operation, Refused, WireError, read_frame
+
+from ._error_codec import pack, told
+from ._remote_cell import RemoteCell, asked_until, cost_of, path_in
+from ._trace import encode_headers, trace_sent
+
+if TYPE_CHECKING:
+    from actors._core._cell import Cell
+    from actors._mailbox._queue import Item
+    from transport.link import Link
+
+    from ._remote_cell import RemoteAsk, RemoteBox
+    from ._session import Session
+
+SMALL: Final = 16384
+"""Bytes of a message that takes the control lane, at most."""
+
+# Members of an enum are looked up slowly.
+_CONTROL: Final = Lane.CONTROL
+_BULK: Final = Lane.BULK
+_TELL: Final = int(Operation.TELL)
+_ASK: Final = int(Operation.ASK)
+_REPLY: Final = int(Operation.REPLY)
+
+
+@final
+class Speech:
+    """Writes frames for one link, whose names it numbers."""
+
+    __slots__ = ("_link", "_messages", "_names", "_senders", "_session", "_traces", "_vocabulary", "boxes")
+
+    def __init__(self, link: Link, session: Session) -> None:
+        self._link = link
+        self._session = session
+        self._vocabulary = session.home.vocabulary
+        self._messages = session.home.vocabulary.messages
+        self._names = NamesSent(link.press)
+        self._senders: dict[Cell, int | str] = {}
+        self._traces = session.home.system.tracer is not None
+        self.boxes: dict[int | str, RemoteBox] = {}
+        """Where credits go, by the number of the actor."""
+
+    @property
+    def link(self) -> Link:
+        return self._link
+
+    def carry(self, box: RemoteBox, item: Item) -> bool:
+        """Send a message. False if there is no room for it now. Raises `NotPortable`."""
+        message, sender, ask = item
+        names, link = self._names, self._link
+        try:
+            meta, body = self._messages.write(message, names)
+            target = names.number(box.cell.address)
+            origin = 0 if sender is None else self._senders.get(sender) or self._number_of(sender)
+            size = len(meta) + len(body)
+            lane = _CONTROL
+            if size > SMALL or (box.bulk and not link.is_through(box.bulk)):
+                lane = _BULK
+            trace, headers = (trace_sent(item), encode_headers(item)) if self._traces else (None, b"")
+            if ask is None:
+                frame = Frame(
+                    _TELL, self._session.next_serial() if headers else 0, target, origin, inf, meta, body, trace
+                )
+            else:
+                ask.serial = serial = self._session.next_serial()
+                frame = Frame(_ASK, serial, target, origin, asked_until(ask), meta, body, trace)
+            if headers:
+                context = Frame(Operation.CONTEXT, frame.id, int(lane is _BULK), meta=headers)
+                number = link.post_with_preamble_(context, frame, lane)
+            else:
+                number = link.post(frame, lane)
+        except (OutboxFull, LinkLost):
+            return False
+        except (WireError, FrameTooLarge) as error:
+            raise self._vocabulary.not_portable(box.cell.path, message, error) from error
+        if target not in self.boxes:
+            self.boxes[target] = box
+        box.credit -= cost_of(size)
+        if lane is _BULK:
+            box.bulk = number
+        if ask is not None:
+            self._session.asks[ask.serial] = (ask, box, link, lane, number)
+        return True
+
+    def dead_letter_unsent(self) -> None:
+        """Record the tells that were still queued when the link ended. Asks are failed by the session."""
+        frames = [frame for data in self._link.unsent_() if data[0] == _TELL and (frame := read_frame(data, 0.0))]
+        if not frames:
+            return
+        # Decoding them here saves retaining every message while it is queued.
+        names, home = self._names.mirror_(), self._session.home
+        for frame in frames:
+            try:
+                message = self._messages.read(frame.meta, frame.body, names)
+            except Refused as error:
+                message = error
+            sender = home.directory.entry(names.name(frame.sender))
+            path = f"//{self._session.node}{path_in(names.name(frame.target))}"
+            home.system.dead_letters.add(path, message, None if sender is None else sender.cell, "disconnected")
+
+    def observe(self, box: RemoteBox) -> None:
+        """Ask to be told how much an actor there has to do."""
+        target = self._names.number(box.cell.address)
+        self.boxes[target] = box
+        self._link.press(Frame(Operation.LOAD, 0, target))
+
+    def _number_of(self, sender: Cell) -> int | str:
+        """What stands for the actor that sends; 0 for one that is itself elsewhere."""
+        if isinstance(sender, RemoteCell) or sender.exit is not None:
+            return 0
+        address = self._session.home.directory.address_of(sender)
+        self._session.known_there.add(address)
+        number = self._senders[sender] = self._names.number(address)
+        return number
+
+    def close(self, box: RemoteBox) -> None:
+        """An actor of the other process has ended."""
+        self.boxes.pop(self._names.known(box.cell.address), None)
+
+    def forget(self, cell: Cell) -> None:
+        """An actor of this process has ended."""
+        self._senders.pop(cell, None)
+
+    def cancel(self, serial: int, lane: Lane, number: int) -> None:
+        """Nobody waits for that answer any more."""
+        late = lane is _BULK and not self._link.is_through(number)
+        self._link.press(Frame(Operation.CANCEL, serial), _BULK if late else _CONTROL)
+
+    def answer(self, ask: RemoteAsk, value: object) -> None:
+        """Send the answer to a request; in its place an error if it is none."""
+        try:
+            meta, body = self._messages.write_answer(type(ask.message), value)
+            lane = _CONTROL if len(meta) + len(body) <= SMALL else _BULK
+            self._link.press(Frame(_REPLY, ask.serial, 0, 0, inf, meta, body), lane)
+        except (WireError, FrameTooLarge) as error:
+            if value is not None and not isinstance(ask.message, Request):
+                self.answer(ask, None)  # A proxy forwards a tell as a request, and ignores the handler's result.
+                return
+            self._session.home.answer_unfit(ask, error)
+            self.refuse(ask.serial, error)
+
+    def refuse(self, serial: int, error: BaseException) -> None:
+        """Send an error in place of an answer, to whatever was asked."""
+        self._link.press(Frame(Operation.ERROR, serial, meta=pack(told(error))))
+
+    def say(
+        self, operation: Operation, content: object = None, *, id: int = 0, about: str = "", deadline: float = inf
+    ) -> None:
+        """Something of the node's own; `about` is the address of an actor. Nothing that was sent before comes later."""
+        meta = b"" if content is None else pack(content)
+        lane = _CONTROL if self._link.is_quiet and len(meta) <= SMALL else _BULK
+        self._link.press(Frame(operation, id, about or 0, 0, deadline, meta), lane)

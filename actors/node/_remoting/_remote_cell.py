@@ -1,0 +1,280 @@
+"""What stands here for an actor in another process: a cell that runs nothing, and a mailbox that is the way there.
+
+With them its ref is a `Ref` like any other: for `tell` and `ask`, watches, groups, routers, timers and topics.
+"""
+
+from __future__ import annotations
+
+import logging
+from math import inf
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, ClassVar, Final, final
+
+import trio
+
+from actors._core._body import Body
+from actors._core._cell import BETWEEN_LIVES, Cell
+from actors._core._deadline import deadline_of
+from actors._core._ref import Ref
+from actors._core._reply import Ask
+from actors._errors import AlreadyReplied, WrongThread
+from actors._mailbox._queue import Box
+from actors._mailbox._settings import Mailbox
+from actors._mailbox._traced import Telling
+from actors.node._errors import NotPortable
+
+if TYPE_CHECKING:
+    from actors._core._cell import State
+    from actors._core._message import Exit
+    from actors._core._system import System
+    from actors._mailbox._queue import Item, Parked
+    from lifecycle import StopMode
+
+    from ._outbound import Speech
+    from ._session import Session
+
+_log = logging.getLogger("tenure.actors.node")
+
+WINDOW: Final = 1024
+"""Messages that may be on their way to one actor; a large one counts as several."""
+
+UNIT: Final = 16384
+"""Bytes of a message that count as one more."""
+
+
+def cost_of(size: int) -> int:
+    """What a message of so many bytes takes of the window."""
+    return 1 + size // UNIT
+
+
+class RemoteBox(Box):
+    """The way to an actor in another process: its limit is what may be on the way, and its policy to wait.
+
+    Told messages wait here while the link is being renewed, as far as there is room.
+    """
+
+    __slots__ = ("bulk", "credit", "load", "way")
+
+    cell: RemoteCell  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
+    SPEC: ClassVar[Mailbox] = Mailbox(limit=WINDOW)
+
+    def __init__(self, cell: RemoteCell, system: System) -> None:
+        super().__init__(self.SPEC, cell, system.slice, system.control_types)
+        self.credit: int = WINDOW
+        self.bulk: int = 0
+        """The last frame in the bulk lane of the present link: what follows must not overtake it."""
+        self.load: int = 0
+        """What the actor had to do when all that has left before was taken, less what it has answered since."""
+        self.way: Speech | None = cell.session.speech
+        """None while there is no link."""
+
+    @property
+    def depth(self) -> int:
+        """Messages on their way, or waiting to be: what is known here of the actor's load."""
+        return max(0, WINDOW - self.credit) + len(self.waiting or ())
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the link is up, so that routers can skip a disconnected member."""
+        return self.way is not None and not self.closed
+
+    def offer(self, item: Item) -> bool:
+        if self.slice.thread != get_ident():
+            raise WrongThread(self.cell.path)
+        way = self.way
+        if way is not None and self.credit > 0 and not self.waiting and way.carry(self, item):
+            return True
+        if self.closed:
+            self._refuse_closed(item)
+            return True
+        if item[2] is not None:
+            return False
+        # A queued tell is serialized later, when its sender can no longer be given the error.
+        self.cell.session.home.vocabulary.check(self.cell.path, item[0])
+        if way is not None or len(self.waiting or ()) >= WINDOW:
+            return False
+        self.wait_for_room(item)
+        return True
+
+    def admit(self) -> None:
+        """Let those that wait leave, as far as there is room."""
+        waiting = self.waiting
+        while waiting:
+            parked = waiting[0]
+            if not parked.given_up and not self._admitted(parked):
+                return
+            waiting.popleft()
+            parked.wake()
+
+    def _admitted(self, parked: Parked) -> bool:
+        ask = parked.item[2]
+        try:
+            way = self.way
+            if way is None or self.credit <= 0 or not way.carry(self, parked.item):
+                return False
+        except NotPortable as error:
+            if ask is None:
+                _log.warning("Dropped a queued message: %s", error)
+                self.cell.dead(parked.item[0], parked.item[1], "refused")
+            else:
+                ask.fail(error)
+        if ask is not None:
+            ask.parked = False
+        return True
+
+    def turn(self, way: Speech | None) -> None:
+        """There is another link, with nothing on its way, or none now."""
+        self.way = way
+        self.credit = WINDOW
+        self.bulk = self.load = 0
+
+
+@final
+class TracedRemoteBox(Telling, RemoteBox):
+    """The same in a system with a tracer."""
+
+    __slots__ = ()
+
+
+@final
+class RemoteCell(Cell):
+    """An actor in another process, as far as this one knows it."""
+
+    __slots__ = ("_path", "address", "is_observed", "refusal", "session")
+
+    exit: Exit | None
+    box: RemoteBox  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
+
+    def __init__(self, session: Session, address: str, path: str, generation: int, system: System) -> None:
+        name = path.rpartition("/")[2] or path
+        super().__init__(name, system.root, _ELSEWHERE, RemoteBox.SPEC, None, system.group)
+        self._path = f"//{session.node}{path}"
+        self.session: Session = session
+        self.address: str = address
+        self.refusal: Exception | None = None
+        """Why the actor was not told to end."""
+        self.is_observed: bool = False
+        """Whether the other node is to tell how much the actor has to do."""
+        self.generation = generation
+        self.state: State = "running"
+        made = RemoteBox if system.tracer is None else TracedRemoteBox
+        self.box = made(self, system)  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
+        self.ref: Ref[Any] = Ref(self.box)
+
+    @property
+    def path(self) -> str:
+        return self._path
+
+    @property
+    def place(self) -> str:
+        return self._path
+
+    def load(self) -> int:
+        if not self.is_observed:
+            self.is_observed = True
+            self.box.load = -self.box.depth  # idle, until more is known
+            self.session.observe(self.box)
+        return max(0, self.box.depth + self.box.load) + (0 if self.session.is_up else BETWEEN_LIVES)
+
+    def asker_gone(self, ask: Ask) -> None:
+        if ask.parked:
+            self.box.forget_parked()
+        else:
+            self.session.cancel(ask)
+
+    def end(self, mode: StopMode, *, explicit: bool = True, in_turn: bool = False) -> None:
+        if self.exit is None:
+            self.refusal = None
+            self.session.stop(self, mode)
+
+    async def wait_ended(self) -> Exit:
+        if self.exit is None:
+            while self.exit is None:
+                if self.refusal is not None:
+                    refusal, self.refusal = self.refusal, None
+                    raise refusal
+                await self.wait_change()
+        else:
+            await trio.lowlevel.checkpoint()
+        return self.exit
+
+    def has_ended(self, exit_: Exit) -> None:
+        """The other side says so, or the node is lost."""
+        if self.exit is None:
+            self.exit = exit_
+            self.state = "ended"
+            self.session.questions.ended(self)
+            self.box.way = None
+            self.box.close()
+            self.session.forget(self)
+            if self.linked is not None:
+                self.linked.ended(exit_)
+            self.changed()
+
+
+class _Elsewhere(Body):
+    """Runs nothing."""
+
+    __slots__ = ()
+
+    @property
+    def name(self) -> str:
+        return "elsewhere"
+
+
+_ELSEWHERE: Final = _Elsewhere(None, (), inline=False)
+
+
+@final
+class RemoteAsk(Ask):
+    """A request that came from another process: its answer goes back there."""
+
+    __slots__ = ("_gone", "_until", "session")
+
+    done: bool
+    _gone: bool
+
+    def __init__(self, message: object, sender: Cell | None, cell: Cell, session: Session, serial: int, until: float):
+        super().__init__(message, sender, cell)
+        self.session: Session = session
+        self.serial = serial
+        self._until = until
+
+    @property
+    def abandoned(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # it looks like one
+        """Whether the asker is gone, or has stopped waiting: its deadline crosses the link with the request."""
+        if not self._gone and self._until != inf and trio.current_time() >= self._until:
+            self._gone = True
+            self.session.report_expired(self.serial)
+        return self._gone
+
+    @abandoned.setter
+    def abandoned(self, gone: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # the same
+        self._gone = gone
+
+    def deadline(self) -> float:
+        return self._until
+
+    def settle(self, value: object) -> None:
+        if self.done:
+            raise AlreadyReplied(self.cell.path, self.message)
+        self.count_if_late()
+        self.done = True
+        self.session.answer(self, value)
+
+    def fail(self, error: BaseException) -> None:
+        if not self.done:
+            self.done = True
+            self.session.answer_failure(self, error)
+
+
+def asked_until(ask: Ask) -> float:
+    """Until when the asker waits. The one who is about to wait is running, and has no task in the ask yet."""
+    if ask.task is None and type(ask) is Ask and not ask.deferred:
+        return deadline_of(trio.lowlevel.current_task())
+    return ask.deadline()
+
+
+def path_in(address: str) -> str:
+    """The path in an address."""
+    return address.rpartition("#")[0]

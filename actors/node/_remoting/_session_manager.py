@@ -1,0 +1,246 @@
+"""Which session each link belongs to, and what becomes of a session when its link ends."""
+
+from __future__ import annotations
+
+import logging
+import secrets
+from typing import TYPE_CHECKING, Final, final
+
+import attrs
+import msgspec
+import trio
+
+from lifecycle._util._struct import Struct
+from transport.link import Identity, Links, Why
+from transport.wire import Frame, Operation, OperationUnknown, Refused, read_frame
+
+from ._error_codec import pack
+from ._session import Session
+
+if TYPE_CHECKING:
+    from actors.node._settings import NodeSettings
+    from transport.link import Lane, Link, Peer
+
+    from ._admission import Gate
+    from ._local_node import Home
+
+_log = logging.getLogger("tenure.actors.node")
+
+REFUSALS: Final = 100
+"""Frames without sense that a link may bring; then it is cut."""
+
+
+class Resume(Struct, frozen=True):
+    """The first word of each side on a new link: the session that it remembers, or 0, and a number for a new one."""
+
+    session: int
+    fresh: int
+
+
+_read_resume = msgspec.msgpack.Decoder(Resume).decode
+
+
+@final
+class Switchboard:
+    """The links of a node and its sessions, one for each other node.
+
+    A link that ends is followed by another one within `NodeSettings.patience` seconds, or else the session is over. A
+    second link to the same node takes over when the first has said all that it had to say. But for `leave` and `part`
+    everything is sync.
+    """
+
+    def __init__(self, settings: NodeSettings, home: Home) -> None:
+        self._home = home
+        self._patience = settings.patience
+        self.links = Links(
+            Identity(settings.name, settings.cluster, settings.fingerprint, token=settings.token),
+            self._receive,
+            settings=settings.links,
+            admit=self._admit,
+            opened=self._opened,
+            expired=self._expired,
+            roomy=self._roomy,
+            closed=self._closed,
+        )
+        self.gate: Gate | None = None
+        """Who else may be linked."""
+        self.change = trio.Event()
+        """Set when another node is there, or is lost."""
+        self._until = 0.0
+        """When the gate is to be asked again, before anything more is taken from other nodes."""
+        self._meeting: dict[Link, tuple[Session | None, int]] = {}
+        """Links whose other side has not said yet what it remembers."""
+        self._by_link: dict[Link, Session] = {}
+        self._next: dict[Session, tuple[Link, list[Frame]]] = {}
+        """Links that take over when an earlier one has ended, and what has come by them."""
+        self._refused: dict[Link, int] = {}
+        self._leaves = False
+        """Whether a link that comes now comes too late."""
+
+    def open(self) -> None:
+        """Accept links, also after an earlier `leave`."""
+        self._leaves = False
+
+    def tell_change(self) -> None:
+        """Let those look again that wait for `change`."""
+        self.change.set()
+        self.change = trio.Event()
+
+    def begin_anew(self) -> int:
+        """From the next link on be another run of this node. The number of the run."""
+        self.links.me = attrs.evolve(self.links.me, incarnation=secrets.randbits(63))
+        return self.links.me.incarnation
+
+    # -- partings
+
+    async def leave(self) -> None:
+        """Take leave of all others, and of those that come meanwhile. Waits until they know."""
+        self._leaves = True
+        await self.part([link.peer.node for link in self.links if link.peer is not None])
+
+    async def part(self, nodes: list[str]) -> None:
+        """Take leave of these nodes: what was told them before still leaves. Waits until they know."""
+        links = {name: link for name in nodes if (link := self.links.to(name)) is not None}
+        for link in links.values():
+            link.close()
+        for name in links:
+            await self.links.gone(name)
+
+    def give_up(self, node: str, why: str) -> None:
+        """Cut the link to that node, if there is one: its actors are lost here at once."""
+        session = self._home.sessions.get(node)
+        link = self.links.to(node)
+        if link is not None:
+            link.cut()  # First, so that the session knows that queued messages will not be sent.
+        if session is not None:
+            self.lose(session, why)
+
+    def lose(self, session: Session, why: str) -> None:
+        """The session is over."""
+        if self._home.sessions.get(session.node) is session:
+            del self._home.sessions[session.node]
+        self._next.pop(session, None)
+        session.lose(why)
+        self.tell_change()
+
+    def _await_reconnect(self, session: Session, why: str) -> None:
+        """End the session unless the peer reconnects within `patience`."""
+        breaks = session.breaks
+
+        def expire() -> None:
+            if not session.is_up and session.breaks == breaks:
+                self.lose(session, why)
+
+        # A system timer, not a task of the node: it must fire even if the keeper crashes or is killed meanwhile.
+        self._home.system.timers.call_after(self._patience, expire)
+
+    # -- what links tell; sync
+
+    def _admit(self, peer: Peer) -> None:
+        if self.gate is not None:
+            self.gate.admit(peer)
+
+    def _opened(self, link: Link, restarted: bool) -> None:
+        assert link.peer is not None
+        self._home.traffic.begin(link.peer.node, link)
+        if self._leaves:
+            link.close()
+            return
+        session = self._home.sessions.get(link.peer.node)
+        if restarted and session is not None:
+            self.lose(session, "it has started anew")
+            session = None
+        fresh = secrets.randbits(62) + 1
+        self._meeting[link] = session, fresh
+        link.press(Frame(Operation.SESSION, meta=pack(Resume(session.id if session else 0, fresh))))
+
+    def _receive(self, link: Link, data: bytes, lane: Lane) -> None:
+        try:
+            came = link.sent_at
+            if came > self._until and self.gate is not None:
+                self._until = self.gate.check()
+            frame = read_frame(data, came)
+            if frame is None:
+                return
+            session = self._by_link.get(link)
+            if session is None:
+                if link in self._meeting and frame.operation == Operation.SESSION:
+                    self._meet(link, _read_resume(frame.meta))
+                return
+            hearing = session.hearing
+            if hearing is not None and hearing.link is link:
+                hearing.take(frame)
+            elif session in self._next and self._next[session][0] is link:
+                self._next[session][1].append(frame)
+        except OperationUnknown as error:
+            session = self._by_link.get(link)
+            if session is not None:
+                session.refuse(error.id, error)
+        except (Refused, msgspec.MsgspecError) as error:
+            self._refuse(link, error)
+
+    def _refuse(self, link: Link, error: Exception) -> None:
+        refused = self._refused[link] = self._refused.get(link, 0) + 1
+        _log.warning("%s sent what makes no sense: %s", link, error)
+        if refused >= REFUSALS:
+            link.cut(Why.VIOLATION)
+
+    def _meet(self, link: Link, theirs: Resume) -> None:
+        """The other side has said what it remembers."""
+        assert link.peer is not None
+        mine, fresh = self._meeting.pop(link)
+        session = self._home.sessions.get(link.peer.node)
+        if session is not None and (session is not mine or session.id != theirs.session):
+            self.lose(session, "it has given this node up")
+            session = None
+        if session is None:
+            # Both sides make the same number of both, so that neither can take a session for an older one.
+            session = Session(fresh ^ theirs.fresh, link.peer.node, self._home)
+            self._home.sessions[link.peer.node] = session
+        self._by_link[link] = session
+        if session.link is None:
+            session.begin(link)
+            self.tell_change()
+        else:
+            self._next[session] = link, []  # nothing may overtake what is under way by the other one
+
+    def _expired(self, link: Link, frame: Frame) -> None:
+        session = self._by_link.get(link)
+        if session is not None and session.link is link:
+            session.expired(frame)
+
+    def _roomy(self, link: Link) -> None:
+        session = self._by_link.get(link)
+        if session is not None and session.link is link:
+            session.admit()
+
+    def _closed(self, link: Link) -> None:
+        self._home.traffic.end(link)
+        self._meeting.pop(link, None)
+        self._refused.pop(link, None)
+        session = self._by_link.pop(link, None)
+        if session is None:
+            return
+        waiting = self._next.get(session)
+        if waiting is not None and waiting[0] is link:
+            del self._next[session]
+            return
+        if session.link is not link:
+            return
+        why = Why.CANCELLED if link.lost is None else link.lost.why
+        session.interrupt(link, clean=link.heard_out and waiting is not None)
+        if waiting is not None:
+            del self._next[session]
+            session.begin(waiting[0])
+            for frame in waiting[1]:
+                try:
+                    if session.hearing is not None:
+                        session.hearing.take(frame)
+                except (Refused, msgspec.MsgspecError) as error:
+                    self._refuse(waiting[0], error)
+        elif why in (Why.PEER_CLOSED, Why.CLOSED):
+            self.lose(session, "it has left" if why is Why.PEER_CLOSED else "this node has left")
+        else:
+            if why is not Why.CANCELLED:
+                _log.warning("Disconnected from node %r (%s). Messages in flight may be lost.", session.node, why.value)
+            self._await_reconnect(session, why.value)

@@ -1,0 +1,82 @@
+"""How to make an actor in another process: the body by its name, and its arguments as a message."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from typing import TYPE_CHECKING, Any, final
+
+import attrs
+
+from actors._core._actor import Actor
+from actors._errors import NotABody
+from actors.node._errors import NotPortable
+from transport.wire import NamesReceived, NamesSent, WireError
+
+from ._message_types import evaluate
+from ._wire_names import wire_name
+
+if TYPE_CHECKING:
+    from transport.wire import Messages
+
+
+@final
+class Recipe:
+    """A body that can be started elsewhere. Its parameters name what its arguments are, as fields of a message do."""
+
+    __slots__ = ("_arguments", "body", "name")
+
+    def __init__(self, body: Any) -> None:
+        """Raises `NotABody` for what is no function or class of a module."""
+        self.body: Any = body
+        what = repr(body)
+        if not inspect.isfunction(body) and not (inspect.isclass(body) and issubclass(body, Actor)):
+            raise NotABody(what, "neither an Actor class nor a function, which another process could import")
+        self.name: str = wire_name(body)
+        if "<" in self.name:
+            raise NotABody(what, "made within a function, where another process cannot import it")
+        if self.name.startswith("__main__."):
+            raise NotABody(what, "made in a program without a file, where another process cannot import it")
+        self._arguments = _arguments_of(body)
+
+    def add_to(self, messages: Messages) -> None:
+        """Let the arguments cross the links of a node. Raises `ClassUnfit` for a parameter that cannot."""
+        if self._arguments not in messages:
+            messages.add(self._arguments, name=f"arguments of {self.name}")
+
+    def pack(self, args: tuple[object, ...], messages: Messages) -> bytes:
+        """The arguments as bytes. Raises `NotPortable`, `TypeError` where they do not fit the parameters."""
+        try:
+            meta, body = messages.write(self._arguments(*args), NamesSent(lambda _: None, most=0))
+        except WireError as error:
+            raise NotPortable(self.name, self.body, str(error)) from error
+        return len(meta).to_bytes(4, "little") + meta + body
+
+    def unpack(self, data: bytes, messages: Messages) -> tuple[object, ...]:
+        """The arguments again. Raises `Refused`."""
+        end = 4 + int.from_bytes(data[:4], "little")
+        made = messages.read(data[4:end], data[end:], NamesReceived())
+        return tuple(getattr(made, field.name) for field in attrs.fields(self._arguments))
+
+
+def _arguments_of(body: Any) -> Any:
+    """A class whose fields are the parameters."""
+    options: dict[str, Any] = {}
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        options["annotation_format"] = annotationlib.Format.FORWARDREF
+    parameters = list(inspect.signature(body, **options).parameters.values())
+    function = inspect.unwrap(body.__init__ if inspect.isclass(body) else body)
+    namespace = getattr(function, "__globals__", {})
+    if not inspect.isclass(body):
+        del parameters[0]  # the inbox
+    fields: dict[str, Any] = {}
+    for parameter in parameters:
+        if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD, parameter.KEYWORD_ONLY):
+            continue
+        default = attrs.NOTHING if parameter.default is parameter.empty else parameter.default
+        annotation = Any if parameter.annotation is parameter.empty else parameter.annotation
+        kind: Any = evaluate(annotation, namespace, body, parameter.name)
+        fields[parameter.name] = attrs.field(type=kind, default=default, alias=parameter.name)
+    return attrs.make_class("Arguments", fields, frozen=True)

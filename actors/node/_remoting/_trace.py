@@ -1,0 +1,83 @@
+"""The trace of a message on its way: text for tracers, bytes for the wire."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+import msgspec
+
+from actors._mailbox._queue import Told
+from actors._telemetry._trace_hooks import trace_of
+from actors._telemetry._tracing import TracedMessage
+from lifecycle._util._struct import Struct
+from transport.wire import Frame, Trace
+
+if TYPE_CHECKING:
+    from actors._core._cell import Cell
+    from actors._mailbox._queue import Item
+
+
+class TraceHeaders(Struct, frozen=True):
+    """The W3C headers that a `CONTEXT` frame carries for the message that follows it. Older nodes skip the frame."""
+
+    baggage: str | None = None
+    tracestate: str | None = None
+
+
+_NO_HEADERS: Final = TraceHeaders()
+_decode_headers: Final = msgspec.msgpack.Decoder(TraceHeaders).decode
+
+
+@final
+class ReceivedHeaders:
+    """The latest `CONTEXT` frame of each lane. The id ties it to its message, which may have expired unsent."""
+
+    def __init__(self) -> None:
+        self._by_lane: dict[bool, tuple[int, TraceHeaders]] = {}
+
+    def add(self, frame: Frame) -> None:
+        """Store a `CONTEXT` frame. Its target is 1 in the bulk lane and 0 in the control lane."""
+        self._by_lane[bool(frame.target)] = frame.id, _decode_headers(frame.meta)
+
+    def take(self, serial: int) -> TraceHeaders:
+        """Return the headers of the message with this frame id."""
+        return next((headers for id, headers in self._by_lane.values() if id == serial), _NO_HEADERS)
+
+
+def encode_headers(item: Item) -> bytes:
+    """Return the meta of the `CONTEXT` frame for a message, or b"" if it needs none."""
+    traced = trace_of(item)
+    if traced is None or not (traced.baggage or traced.tracestate):
+        return b""
+    return msgspec.msgpack.encode(TraceHeaders(traced.baggage, traced.tracestate))
+
+
+def trace_sent(item: Item) -> Trace | None:
+    """What goes with a message to another node. None if the tracer has said nothing, or nothing that W3C's
+    `traceparent` is."""
+    traced = trace_of(item)
+    if traced is None or traced.traceparent is None:
+        return None
+    try:
+        _, trace_id, span_id, flags = map(bytes.fromhex, traced.traceparent.split("-"))
+    except ValueError:
+        return None
+    return Trace(trace_id, span_id, flags[0]) if (len(trace_id), len(span_id), len(flags)) == (16, 8, 1) else None
+
+
+def traced_item(trace: Trace | None, headers: TraceHeaders, item: Item, cell: Cell) -> Item:
+    """A message that has come from another node for an actor here, with what the tracer is told of it. A request has a
+    trace in any case: that of a node without a tracer begins here."""
+    message, sender, ask = item
+    if ask is None and trace is None and not headers.baggage:
+        return item
+    came = None if trace is None else f"00-{trace.trace_id.hex()}-{trace.span_id.hex()}-{trace.flags:02x}"
+    asker = None if sender is None else sender.path
+    traced = TracedMessage(asker, cell.path, message, is_told=ask is None, traceparent=came)
+    traced.baggage, traced.tracestate = headers.baggage, headers.tracestate
+    if ask is not None:
+        ask.trace = traced
+        return item
+    told = Told(item)
+    told.trace = traced
+    return told

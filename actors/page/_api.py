@@ -1,0 +1,87 @@
+"""What programs ask over HTTP: `/tree.json`, `/actor.json`, and orders."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+from urllib.parse import parse_qs
+
+import msgspec
+import trio
+
+from transport import HttpAnswer
+
+from ._admin import OrderRefused, Target, carry_out
+from ._listing import BadQuery, Query, select
+from ._rows import detail_of
+
+if TYPE_CHECKING:
+    from actors._core._system import System
+    from transport import HttpRequest
+
+    from ._admin import OrderName
+    from ._tree_index import Index
+
+FORMAT = 1
+
+_read_target = msgspec.json.Decoder(Target).decode
+
+
+@final
+class Answers:
+    """Answers requests about one system."""
+
+    def __init__(self, system: System, index: Index) -> None:
+        self._system = system
+        self._index = index
+
+    async def tree(self, request: HttpRequest) -> HttpAnswer:
+        """`GET /tree.json?under=/path&sort=path&limit=1000&filter=text`"""
+        tree = await self._index.refresh()
+        try:
+            rows, omitted = await select(tree, Query.of(request.query))
+        except BadQuery as exc:
+            return _text(400, str(exc))
+        return _json(
+            {
+                "format": FORMAT,
+                "system": self._system.name,
+                "uptime": round(trio.current_time() - self._system.opened_at, 3),
+                "total": len(tree),
+                "omitted": omitted,
+                "actors": rows,
+            }
+        )
+
+    async def actor(self, request: HttpRequest) -> HttpAnswer:
+        """`GET /actor.json?path=/a/b`"""
+        path = parse_qs(request.query).get("path", [""])[0]
+        cell = self._system.root.find(path)
+        if cell is None:
+            return _text(404 if path else 400, f"there is no actor {path}" if path else "path must be that of an actor")
+        return _json({"format": FORMAT, **msgspec.to_builtins(detail_of(cell))})
+
+    async def stop(self, request: HttpRequest) -> HttpAnswer:
+        """`POST /actor/stop` with `{"path": "/a/b"}`"""
+        return self._order("stop", request)
+
+    async def restart(self, request: HttpRequest) -> HttpAnswer:
+        """`POST /actor/restart`, in the same way."""
+        return self._order("restart", request)
+
+    def _order(self, order: OrderName, request: HttpRequest) -> HttpAnswer:
+        try:
+            target = _read_target(request.body)
+            carry_out(self._system, order, target.path)
+        except msgspec.MsgspecError as exc:
+            return _text(400, f'the body must be like {{"path": "/a/b"}}: {exc}')
+        except OrderRefused as exc:
+            return _text(exc.status, str(exc))
+        return _json({"status": "ordered", "order": order, "path": target.path})
+
+
+def _json(value: object) -> HttpAnswer:
+    return HttpAnswer(200, "application/json", msgspec.json.encode(value))
+
+
+def _text(status: int, line: str) -> HttpAnswer:
+    return HttpAnswer(status, "text/plain; charset=utf-8", line.encode() + b"\n")

@@ -1,0 +1,1 @@
+"""Seeded exploration and shrinking of task schedules."""

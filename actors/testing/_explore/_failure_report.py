@@ -1,0 +1,53 @@
+"""What a reader is told of a schedule that fails."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from ._run_queue import Move
+    from ._schedule_run import ScheduleRun
+
+MOST_NAMES = 4
+
+
+def explained(run: ScheduleRun) -> str:
+    """The moves of the schedule, a line for each, and what each has changed."""
+    if not run.moves:
+        return "it fails when all tasks run in the order in which they became ready"
+    lines = "".join(f"\n  {_explained(run, move)}" for move in run.moves)
+    return f"it fails when tasks run in the order in which they became ready, except that{lines}"
+
+
+def _explained(run: ScheduleRun, move: Move) -> str:
+    task, turn, _ = move
+    place = next(place for place, step in enumerate(run.steps) if step.task == task and step.turn == turn)
+    step = run.steps[place]
+    where = run.places.get((task, turn), "")
+    waited = Counter(other.task for other in run.steps[step.ready : place])
+    others = f" until {_names(waited)} ran" if waited else ""
+    return f"{task} is held back from its turn {turn} on{where and f', {where},'}{others}"
+
+
+def _names(tasks: Counter[str]) -> str:
+    names = [name if times == 1 else f"{name} ({times} turns)" for name, times in tasks.most_common(MOST_NAMES)]
+    if len(tasks) > MOST_NAMES:
+        names.append(f"{len(tasks) - MOST_NAMES} more")
+    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
+
+
+def difference(first: ScheduleRun, second: ScheduleRun) -> str:
+    """Where two runs of one schedule part."""
+    for number, (one, other) in enumerate(_pairs(first, second)):
+        if one != other:
+            return f"at step {number + 1}, {one or 'nothing'} ran the first time and {other or 'nothing'} the second"
+    return "they failed in different ways"
+
+
+def _pairs(first: ScheduleRun, second: ScheduleRun) -> Iterator[tuple[str | None, str | None]]:
+    for number in range(max(len(first.steps), len(second.steps))):
+        one, other = (run.steps[number].task if number < len(run.steps) else None for run in (first, second))
+        yield one, other

@@ -1,0 +1,95 @@
+"""From a schedule that fails to the few moves of it that matter."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+
+from ._run_queue import Planned
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from ._run_queue import Move, Step
+    from ._schedule_run import Runner, ScheduleRun
+
+MOST_STEPS = 100_000
+"""Of all runs of one search together: some seconds."""
+
+
+@final
+class Shrinker:
+    """Leaves moves out as long as the test fails in the same way, and lets those that stay come as late as they can."""
+
+    def __init__(self, runner: Runner, found: ScheduleRun, seed: int, inline: bool) -> None:
+        self.best = found
+        self.runs = 0
+        self._runner = runner
+        self._seed = seed
+        self._inline = inline
+        self._left = MOST_STEPS
+
+    def shrink(self) -> ScheduleRun:
+        """The smallest that was found; it has been run, and fails."""
+        if len(self.best.moves) > 1:
+            self._hold_one()
+        size = len(self.best.moves)
+        while size:
+            if not self._leave_out(size) or size > 1:
+                size //= 2
+        for number in range(len(self.best.moves)):
+            self._delay(number)
+        self._try(_ranked_plainly(self.best.moves))
+        return self.best
+
+    def _hold_one(self) -> None:
+        """Most of what fails does so when one task is held back once: look for that first, from the end."""
+        plain = self._runner.run(Planned(()), self._seed, self._inline)
+        for step in _contested(plain.steps):
+            if self._left < MOST_STEPS // 2 or self._try(((step.task, step.turn, -1),)):
+                return
+
+    def _leave_out(self, size: int) -> bool:
+        """Try without each so many moves; whether any could go."""
+        start = 0
+        before = len(self.best.moves)
+        while start < len(self.best.moves):
+            moves = self.best.moves
+            if not self._try(moves[:start] + moves[start + size :]):
+                start += size
+        return len(self.best.moves) < before
+
+    def _delay(self, number: int) -> None:
+        """A move shows where it matters if it comes no earlier than it must."""
+        while number < len(self.best.moves):
+            moves = self.best.moves
+            task, turn, rank = moves[number]
+            if not self._try((*moves[:number], (task, turn + 1, rank), *moves[number + 1 :])):
+                return
+
+    def _try(self, moves: tuple[Move, ...]) -> bool:
+        if self._left <= 0:
+            return False
+        run = self._runner.run(Planned(moves), self._seed, self._inline)
+        self.runs += 1
+        self._left -= len(run.steps)
+        # A move that has not come, or has changed nothing, is not among those of the run.
+        if run.failed_at != self.best.failed_at or len(run.moves) > len(self.best.moves):
+            return False
+        self.best = run
+        return True
+
+
+def _contested(steps: tuple[Step, ...]) -> Iterator[Step]:
+    """The turns at which another task was ready too, the last one first."""
+    earliest = len(steps)
+    for place in reversed(range(len(steps))):
+        if earliest <= place:
+            yield steps[place]
+        earliest = min(earliest, steps[place].ready)
+
+
+def _ranked_plainly(moves: tuple[Move, ...]) -> tuple[Move, ...]:
+    """The same order with small numbers."""
+    ranks = sorted({0, *(rank for _, _, rank in moves)})
+    zero = ranks.index(0)
+    return tuple((task, turn, ranks.index(rank) - zero) for task, turn, rank in moves)

@@ -1,0 +1,1 @@
+"""File layers that simulate I/O errors and power loss."""

@@ -1,0 +1,1 @@
+"""The data directory: topology, job IDs, locking and fencing."""

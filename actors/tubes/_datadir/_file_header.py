@@ -1,0 +1,36 @@
+"""What the small files of a data directory begin with: whose they are."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from actors.tubes._errors import DirectoryDamaged, TopologyDiffers
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from ._topology import Topology
+
+_LABEL: Final = re.compile(rb"cluster ([0-9a-f]{32})\ntopology ([0-9a-f]{64})\n(?:slot ([0-9]{1,5})\n)?")
+
+
+def label_of(topology: Topology, slot: int | None = None) -> bytes:
+    """The label of what belongs to a server, or to one of its owner slots."""
+    whose = f"cluster {topology.cluster}\ntopology {topology.fingerprint.hex()}\n"
+    return (whose if slot is None else f"{whose}slot {slot}\n").encode("ascii")
+
+
+def check_label(file: Path, label: bytes, topology: Topology, slot: int | None = None) -> None:
+    """Raises `TopologyDiffers` for a file from elsewhere, and `DirectoryDamaged` for what is no label."""
+    if label == label_of(topology, slot):
+        return
+    found = _LABEL.fullmatch(label)
+    if found is None or (found[3] is None) != (slot is None):
+        raise DirectoryDamaged(file, "is damaged: it does not say whose it is")
+    cluster, fingerprint = found[1].decode(), found[2].decode()
+    if cluster != topology.cluster:
+        raise TopologyDiffers(file, "cluster", cluster, topology.cluster)
+    if fingerprint != topology.fingerprint.hex():
+        raise TopologyDiffers(file, "fingerprint", fingerprint, topology.fingerprint.hex())
+    raise TopologyDiffers(file, "slot", int(found[3]), slot)

@@ -1,0 +1,1 @@
+"""Client connections and the routing of their commands to owners."""

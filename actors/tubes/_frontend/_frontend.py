@@ -1,0 +1,132 @@
+"""The frontend: accepts connections, and has a session for each."""
+
+from __future__ import annotations
+
+import logging
+import select
+from contextlib import ExitStack
+from math import inf
+from typing import TYPE_CHECKING, ClassVar, Final
+
+import attrs
+import trio
+from trio.lowlevel import wait_readable
+
+from actors._core._actor import Actor
+from actors._core._handlers import handles
+from actors._core._message import Request
+from actors._errors import StartFailed
+from actors.tubes._listen import name_of
+from transport._http._accept import AcceptPolicy
+
+from ._connection import FencedWire, Hangups, StreamWire, wrap_socket
+from ._session import Session
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Sequence
+
+    from ._connection import Wire
+    from ._server_state import Lobby
+
+RETRY_INTERVAL: Final = 1.0
+"""Seconds between attempts on a listener that keeps failing."""
+
+WARNING_INTERVAL: Final = 60.0
+"""Minimum seconds between two warnings of the same kind."""
+
+_log = logging.getLogger("tenure.tubes")
+
+
+@attrs.frozen(eq=False)
+class Connect(Request[None]):
+    """Serve a client that is at the other end of a stream. Answered when that has begun; the stream is closed when the
+    client, or the server, ends."""
+
+    shield: ClassVar[bool] = True
+
+    stream: trio.abc.Stream
+
+
+class Frontend(Actor[Connect]):
+    """Accepts connections while there is room for them, and starts a session for each.
+
+    Its crash ends its sessions, and a new one goes on with the same listeners: who had not been accepted has not
+    noticed.
+    """
+
+    interrupt_on_stop_: ClassVar[bool] = True
+
+    def __init__(self, lobby: Lobby, listeners: Sequence[socket.socket], session: type[Session] = Session) -> None:
+        self._lobby = lobby
+        self._listeners = listeners
+        self._session = session
+        self._hangups = Hangups() if listeners and hasattr(select, "epoll") else None
+        self._warned_at: dict[str, float] = {}
+
+    async def started(self) -> None:
+        if self._hangups is not None:
+            self.context.start_soon(self._hangups.run)
+        for listener in self._listeners:
+            listener.setblocking(False)
+            self.context.start_soon(self._accept, listener)
+
+    @handles(Connect)
+    async def connect(self, msg: Connect) -> None:
+        """See `Connect`."""
+        await self._lobby.room.acquire()
+        await self._welcome(StreamWire(msg.stream))
+
+    async def _accept(self, listener: socket.socket) -> None:
+        """Accept clients until the listener is closed. Never gives up: a crash would disconnect every client."""
+        policy, room, address = AcceptPolicy(), self._lobby.room, name_of(listener)
+        while listener.fileno() >= 0:
+            if not room.value:
+                self._warn(
+                    "Connection limit of %d reached; new clients wait. "
+                    "Check --connections (max_connections) and the file descriptor limit (ulimit -n).",
+                    self._lobby.settings.max_connections,
+                )
+            try:
+                await self._welcome(await self._next_connection(listener))
+            except BlockingIOError:
+                continue  # another frontend process took the client, or the listener was closed
+            except (OSError, StartFailed) as error:
+                self._warn("Cannot accept a connection on %s: %s. Retrying.", address, error)
+                delay = policy.failed(error.errno if isinstance(error, OSError) else None)
+            else:
+                policy.accepted()
+                continue
+            await trio.sleep(RETRY_INTERVAL if delay is None else delay)
+
+    async def _next_connection(self, listener: socket.socket) -> Wire:
+        """Take a connection permit and accept a client. Returns the permit on failure."""
+        room, arrivals = self._lobby.room, self._lobby.arrivals
+        await room.acquire()
+        with ExitStack() as undo:
+            undo.callback(room.release)
+            if listener.fileno() < 0:  # closed during the wait for a permit
+                raise BlockingIOError
+            await wait_readable(listener)
+            connection = undo.enter_context(listener.accept()[0])
+            wire = wrap_socket(connection, self._hangups, arrivals.popleft() if arrivals else None)
+            undo.pop_all()
+        return wire
+
+    def _warn(self, message: str, *arguments: object) -> None:
+        now = trio.current_time()
+        if now - self._warned_at.get(message, -inf) >= WARNING_INTERVAL:
+            self._warned_at[message] = now
+            _log.warning(message, *arguments)
+
+    async def _welcome(self, wire: Wire) -> None:
+        """Start a session, which gives its place back at its end."""
+        fence = self._lobby.settings.fence
+        if fence is not None:
+            wire = FencedWire(wire, fence)
+        try:
+            await self.context.spawn(self._session, self._lobby, wire)
+        except StartFailed:
+            self._lobby.room.release()
+            await wire.close()  # noqa: ASYNC120 (no checkpoint)
+            raise

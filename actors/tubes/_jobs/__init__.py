@@ -1,0 +1,1 @@
+"""The sans-I/O job store and command execution."""

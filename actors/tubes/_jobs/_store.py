@@ -1,0 +1,380 @@
+"""The jobs of one owner: what is done with them, by whom, and when. Plain: it is told the time, and does no I/O.
+
+The order and the states are those of beanstalkd 1.13: the next job is the one with the least priority number, then the
+least id, over all tubes that a guest watches; a job that comes back takes its old place.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal, final
+
+from ._job import ID_MASK, Job, rank
+from ._job_queues import Places
+from ._pauses import Pauses
+from ._saved_job import restored
+from ._tube import Tube
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from actors.tubes._datadir._ids import Numbers
+    from actors.tubes._limits import JobMemory
+
+    from ._journal import Journal
+    from ._saved_job import SavedJob
+    from ._tube import Guest
+
+
+@final
+class TubeStore(Places):
+    """Tubes, jobs and guests of one owner.
+
+    Set `now`, or call `advance`, before anything else: times are seconds on one clock that never goes back. When
+    `served` or `offered` are not empty after a call, somebody is to be told; whoever tells them clears the lists. With
+    a journal, what cannot be written there is not done: such methods return None.
+    """
+
+    def __init__(
+        self,
+        numbers: Numbers,
+        journal: Journal | None = None,
+        *,
+        now: float = 0.0,
+        memory: JobMemory | None = None,
+        max_reserves: int | None = None,
+        pauses: Pauses | None = None,
+    ) -> None:
+        super().__init__(now)
+        self.tubes: dict[bytes, Tube] = {}
+        self.total_jobs: int = 0
+        self._numbers = numbers
+        self._journal = journal
+        self._memory = memory
+        self._max_reserves = max_reserves
+        self._pauses = Pauses() if pauses is None else pauses
+        self.poisoned: list[Job] = []
+        """Jobs buried for reaching `max_reserves`. The caller reports them and clears the list."""
+        self.late: float = 0.0
+        """Seconds that the current commands waited for the server to start. Counts toward the delay of a put."""
+
+    def __repr__(self) -> str:
+        return f"<TubeStore, {len(self.jobs)} jobs in {len(self.tubes)} tubes>"
+
+    # ---------------------------------------------------------------- tubes
+
+    def make(self, name: bytes) -> Tube:
+        """The tube of that name, made if there is none."""
+        tube = self.tubes.get(name)
+        if tube is None:
+            tube = self.tubes[name] = Tube(name, self._numbers.tube())
+            if name in self._pauses.active:  # paused under the previous owner
+                tube.pause, tube.resumes = self._pauses.active[name]
+                tube.is_paused = True
+                self.agenda.arm(tube, tube.resumes)
+        return tube
+
+    def use(self, guest: Guest, name: bytes | None) -> None:
+        """Let a guest put its jobs into a tube, or, with None, into none of these."""
+        old, guest.used = guest.used, None if name is None else self.make(name)
+        if guest.used is not None:
+            guest.used.users.add(guest)
+        if old is not None and old is not guest.used:
+            old.users.discard(guest)
+            self._drop_unwanted(old)
+
+    def watch(self, guest: Guest, name: bytes) -> None:
+        """Let a guest reserve from a tube too."""
+        tube = self.make(name)
+        tube.watchers.add(guest)
+        guest.watched[tube] = None
+
+    def ignore(self, guest: Guest, name: bytes) -> None:
+        """Let a guest reserve from a tube no more. What it holds of it stays."""
+        tube = self.tubes.get(name)
+        if tube is not None and tube in guest.watched:
+            del guest.watched[tube]
+            tube.watchers.discard(guest)
+            self._drop_unwanted(tube)
+
+    def leave(self, guest: Guest) -> None:
+        """A guest is gone: its jobs are ready again."""
+        self.withdraw(guest)
+        jobs, guest.reserved = list(guest.reserved.values()), {}
+        guest.deadlines.clear()
+        guest.armed = -1.0  # an entry in the agenda means nothing any more
+        for job in jobs:
+            job.tube.reserved -= 1
+            self._requeue(job)
+        self.use(guest, None)
+        for tube in list(guest.watched):
+            self.ignore(guest, tube.name)
+
+    def pause(self, tube: Tube, seconds: int) -> None:
+        """Let nothing be reserved from a tube for so long; 0 ends a pause."""
+        tube.pauses += 1
+        tube.pause = seconds
+        tube.is_paused = seconds > 0
+        tube.resumes = self.now + seconds
+        if seconds:
+            self.agenda.arm(tube, tube.resumes)
+            self._pauses.add(tube.name, seconds, tube.resumes)
+        else:
+            self._resume(tube)
+
+    def drop_unused_pauses(self) -> None:
+        """Forget the previous owner's pauses of tubes that no longer exist."""
+        for name in self._pauses.active.keys() - self.tubes.keys():
+            self._pauses.remove(name)
+
+    def _resume(self, tube: Tube) -> None:
+        self._pauses.remove(tube.name)
+        super()._resume(tube)
+
+    def _drop_unwanted(self, tube: Tube) -> None:
+        if not tube.is_wanted:
+            del self.tubes[tube.name]
+            tube.armed = -1.0
+            if tube.is_paused:
+                self._pauses.remove(tube.name)
+
+    # ---------------------------------------------------------------- jobs come and go
+
+    def put(self, tube: Tube, priority: int, delay: int, ttr: int, body: bytes) -> Job | None:
+        """A new job; None if there is no room for it."""
+        journal = self._journal
+        if journal is not None and not (journal.admits(len(tube.name) + len(body)) and self._numbers.has(1)):
+            return None
+        if self._memory is not None:
+            if not self._memory.admits(body):
+                return None
+            self._memory.add(body)
+        number = self._numbers.job()
+        job = Job(number, tube, priority, delay, ttr or 1, body, self.now)
+        self.jobs[number] = job
+        self.total_jobs += 1
+        tube.total += 1
+        tube.jobs += 1
+        if delay:
+            job.state = "delayed"
+            job.due = self.now + max(0.0, delay - self.late)
+        if journal is not None:
+            journal.put(job)
+        if delay:
+            self._put_off(job)
+        else:
+            self._make_ready(job)
+        return job
+
+    def delete(self, guest: Guest, number: int) -> bool:
+        """Remove a job that the guest holds, or nobody. False if there is none."""
+        job = guest.reserved.pop(number, None)
+        if job is not None:
+            job.tube.reserved -= 1
+        else:
+            job = self.jobs.get(number)
+            if job is None or job.state == "reserved":
+                return False
+            self._take_away(job)
+        del self.jobs[number]
+        if self._memory is not None:
+            self._memory.remove(job.body)
+        if self._journal is not None:
+            self._journal.delete(job)
+        tube = job.tube
+        tube.jobs -= 1
+        tube.deletes += 1
+        if not tube.jobs:
+            self._drop_unwanted(tube)
+        return True
+
+    def restore(self, saved: Iterable[SavedJob]) -> None:
+        """Take in jobs that were kept, the buried ones in the order of their burial. None is counted as new."""
+        for kept in saved:
+            tube = self.make(kept.tube)
+            tube.jobs += 1
+            job = self.jobs[kept.id] = restored(kept, tube)
+            if kept.state == "buried":
+                self._burials = max(self._burials, int(kept.due) - 1)  # the number that it has in the journal
+                self._bury(job)
+            elif kept.state == "delayed" and kept.due > self.now:
+                self._put_off(job)
+            else:
+                self._make_ready(job)
+        if self._memory is not None:
+            self._memory.reset(len(self.jobs), sum(len(job.body) for job in self.jobs.values()))
+
+    # ---------------------------------------------------------------- reserving
+
+    def reserve(self, guest: Guest) -> Job | None:
+        """Give a guest the next job of all that it watches; None if none is ready."""
+        tube = self._best(guest)
+        if tube is None:
+            return None
+        job = self._take_next(tube)
+        self._hand(job, guest)
+        return job
+
+    def reserve_at_once(self, guest: Guest) -> Job | None:
+        """The same for one who does not wait, see `best`."""
+        place = self.best(guest, at_once=True)
+        return None if place is None else self.claim(guest, place)
+
+    def reserve_job(self, guest: Guest, number: int) -> Job | Literal[False] | None:
+        """Give a guest this job. False if there is none, or somebody has it; None if there is no room to write it."""
+        job = self.jobs.get(number)
+        if job is None or job.state == "reserved":
+            return False
+        is_moved = job.state in ("delayed", "buried")  # wherever it ends, it is not there any more
+        if is_moved and not self._admits_change():
+            return None
+        self._take_away(job)
+        self._hand(job, guest)
+        if self._journal is not None and is_moved:
+            self._journal.change(job)
+        return job
+
+    def withdraw(self, guest: Guest) -> bool:
+        """Let a guest wait no more, and give back what it was offered. False if it did not wait."""
+        was_waiting = guest.is_waiting
+        self._stop_waiting(guest)
+        guest.number = 0
+        job = guest.offer
+        if job is not None:
+            self._take_out(job)
+            self._make_ready(job)
+            return True
+        return was_waiting
+
+    # ---------------------------------------------------------------- reserving at several owners
+
+    def best(self, guest: Guest, *, at_once: bool = False) -> int | None:
+        """The rank of the job that the guest would be given. For one who does not wait, also of one that somebody was
+        offered and has not taken: nobody is told that there is nothing while it may be declined."""
+        tube = self._best(guest)
+        if tube is not None:
+            return tube.ready[0]
+        if not at_once:
+            return None
+        tubes = (tube for tube in guest.watched if tube.offers and not tube.is_paused)
+        return min((rank(self.jobs[number]) for tube in tubes for number in tube.offers), default=None)
+
+    def claim(self, guest: Guest, place: int) -> Job | None:
+        """Give a guest the job of this rank, which `best` has told or which it was offered; None if it is gone."""
+        job = self.jobs.get(place & ID_MASK)
+        if job is not None and job.state == "offered" and rank(job) == place:
+            if job is guest.offer:
+                self._take_out(job)
+            else:
+                self._take_away(job)
+        else:
+            tube = self._best(guest)
+            if tube is None or tube.ready[0] != place:
+                return None
+            job = self._take_next(tube)
+        guest.number = 0
+        self._hand(job, guest)
+        return job
+
+    # ---------------------------------------------------------------- what holders do
+
+    def release(self, guest: Guest, number: int, priority: int, delay: int) -> bool | None:
+        """Take a job back from a guest. False if the guest has no such job; None if there is no room to write it."""
+        job = guest.reserved.get(number)
+        if job is None:
+            return False
+        if not self._admits_change():
+            return None
+        self._take_from(guest, job)
+        job.priority = priority
+        job.delay = delay
+        job.releases += 1
+        if self._bury_if_poison(job):
+            return True
+        job.state = "ready"
+        if delay:
+            job.state = "delayed"
+            job.due = self.now + delay
+        if self._journal is not None:
+            self._journal.change(job)
+        if delay:
+            self._put_off(job)
+        else:
+            self._make_ready(job)
+        return True
+
+    def bury(self, guest: Guest, number: int, priority: int) -> bool | None:
+        """Put a guest's job aside. False if the guest has no such job; None if there is no room to write it."""
+        job = guest.reserved.get(number)
+        if job is None:
+            return False
+        if not self._admits_change():
+            return None
+        self._take_from(guest, job)
+        job.priority = priority
+        job.buries += 1
+        self._bury(job)
+        if self._journal is not None:
+            self._journal.change(job)
+        return True
+
+    def _requeue(self, job: Job) -> None:
+        if not self._bury_if_poison(job):
+            self._make_ready(job)
+
+    def _bury_if_poison(self, job: Job) -> bool:
+        """Bury a returned job that has used up `max_reserves`, unless the log is full."""
+        # The counters never reset, so each burial raises the threshold: a kicked job gets a full set of attempts.
+        limit = self._max_reserves
+        if limit is None or job.reserves < limit * (job.buries + 1) or not self._admits_change():
+            return False
+        job.buries += 1
+        self._bury(job)
+        if self._journal is not None:
+            self._journal.change(job)
+        self.poisoned.append(job)
+        return True
+
+    def touch(self, guest: Guest, number: int) -> bool:
+        """Let the time for a job run anew. False if the guest has no such job."""
+        job = guest.reserved.get(number)
+        if job is None:
+            return False
+        self._set_deadline(job, guest)
+        return True
+
+    # ---------------------------------------------------------------- kicking and looking
+
+    def kick(self, tube: Tube, bound: int) -> int | None:
+        """Make at most so many jobs ready: buried ones, or, if there are none, delayed ones. None if there is no room
+        to write it."""
+        kicked = 0
+        is_buried = bool(tube.buried)
+        while kicked < bound:
+            job = self.first_buried(tube) if is_buried else self.first_delayed(tube)
+            if job is None:
+                break
+            if not self._kick(job):
+                return kicked or None
+            kicked += 1
+        return kicked
+
+    def kick_job(self, number: int) -> bool | None:
+        """Make a job ready. False if it is not buried or delayed; None if there is no room to write it."""
+        job = self.jobs.get(number)
+        if job is None or job.state not in ("buried", "delayed"):
+            return False
+        return self._kick(job) or None
+
+    def _kick(self, job: Job) -> bool:
+        if not self._admits_change():
+            return False
+        self._take_out(job)
+        job.kicks += 1
+        job.state = "ready"
+        if self._journal is not None:
+            self._journal.change(job)
+        self._make_ready(job)
+        return True
+
+    def _admits_change(self) -> bool:
+        return self._journal is None or self._journal.admits(0)

@@ -1,0 +1,1 @@
+"""The multiprocess server and its interprocess communication."""

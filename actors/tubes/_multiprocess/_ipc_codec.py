@@ -1,0 +1,130 @@
+"""What sessions and owners say to each other where they are in different processes: packed, without refs.
+
+A letter begins with a `HEAD`: the serial number of a question, which its answer bears too, and the number of the
+session. With 0 for a serial number it is an event for the session, or, if nothing follows, the word that it has ended.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from actors.tubes._owner._messages import (
+    Answer,
+    Claim,
+    FindBest,
+    GetFigures,
+    Offered,
+    Served,
+    Stand,
+    StopUsing,
+    TubeFigures,
+    Withdraw,
+    Work,
+)
+from transport.beanstalk import Command, RefusedPut
+
+if TYPE_CHECKING:
+    from actors._core._ref import Ref
+    from actors.tubes._owner._messages import AnswerKind, FromSession, OwnerMessage, SessionEvent
+
+
+HEAD: Final = struct.Struct("<QQ")
+
+KINDS: Final[tuple[type[FromSession], ...]] = (Work, StopUsing, FindBest, Claim, Stand, Withdraw)
+_CODES: Final = {kind: code for code, kind in enumerate(KINDS)}
+_FIGURES: Final = len(KINDS)
+
+_pack: Final = msgspec.msgpack.Encoder().encode
+_read_head: Final = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw]).decode
+_read_work: Final = msgspec.msgpack.Decoder(tuple[float, list[Command | RefusedPut]]).decode
+_read_plain: Final = msgspec.msgpack.Decoder(tuple[int, int]).decode
+_read_answer: Final = msgspec.msgpack.Decoder(tuple[int, list[bytes], bool, int, int, bool, bool, str]).decode
+_read_event: Final = msgspec.msgpack.Decoder(tuple[bytes, int, int, int | None, int]).decode
+_read_figures: Final = msgspec.msgpack.Decoder(TubeFigures).decode
+
+_HALF: Final = 2**64
+"""Places are numbers of 96 bits, and go in two parts; a first part of this size stands for none."""
+_NONE: Final = _HALF - 1
+
+
+def _halves(place: int | None) -> tuple[int, int]:
+    return (_NONE, 0) if place is None else divmod(place, _HALF)
+
+
+def _whole(high: int, low: int) -> int | None:
+    return None if high == _NONE else high * _HALF + low
+
+
+def pack_message(message: OwnerMessage) -> bytes:
+    """What a session asks, or anybody who wants figures."""
+    match message:
+        case GetFigures():
+            return _pack((_FIGURES, 0, None))
+        case Work():
+            return _pack((0, message.generation, (message.late, message.commands)))
+        case FindBest():
+            content = (int(message.at_once), 0)
+        case Claim():
+            content = _halves(message.place)
+        case Stand():
+            content = (message.number, 0)
+        case _:
+            content = (0, 0)
+    return _pack((_CODES[type(message)], message.generation, content))
+
+
+def unpack_message(data: bytes, session: Ref[SessionEvent]) -> OwnerMessage:
+    """The same message again, from that session."""
+    code, generation, content = _read_head(data)
+    if code == _FIGURES:
+        return GetFigures()
+    kind: Any = KINDS[code]
+    if kind is Work:
+        late, commands = _read_work(content)
+        return Work(session, generation, commands, late)
+    high, low = _read_plain(content)
+    if kind is FindBest:
+        return FindBest(session, generation, bool(high))
+    if kind is Claim:
+        return Claim(session, generation, high * _HALF + low)
+    if kind is Stand:
+        return Stand(session, generation, high)
+    return kind(session, generation)  # type: ignore[no-any-return]
+
+
+def pack_answer(answer: Answer | TubeFigures, *, holds: bool) -> bytes:
+    """What an owner answers; `holds` says whether the session holds any job of it."""
+    if isinstance(answer, TubeFigures):
+        return _pack(answer)
+    high, low = _halves(answer.place)
+    return _pack((answer.generation, answer.replies, answer.is_waiting, high, low, answer.is_soon, holds, answer.kind))
+
+
+def unpack_answer(data: bytes) -> Answer:
+    """The answer to a session."""
+    generation, replies, is_waiting, high, low, is_soon, holds, kind = _read_answer(data)
+    known: Any = kind
+    answer_kind: AnswerKind = known
+    return Answer(generation, replies, is_waiting, _whole(high, low), is_soon, holds, answer_kind)
+
+
+def unpack_figures(data: bytes) -> TubeFigures:
+    """The answer to `GetFigures`."""
+    return _read_figures(data)
+
+
+def pack_event(event: SessionEvent) -> bytes:
+    """What an owner tells a session without having been asked."""
+    if isinstance(event, Served):
+        return _pack((event.reply, 0, 0, None, 0))
+    assert isinstance(event, Offered), "all else is known without a word"
+    return _pack((b"", event.slot, event.number, event.priority, event.id))
+
+
+def unpack_event(data: bytes) -> SessionEvent:
+    """The same again."""
+    reply, slot, number, priority, job = _read_event(data)
+    return Served(reply) if reply else Offered(slot, number, priority, job)

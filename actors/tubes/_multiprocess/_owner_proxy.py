@@ -1,0 +1,160 @@
+"""The way from a frontend to an owner in another process."""
+
+from __future__ import annotations
+
+import socket
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, final
+
+import trio
+from outcome import Value
+from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
+
+from actors._errors import ActorCrashed
+from actors.tubes._errors import AnswerLost
+from actors.tubes._owner._messages import FindBest, GetFigures, OwnerLost, Stand, StopUsing, Work
+from transport.beanstalk import Ignore, Peek, PeekBuried, PeekDelayed, PeekReady, StatsJob, StatsTube, Use, Watch
+
+from ._ipc_codec import HEAD, pack_message, unpack_answer, unpack_event, unpack_figures
+from ._ipc_connection import Line
+from ._worker_config import owner_name
+
+if TYPE_CHECKING:
+    from actors._core._ref import Ref
+    from actors.tubes._frontend._router import Route
+    from actors.tubes._owner._messages import Answer, OwnerMessage, SessionEvent, TubeFigures
+
+    from ._worker_config import Plan
+
+LOOKS: Final = (Peek, PeekReady, PeekDelayed, PeekBuried, StatsJob, StatsTube, Use, Watch, Ignore)
+"""Commands that change no job."""
+
+LOOK_EVERY: Final = 0.01
+"""Seconds between two looks whether the next process of the owner is there."""
+
+
+@final
+class Port:
+    """Is asked like the ref of an owner. While the owner is away, who asks waits for the next one."""
+
+    def __init__(self, plan: Plan, slot: int) -> None:
+        self._place = str(plan.place / owner_name(slot))
+        self._fingerprint = plan.read_topology().fingerprint
+        self._slot = slot
+        self.routes: dict[Ref[SessionEvent], Route] = {}
+        """The sessions of this frontend, with the tubes that they use and watch."""
+        self._line: Line | None = None
+        """There from the moment at which the owner has answered."""
+        self._came = trio.Event()
+        self._generation = 0
+        self._serial = 0
+        self._waiting: dict[int, tuple[trio.lowlevel.Task, int]] = {}
+        """Who waits for the answer to a letter, and its number on the line."""
+        self._numbers: dict[Ref[SessionEvent], int] = {}
+        self._sessions: dict[int, Ref[SessionEvent]] = {}
+        """Those that the owner may know, by their numbers."""
+
+    def __repr__(self) -> str:
+        return f"<Port to owner {self._slot}, {'away' if self._line is None else 'there'}>"
+
+    async def keep(self) -> None:
+        """Be linked with the owner, and again whenever it was lost."""
+        while True:
+            connection = socket.socket(socket.AF_UNIX)
+            connection.setblocking(False)
+            try:
+                connection.connect(self._place)  # done at once, or not at all: it is on this machine
+            except OSError:
+                connection.close()
+                await trio.sleep(LOOK_EVERY)
+                continue
+            line = Line(connection)
+            line.post(self._fingerprint)
+            await line.run(partial(self._take, line))
+            if self._line is line:  # or else it had ended before it could answer
+                self._lose(line)
+
+    def _take(self, line: Line, letter: bytes) -> None:
+        """What the owner says. Its first letter only says that it is there."""
+        if self._line is None:
+            self._line = line
+            self._restore_clients(line)
+            self._came.set()
+            return
+        serial, number = HEAD.unpack_from(letter)
+        if serial:
+            waiting = self._waiting.pop(serial, None)
+            if waiting is not None:
+                reschedule(waiting[0], Value(letter))
+        elif number in self._sessions:
+            self._sessions[number].tell_quietly_(unpack_event(letter[HEAD.size :]))
+
+    def _restore_clients(self, line: Line) -> None:
+        """Tell a restarted owner what connected clients use and watch, ahead of any waiting command."""
+        for session, route in self.routes.items():
+            if commands := route.references(self._slot):
+                number = self._number_of(session)
+                self._serial += 1
+                line.post(HEAD.pack(self._serial, number), pack_message(Work(session, 0, commands)))
+
+    def _lose(self, line: Line) -> None:
+        self._line, self._came = None, trio.Event()
+        for task, number in self._waiting.values():
+            reschedule(task, Value(number <= line.left))
+        self._waiting.clear()
+        lost = OwnerLost(self._slot, self._generation)
+        for session in self._sessions.values():
+            session.tell_quietly_(lost)
+        self._sessions.clear()
+        self._numbers.clear()
+
+    async def ask(self, message: OwnerMessage) -> Any:
+        """See `Ref.ask`. Where nobody knows whether the owner that is gone has done it, it raises `ActorCrashed`; what
+        changes nothing is asked of the next one."""
+        while True:
+            while self._line is None:
+                await self._came.wait()
+            number = 0 if isinstance(message, GetFigures) else self._number_of(message.session)
+            self._serial = serial = self._serial + 1
+            place = self._line.post(HEAD.pack(serial, number), pack_message(message))
+            self._waiting[serial] = current_task(), place
+
+            def stop_waiting(_: object, serial: int = serial) -> Abort:
+                del self._waiting[serial]
+                return Abort.SUCCEEDED
+
+            letter = await wait_task_rescheduled(stop_waiting)
+            if letter is True and not _changes_nothing(message):
+                raise ActorCrashed(f"/{owner_name(self._slot)}", message, AnswerLost(self._slot))
+            if not isinstance(letter, bool):  # or else the next owner will do it
+                return self._read(message, letter[HEAD.size :])
+
+    def _number_of(self, session: Ref[SessionEvent]) -> int:
+        number = self._numbers.get(session)
+        if number is None:
+            self._serial = number = self._serial + 1
+            self._numbers[session] = number
+            self._sessions[number] = session
+        return number
+
+    def leave(self, session: Ref[SessionEvent]) -> None:
+        """A session has ended: nothing there is its own any more. Sync."""
+        number = self._numbers.pop(session, None)
+        if number is not None:
+            del self._sessions[number]
+            assert self._line is not None
+            self._line.post(HEAD.pack(0, number))
+
+    def _read(self, message: OwnerMessage, data: bytes) -> Answer | TubeFigures:
+        if isinstance(message, GetFigures):
+            return unpack_figures(data)
+        answer = unpack_answer(data)
+        self._generation = answer.generation
+        return answer
+
+
+def _changes_nothing(message: OwnerMessage) -> bool:
+    """Whether it may be done twice. References are an owner's own, and gone with it."""
+    if isinstance(message, Work):
+        return all(isinstance(command, LOOKS) for command in message.commands)
+    return isinstance(message, (GetFigures, StopUsing, FindBest, Stand))

@@ -1,0 +1,174 @@
+"""Reads the log of a real beanstalkd: the files `binlog.N` that its option `-b` makes, of format 7.
+
+A file is a format number, and records until zeros. A record is the length of the tube's name, the name, 80 bytes about
+the job, and its body with CR LF; where the length is 0, there is neither name nor body, and a job that was written
+before has changed. There is no checksum. Each start of the server begins a new file, so any file may end in the middle
+of a record.
+"""
+
+from __future__ import annotations
+
+import re
+from struct import Struct
+from typing import TYPE_CHECKING, Final, Literal, final
+
+import attrs
+
+from actors.tubes._errors import ImportRefused
+from actors.tubes._jobs._saved_job import SavedJob
+from lifecycle._util._struct import replace
+from transport.beanstalk import LONGEST_NAME, is_tube_name
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from actors.tubes._jobs._saved_job import SavedState
+    from lifecycle import FileLayer
+
+FORMAT: Final = 7
+
+_NAME: Final = re.compile(r"binlog\.([0-9]{1,18})")
+_LENGTH = Struct("<i")
+# id, priority, delay, ttr, size of the body, created, due, reserves, timeouts, releases, buries, kicks, state.
+# Times are nanoseconds.
+_JOB = Struct("<QI4xqqi4xqqIIIIIB3x")
+_STATES: Final[dict[int, SavedState | Literal["deleted"]]] = {
+    0: "deleted", 1: "ready", 2: "ready", 3: "buried", 4: "delayed",
+}  # fmt: skip
+_BILLION: Final = 10**9
+
+
+@attrs.frozen
+class Damage:
+    """A place from which a file cannot be read."""
+
+    file: Path
+    offset: int
+    """In bytes."""
+    problem: str
+
+
+@final
+@attrs.frozen
+class BeanstalkdLog:
+    """What the log of a beanstalkd holds."""
+
+    jobs: dict[int, SavedJob]
+    """By id. Times are seconds since 1970. When the server did not find a job again that is there, as happens after one
+    of the largest size, it has given its id once more: then the older one has a new id here."""
+    highest: int
+    """The highest id in it, also of jobs that are gone."""
+    damage: list[Damage]
+    """What could not be read; jobs may be missing, and deleted ones may be there again."""
+
+
+def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
+    """The jobs in the directory of a beanstalkd that has ended. Writes nothing. Blocking.
+
+    Everything that can be read is returned, of each file up to where it stops to make sense. Raises `ImportRefused` for
+    a directory without such files, or with one of another format, and OSError.
+    """
+    found = BeanstalkdLog({}, 0, [])
+    numbers = sorted(int(match[1]) for match in map(_NAME.fullmatch, files.names(directory)) if match)
+    if not numbers:
+        raise ImportRefused(directory, "there is no file binlog.N of a beanstalkd in it")
+    reader = _Reader()
+    for number in range(numbers[0], numbers[-1] + 1):
+        path = directory / f"binlog.{number}"
+        if number not in numbers:
+            found.damage.append(Damage(path, 0, "the file is missing"))
+            continue
+        with files.open(path) as file:
+            data = file.read(file.status().size, 0)
+        version = _LENGTH.unpack_from(data)[0] if len(data) >= _LENGTH.size else 0
+        if version not in (0, FORMAT):  # 0: the server was killed while it made the file
+            raise ImportRefused(path, f"it has format {version}, and only {FORMAT} can be read")
+        try:
+            if version:
+                reader.read(data)
+        except _Broken as broken:
+            found.damage.append(Damage(path, reader.offset, str(broken)))
+    reader.renumber()
+    return attrs.evolve(found, jobs=reader.jobs, highest=reader.highest)
+
+
+class _Broken(Exception):
+    """What is wrong with a record."""
+
+
+class _Reader:
+    def __init__(self) -> None:
+        self.jobs: dict[int, SavedJob] = {}
+        self.highest = 0
+        self.offset = 0
+        self._burials = 0
+        self._displaced: list[SavedJob] = []
+        """Their ids were given again."""
+
+    def renumber(self) -> None:
+        """Give new ids to jobs that share theirs."""
+        for job in self._displaced:
+            self.highest += 1
+            self.jobs[self.highest] = replace(job, id=self.highest)
+
+    def read(self, data: bytes) -> None:
+        """Take up the records of a file."""
+        self.offset = _LENGTH.size
+        while True:
+            end = self._take(data, self.offset)
+            if end is None:
+                return
+            self.offset = end
+
+    def _take(self, data: bytes, at: int) -> int | None:
+        """Take up the record at an offset, and say where it ends; None if there is none."""
+        if not data[at : at + _LENGTH.size + _JOB.size].strip(b"\0"):
+            return None
+        if at + _LENGTH.size > len(data):
+            raise _Broken("the record is cut off")
+        length: int = _LENGTH.unpack_from(data, at)[0]
+        if not 0 <= length <= LONGEST_NAME:
+            raise _Broken(f"a name cannot have {length} bytes")
+        at += _LENGTH.size
+        name = data[at : at + length]
+        at += length
+        if at + _JOB.size > len(data):
+            raise _Broken("the record is cut off")
+        (
+            number, priority, delay, ttr, size, created, due, reserves, timeouts, releases, buries, kicks, state,
+        ) = _JOB.unpack_from(data, at)  # fmt: skip
+        at += _JOB.size
+        kind = _STATES.get(state)
+        if not number or kind is None:
+            raise _Broken(f"a job cannot have the id {number} and the state {state}")
+        body = b""
+        if length:
+            if not is_tube_name(name):
+                raise _Broken(f"{name!r} is no name of a tube")
+            if size < 2 or at + size > len(data):
+                raise _Broken("the body is cut off")
+            body = data[at : at + size - 2]
+            at += size
+            if data[at - 2 : at] != b"\r\n":
+                raise _Broken("the body does not end as it should")
+        self.highest = max(self.highest, number)
+        known = self.jobs.get(number)
+        if kind == "deleted":
+            self.jobs.pop(number, None)
+        elif length or known is not None:  # or else it was deleted, or is written again further on
+            if known is not None and not length:
+                name, body = known.tube, known.body
+            elif known is not None and known.created != created / _BILLION:
+                self._displaced.append(known)
+                known = None
+            place = due / _BILLION if kind == "delayed" else 0.0
+            if kind == "buried":
+                # When a job that is buried is written again, in another file, it was not buried again.
+                is_same = known is not None and known.state == "buried" and known.buries == buries
+                self._burials += 1
+                place = known.due if known is not None and is_same else float(self._burials)
+            self.jobs[number] = SavedJob(
+                number, name, priority, delay // _BILLION, max(1, ttr // _BILLION), body, created / _BILLION,
+                kind, place, reserves, timeouts, releases, buries, kicks,
+            )  # fmt: skip
+        return at

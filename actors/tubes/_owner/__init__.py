@@ -1,0 +1,1 @@
+"""Owner actors, each of which serves the tubes of one slot."""

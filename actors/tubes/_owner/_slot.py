@@ -1,0 +1,144 @@
+"""An owner slot: what outlives the crash of an owner."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+from typing import TYPE_CHECKING, final
+
+import trio
+
+from actors.tubes._datadir._fence import FencedFiles
+from actors.tubes._jobs._pauses import Pauses
+from actors.tubes._jobs._saved_job import in_order, save
+from actors.tubes._wal._blocking import run_to_its_end
+from actors.tubes._wal._settings import LogLabel
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    from actors._core._ref import AnyRef
+    from actors.tubes._datadir._directory import DataDirectory
+    from actors.tubes._datadir._ids import Numbers
+    from actors.tubes._jobs._saved_job import SavedJob
+    from actors.tubes._jobs._store import TubeStore
+    from actors.tubes._jobs._tube import Guest
+    from actors.tubes._limits import JobMemory
+    from actors.tubes._wal._log import SlotLog
+    from actors.tubes._wal._settings import LogSettings
+    from lifecycle import DirectoryLock, RunBlocking
+
+
+@final
+class LogPlace:
+    """Where the log of a slot is. It belongs to this process from the first `open` to `release`."""
+
+    __slots__ = ("_directory", "_lock", "_number", "_settings")
+
+    def __init__(self, directory: DataDirectory, number: int, settings: LogSettings) -> None:
+        self._directory = directory
+        self._number = number
+        self._settings = settings
+        self._lock: DirectoryLock | None = None
+
+    async def open(self, run_blocking: RunBlocking) -> tuple[SlotLog, list[SavedJob]]:
+        """The log, and the jobs that are in it. Raises `TubesError`."""
+        from actors.tubes._wal._open import open_log
+
+        directory, number = self._directory, self._number
+        if self._lock is None:
+            self._lock = await run_to_its_end(run_blocking, partial(directory.claim, number))
+        topology = directory.topology
+        label = LogLabel(topology.fingerprint, number)
+        owns = partial(_owns, topology.slot_of, number)
+        open_it = partial(
+            open_log, directory.files, directory.slot(number), label, self._settings,
+            now=trio.current_time(), wall=time.time(), owns=owns,
+        )  # fmt: skip
+        return await run_to_its_end(run_blocking, open_it)
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether another server may have it: see `Fence`."""
+        files = self._directory.files
+        return isinstance(files, FencedFiles) and not files.fence.is_open()
+
+    def release(self) -> None:
+        """Let others own the slot."""
+        lock, self._lock = self._lock, None
+        if lock is not None:
+            lock.release()
+
+
+def _owns(slot_of: Callable[[bytes], int], number: int, name: bytes) -> bool:
+    return slot_of(name) == number
+
+
+@final
+class Slot:
+    """One of the places at which the tubes of a server are. Owners of it come and go, one at a time."""
+
+    __slots__ = (
+        "_dismissed",
+        "_kept",
+        "clients",
+        "log",
+        "max_reserves",
+        "memory",
+        "number",
+        "numbers",
+        "pauses",
+        "permanent",
+    )
+
+    def __init__(
+        self,
+        number: int,
+        numbers: Numbers,
+        permanent: Iterable[bytes],
+        log: LogPlace | None,
+        memory: JobMemory | None = None,
+        max_reserves: int | None = None,
+        pauses: Pauses | None = None,
+    ) -> None:
+        self.number: int = number
+        self.numbers: Numbers = numbers
+        self.permanent: tuple[bytes, ...] = tuple(permanent)
+        """Tubes that are there always."""
+        self.log: LogPlace | None = log
+        self.memory: JobMemory | None = memory
+        self.max_reserves: int | None = max_reserves
+        self.pauses: Pauses = Pauses() if pauses is None else pauses
+        self.clients: list[tuple[AnyRef, bytes | None, list[bytes]]] = []
+        """The sessions of a crashed owner, each with its used and watched tubes."""
+        self._kept: list[SavedJob] = []
+        self._dismissed: set[AnyRef] = set()
+
+    def __repr__(self) -> str:
+        return f"<Slot {self.number}>"
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether another server may have the log."""
+        return self.log is not None and self.log.is_lost
+
+    def keep(self, store: TubeStore, guests: Mapping[AnyRef, Guest]) -> None:
+        """An owner has crashed. Without a log, its jobs are kept here; whoever held any is to be dismissed."""
+        if self.log is None:
+            self._kept = in_order(save(job) for job in store.jobs.values())
+        self._dismissed = {session for session in self._dismissed if session.alive}
+        self._dismissed.update(session for session, guest in guests.items() if guest.reserved)
+        self.clients = [
+            (session, None if guest.used is None else guest.used.name, [tube.name for tube in guest.watched])
+            for session, guest in guests.items()
+            if not guest.reserved
+        ]
+
+    def take_kept(self) -> list[SavedJob]:
+        """What the owner before has left, in the order for `TubeStore.restore`."""
+        kept, self._kept = self._kept, []
+        return kept
+
+    def is_dismissed(self, session: AnyRef) -> bool:
+        """Whether a session held jobs of an owner that has crashed."""
+        return session in self._dismissed

@@ -1,0 +1,82 @@
+"""All slots of a server, with the data directory and the numbers that they share."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final, final
+
+from actors.tubes._datadir._directory import open_directory
+from actors.tubes._datadir._fence import files_within
+from actors.tubes._datadir._ids import Numbers
+from actors.tubes._datadir._topology import new_topology
+from actors.tubes._frontend._router import DEFAULT
+from actors.tubes._limits import JobMemory
+from actors.tubes._wal._blocking import run_to_its_end
+from actors.tubes._wal._settings import LogSettings
+from lifecycle._lanes._draining import DrainingLane
+
+from ._slot import LogPlace, Slot
+
+if TYPE_CHECKING:
+    from actors.tubes._datadir._directory import DataDirectory
+    from actors.tubes._datadir._topology import Topology
+    from actors.tubes._settings import TubeSettings
+    from lifecycle import ServiceContext
+
+LAST_CALLS: Final = 2
+
+
+@final
+class Slots:
+    """The slots of a server, from `open_slots` to `close`."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        numbers: Numbers,
+        directory: DataDirectory | None,
+        run: DrainingLane,
+        settings: TubeSettings,
+    ) -> None:
+        self.topology: Topology = topology
+        self.numbers: Numbers = numbers
+        log = LogSettings(settings.sync, settings.file_size)
+        limit, usage = settings.max_memory, [0] * topology.slots
+        home = topology.slot_of(DEFAULT)
+        self.all: tuple[Slot, ...] = tuple(
+            Slot(
+                number, numbers, (DEFAULT,) if number == home else (),
+                None if directory is None else LogPlace(directory, number, log),
+                None if limit is None else JobMemory(limit, usage, number), settings.max_reserves,
+            )
+            for number in range(topology.slots)
+        )  # fmt: skip
+        self._directory = directory
+        self._run = run
+
+    def __repr__(self) -> str:
+        return f"<Slots, {len(self.all)} of {self._directory}>"
+
+    async def keep_numbers(self) -> None:
+        """Reserve ids ahead, until cancelled."""
+        await self.numbers.run(self._run)
+
+    async def close(self) -> None:
+        """Keep the last number, and let others have the directory. The owners must have ended."""
+        if self._directory is not None:
+            await self.numbers.close(self._run)
+            for slot in self.all:
+                if slot.log is not None:
+                    slot.log.release()
+            await self._run(self._directory.close)
+
+
+async def open_slots(context: ServiceContext, settings: TubeSettings) -> Slots:
+    """Make the slots, over the data directory if there is to be one. Raises `TubesError`, and has changed nothing
+    there."""
+    run = DrainingLane(context, context.lanes.storage_io, LAST_CALLS)
+    if settings.directory is None:
+        return Slots(new_topology(settings.slots), Numbers(), None, run, settings)
+    files = files_within(settings.fence)
+    directory = await run_to_its_end(run, partial(open_directory, files, settings.directory, settings.slots))
+    return Slots(directory.topology, Numbers(directory.ids), directory, run, settings)

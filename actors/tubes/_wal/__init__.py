@@ -1,0 +1,1 @@
+"""The write-ahead log: records, segments, replay and compaction."""

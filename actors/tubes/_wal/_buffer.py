@@ -1,0 +1,304 @@
+"""What is noted in a log, and whether there is room for it. Plain: it does no I/O.
+
+The room for records is taken from the disk ahead, in whole files. Of it, so much is always kept that every job can be
+deleted, that each can be changed once, and that the jobs of the oldest file can be moved, so that it can go.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+from xxhash import xxh3_64_intdigest
+
+from ._files import Chunk
+from ._records import (
+    CHANGE,
+    CHANGE_SIZE,
+    DELETE,
+    DELETE_SIZE,
+    END_SIZE,
+    FLOOR_SIZE,
+    HEADER_SIZE,
+    JOB,
+    JOB_SIZE,
+    MARK_SIZE,
+    STATE_NUMBERS,
+    end_record,
+    floor_record,
+    job_record,
+    mark_record,
+    pack_change,
+    pack_delete,
+    pack_new,
+    pack_sum,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from actors.tubes._jobs._job import Job
+
+    from ._files import LogFile
+    from ._replay import Replay
+
+OWED: Final = DELETE_SIZE + CHANGE_SIZE
+"""Room that is kept for each job."""
+COST: Final = 3 * JOB_SIZE + OWED
+"""What a new job takes of the free room, at most, beside three times the size of its name and body: it is written, and
+must be able to move."""
+
+
+class Notes:
+    """The journal of a store: encodes what happens, and decides in which file each record will be.
+
+    `take` gives what came since the last time, to be written at once. Records are in the order in which they came.
+    """
+
+    __slots__ = (
+        "_chunks", "_count", "_current", "_first", "_free", "_ids", "_left", "_number", "_offset", "_parts", "_seed",
+        "_start", "_widest", "ahead", "floor", "highest", "is_idle", "live", "moved", "old", "position", "used",
+    )  # fmt: skip
+
+    def __init__(self, replay: Replay, used: Iterable[LogFile], ahead: Iterable[LogFile], offset: float) -> None:
+        self.used: deque[LogFile] = deque(used)
+        """With records, the oldest first. What is noted goes into the last one."""
+        self.ahead: deque[LogFile] = deque(ahead)
+        """Empty, in the order in which they will be used."""
+        self.old: int = sum(one.used for one in self.used if one.is_ended)
+        """Bytes in files that are ended."""
+        self.floor: int = replay.floor
+        """The first file that is needed."""
+        self.highest: int = replay.highest
+        """The highest id that was ever noted, also of jobs that are gone."""
+        self.position: int = 0
+        """How many changes have been noted."""
+        self.moved: int = 0
+        """How many jobs have been moved to a newer file."""
+        self.is_idle: bool = False
+        """Whether `wake` is to be called with the next note."""
+        self.live: int = sum(JOB_SIZE + len(job.tube) + len(job.body) for job in replay.jobs.values())
+        """Bytes of the records that all jobs would have if each were written once."""
+        self._offset = offset
+        self._count = len(replay.jobs)
+        self._widest = max((one.size for one in self.used), default=0)
+        self._chunks: list[Chunk] = []
+        self._current: LogFile | None = None
+        self._seed = self._number = self._left = 0
+        self._ids: array[int] = array("Q")
+        if self.used and not self.used[-1].is_ended:
+            last = self.used[-1]
+            self._go_on_in(last, max(0, last.size - END_SIZE - last.used))
+        self._begin_group()
+
+    def wake(self) -> None:
+        """Something was noted, the first since `is_idle` was set."""
+
+    def admits(self, size: int) -> bool:
+        """See `Journal`."""
+        return 3 * size + COST <= self._free or self._admits(size)
+
+    def is_ample(self, size: int) -> bool:
+        """Whether there is room without a doubt for several changes, with so many bytes together."""
+        return 3 * size + COST <= self._free
+
+    def put(self, job: Job) -> None:
+        """See `Journal`."""
+        name, body = job.tube.name, job.body
+        size = JOB_SIZE + len(name) + len(body)
+        if size > self._left:
+            self._turn(size)
+        self._left -= size
+        self._free -= 3 * size + OWED
+        self.live += size
+        self._count += 1
+        number = job.id
+        if number > self.highest:
+            self.highest = number
+        job.file = self._number
+        self._ids.append(number)
+        if job.state == "ready":
+            data = pack_new(
+                size, JOB, number, job.priority, job.delay, job.ttr, job.created + self._offset, len(name)
+            ) + name + body  # fmt: skip
+            self._parts += (data, pack_sum(xxh3_64_intdigest(data, self._seed)))
+        else:
+            self._parts.append(job_record(job, self._seed, self._offset))
+        self.position += 1
+        if self.is_idle:
+            self.wake()
+
+    def change(self, job: Job) -> None:
+        """See `Journal`."""
+        if self._left < CHANGE_SIZE:
+            self._turn(CHANGE_SIZE)
+        self._left -= CHANGE_SIZE
+        self._free -= CHANGE_SIZE
+        state = STATE_NUMBERS[job.state]
+        due = job.due + self._offset if state == 1 else job.due if state == 2 else 0.0
+        data = pack_change(
+            CHANGE_SIZE, CHANGE, job.id, job.priority, job.delay, state, due,
+            job.reserves, job.timeouts, job.releases, job.buries, job.kicks,
+        )  # fmt: skip
+        self._parts += (data, pack_sum(xxh3_64_intdigest(data, self._seed)))
+        self.position += 1
+        if self.is_idle:
+            self.wake()
+
+    def delete(self, job: Job) -> None:
+        """See `Journal`."""
+        if self._left < DELETE_SIZE:
+            self._turn(DELETE_SIZE)
+        self._left -= DELETE_SIZE
+        self._free -= DELETE_SIZE
+        self.live -= JOB_SIZE + len(job.tube.name) + len(job.body)
+        self._count -= 1
+        data = pack_delete(DELETE_SIZE, DELETE, job.id)
+        self._parts += (data, pack_sum(xxh3_64_intdigest(data, self._seed)))
+        self.position += 1
+        if self.is_idle:
+            self.wake()
+
+    # ---------------------------------------------------------------- moving
+
+    @property
+    def garbage(self) -> int:
+        """Bytes of records that nobody needs, in all files; roughly."""
+        current = self._current
+        return self.old + (0 if current is None else current.size - self._left) - self.live
+
+    def move(self, job: Job) -> bool:
+        """Note a job whole, as it is now, so that its old file is not needed for it. False if there is no room."""
+        size = JOB_SIZE + len(job.tube.name) + len(job.body)
+        if not self._can_spend(size):
+            return False
+        if size > self._left:
+            self._turn(size)
+        self._left -= size
+        self._free -= size
+        job.file = self._number
+        self._ids.append(job.id)
+        self._parts.append(job_record(job, self._seed, self._offset))
+        self.moved += 1
+        return True
+
+    def raise_floor(self, floor: int) -> bool:
+        """Note that older files are not needed. False if there is no room."""
+        if not self._can_spend(FLOOR_SIZE):
+            return False
+        if self._left < FLOOR_SIZE:
+            self._turn(FLOOR_SIZE)
+        self._left -= FLOOR_SIZE
+        self._free -= FLOOR_SIZE
+        self.floor = floor
+        self._parts.append(floor_record(self._seed, floor, self.highest))
+        return True
+
+    # ---------------------------------------------------------------- groups
+
+    @property
+    def has_notes(self) -> bool:
+        """Whether anything is to be written."""
+        return bool(self._chunks) or len(self._parts) > self._first
+
+    def take(self) -> list[Chunk]:
+        """All that was noted since the last time."""
+        chunks, self._chunks = self._chunks, []
+        if len(self._parts) > self._first:
+            chunks.append(self._chunk(is_end=False))
+        self._begin_group()
+        return chunks
+
+    def final_mark(self) -> Chunk | None:
+        """Says that all is on the disk, when nothing more will be noted; None if there is no room for it."""
+        return self._chunk(is_end=False) if self._first else None
+
+    def recount(self) -> None:
+        """Files were made or removed."""
+        self._free = min(self._left, self.margin())
+
+    def margin(self, size: int = 0) -> int:
+        """The room that is not kept for anything; with a `size`, what it would be after a new job with such a record,
+        if it fits into the file that is written now."""
+        count = self._count + (size > 0)
+        return self._room() - size - count * OWED - self._reserve(self.live + size)
+
+    def _room(self) -> int:
+        # At the end of a file, less than the size of a small record is left over.
+        return self._left + sum(one.room - CHANGE_SIZE for one in self.ahead)
+
+    def _reserve(self, live: int) -> int:
+        """What it takes to move the jobs of one file, with what may be left over at the end of another."""
+        return min(2 * live, self._widest + self._widest // 4)
+
+    def _admits(self, size: int) -> bool:
+        self.recount()
+        if not size:
+            return self.margin() + self._count * CHANGE_SIZE >= CHANGE_SIZE
+        size += JOB_SIZE
+        waste = self._waste(size)
+        return waste is not None and self.margin(size) >= waste
+
+    def _can_spend(self, size: int) -> bool:
+        """Whether a record that makes it possible to remove a file has room: only deletions come before it."""
+        waste = self._waste(size)
+        return waste is not None and self._room() - waste - size >= self._count * DELETE_SIZE
+
+    def _waste(self, size: int) -> int | None:
+        """What is left unused of files before a record of that size. None if it does not fit into any."""
+        if size <= self._left:
+            return 0
+        waste = self._left
+        for one in self.ahead:
+            if size <= one.room:
+                return waste
+            waste += one.room
+        return None
+
+    def _begin_group(self) -> None:
+        self._parts: list[bytes] = []
+        self._first = 0
+        if self._current is not None:
+            self._start = self._current.used = self._current.size - END_SIZE - self._left
+            self.recount()
+            if self._free >= MARK_SIZE:
+                self._left -= MARK_SIZE
+                self._free -= MARK_SIZE
+                self._parts.append(b"")  # the mark, when it is known
+                self._first = 1
+        else:
+            self._free = 0
+
+    def _chunk(self, *, is_end: bool) -> Chunk:
+        current = self._current
+        assert current is not None
+        if self._first:
+            self._parts[0] = mark_record(self._seed, current.synced)
+        return Chunk(current, self._start, self._parts, is_end)
+
+    def _turn(self, size: int) -> None:
+        """Go on in the next file that has room for a record of this size."""
+        assert any(size <= one.room for one in self.ahead), "room is asked for before"
+        while size > self._left:
+            if self._current is not None:
+                self._end_file(self._current)
+            following = self.ahead.popleft()
+            self.used.append(following)
+            self._go_on_in(following, following.room)
+            self._start = HEADER_SIZE
+            self._first = 0
+            self._parts = [floor_record(self._seed, self.floor, self.highest)]
+        self.recount()
+
+    def _end_file(self, file: LogFile) -> None:
+        self._parts.append(end_record(self._seed))
+        self._chunks.append(self._chunk(is_end=True))
+        file.is_ended = True
+        file.used = file.size = file.size - self._left
+        self.old += file.used
+
+    def _go_on_in(self, file: LogFile, left: int) -> None:
+        self._current = file
+        self._seed, self._number, self._ids, self._left = file.seed, file.number, file.ids, left
+        self._widest = max(self._widest, file.size)

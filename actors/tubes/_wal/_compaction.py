@@ -1,0 +1,64 @@
+"""Keeps a log near the size of its jobs: moves those of the oldest file to the newest, so that it can go."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from actors.tubes._jobs._job import Job
+
+    from ._buffer import Notes
+    from ._files import LogFile
+
+MOST_LOOKED_AT: Final = 2000
+MOST_BYTES: Final = 256 * 1024
+"""What one step may do: others wait meanwhile."""
+
+
+@final
+class Mover:
+    """Moves jobs, a few at a time. Plain: it does no I/O."""
+
+    __slots__ = ("_jobs", "_next", "_notes", "is_stuck")
+
+    def __init__(self, notes: Notes, jobs: Mapping[int, Job]) -> None:
+        self._notes = notes
+        self._jobs = jobs
+        self._next = 0
+        self.is_stuck: bool = False
+        """Whether there was no room to move anything."""
+
+    def is_wanted(self, is_full: bool) -> bool:
+        """Whether the old files hold much more than the jobs; or, on a full disk, enough that a file can be saved."""
+        notes = self._notes
+        oldest = notes.used[0] if notes.used else None
+        if oldest is None or not oldest.is_ended:
+            return False
+        return notes.old > 2 * notes.live or (is_full and notes.garbage > oldest.used)
+
+    def step(self) -> LogFile | None:
+        """Move some jobs of the oldest file. Returns the file when none is left in it: it may go when all that has been
+        noted by now is on the disk. Stops where there is no room."""
+        notes, jobs = self._notes, self._jobs
+        self.is_stuck = True
+        oldest = notes.used[0]
+        number, ids = oldest.number, oldest.ids
+        room = MOST_BYTES
+        last = min(len(ids), self._next + MOST_LOOKED_AT)
+        while self._next < last and room > 0:
+            job = jobs.get(ids[self._next])
+            if job is not None and job.file == number:
+                if not notes.move(job):
+                    return None
+                room -= len(job.body)
+            self._next += 1
+        if self._next == len(ids) and not notes.raise_floor(number + 1):
+            return None
+        self.is_stuck = False
+        if self._next < len(ids):
+            return None
+        self._next = 0
+        notes.old -= oldest.used
+        return notes.used.popleft()

@@ -1,0 +1,150 @@
+"""Opens the log of a slot: finds its jobs, and leaves the files so that the next records can follow."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from actors.tubes._datadir._fence import FencedFiles
+from actors.tubes._errors import LogFailed
+from actors.tubes._jobs._saved_job import in_order
+from lifecycle._files._persist import create_temporary
+
+from ._files import LogDirectory
+from ._log import SlotLog
+from ._reader import PIECE
+from ._records import LogHeader
+from ._replay import Replay, read_log
+from ._settings import LEAST_FILE
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from pathlib import Path
+
+    from actors.tubes._jobs._saved_job import SavedJob
+    from lifecycle import FileLayer, OpenFile
+
+    from ._files import LogFile
+    from ._replay import FoundLog
+    from ._settings import LogLabel, LogSettings
+
+_log: Final = logging.getLogger("tenure.tubes")
+
+
+def open_log(
+    files: FileLayer,
+    directory: Path,
+    label: LogLabel,
+    settings: LogSettings,
+    *,
+    now: float,
+    wall: float,
+    owns: Callable[[bytes], bool] = lambda name: True,
+) -> tuple[SlotLog, list[SavedJob]]:
+    """The log in a directory that is there, and its jobs in the order for `TubeStore.restore`. An empty directory is an
+    empty log. `now` and `wall` are the same moment on the owner's clock and in seconds since 1970.
+
+    Blocking: run it in a lane. Whoever opens a log must have the directory to himself, and ends with `SlotLog.close` or
+    `SlotLog.give_up`. What is returned is on the disk, whatever the policy is. A record that was never finished is cut
+    off and reported. Raises `LogDamaged`, `LogFileMissing`, `LogForeign` and `LogTooNew`, which have changed nothing,
+    and `LogFailed` for an error of the disk.
+    """
+    replay = Replay(owns, wall - now)
+    place = LogDirectory(files, directory, label, fills=settings.sync == "always")
+    try:
+        found = read_log(place, replay, write=True)
+        try:
+            _settle(place, found)
+            if found.last is None:
+                first = place.make(1, max(settings.file_size, LEAST_FILE))
+                if first is not None:
+                    found.ahead.append(first)
+        except BaseException:
+            found.close()
+            raise
+    except OSError as error:
+        raise LogFailed(directory) from error
+    jobs = replay.jobs
+    by_number = {one.number: one for one in found.used}
+    for job in jobs.values():
+        by_number[job.file].ids.append(job.id)
+    return SlotLog(place, settings, found, wall - now), in_order(jobs.values())
+
+
+def _settle(place: LogDirectory, found: FoundLog) -> None:
+    """Make sure that all that was read outlives a power cut, and that zeros follow the last record.
+
+    What was written last is written again: after a sync that has failed, a second one alone would prove nothing.
+    """
+    if found.unborn is not None:
+        place.remove(found.unborn)
+    torn = found.torn
+    if torn is not None:
+        cut = _clear(torn.file, torn.used)
+        _log.warning("%s: %d bytes after byte %d were never finished, and are cut off", torn.file.path, cut, torn.used)
+    for log in _each_open(found.ahead):
+        log.file.write(LogHeader(place.label, log.number, log.seed).pack(), 0)
+        log.file.sync()
+    if found.used:
+        last = found.used[-1]
+        if last.is_ended:
+            with place.files.open(last.file.path, write=True) as file:
+                _write_again(file, last)
+        else:
+            _write_again(last.file, last)
+    place.files.sync_directory(place.path)
+    while found.used and found.used[0].number < found.replay.floor:
+        place.remove(found.used.pop(0).number)
+    if isinstance(place.files, FencedFiles):
+        for log in _each_open([*found.used[-1:], *found.ahead]):
+            if not log.is_ended:
+                _renew(place, log)
+
+
+def _each_open(logs: list[LogFile]) -> Iterator[LogFile]:
+    """Yield each file open, and close it again if it was closed before."""
+    for log in logs:
+        layer = log.reopen
+        log.open()
+        yield log
+        if layer is not None:
+            log.file.close()
+            log.reopen = layer
+
+
+def _write_again(file: OpenFile, log: LogFile) -> None:
+    """Write what may not be on the disk."""
+    for start in range(log.synced, log.used, PIECE):
+        file.write(file.read(min(PIECE, log.used - start), start), start)
+    file.sync()
+    log.synced = log.used
+
+
+def _renew(place: LogDirectory, log: LogFile) -> None:
+    """Put a copy in the place of a file that is to be written to. A server that has lost the directory, and has not
+    noticed, may be in the middle of a write: that goes to the old file, which nobody reads."""
+    path = place.file_path(log.number)
+    with create_temporary(place.files, path, 0o600) as copy:
+        try:
+            copy.preallocate(log.size)
+            for start in range(0, log.used, PIECE):
+                copy.write(log.file.read(min(PIECE, log.used - start), start), start)
+            copy.sync()
+            place.files.rename(copy.path, path)
+        except BaseException:
+            place.files.remove(copy.path)
+            raise
+    place.files.sync_directory(place.path)
+    log.file.close()
+    log.file = place.files.open(path, write=True)
+
+
+def _clear(file: OpenFile, start: int) -> int:
+    """Fill a file with zeros from there on, and return how many bytes were in use."""
+    first, last = start, start
+    while piece := file.read(PIECE, start):
+        if used := len(piece.rstrip(b"\0")):
+            last = start + used
+            file.write(bytes(used), start)
+        start += len(piece)
+    return last - first

@@ -1,0 +1,190 @@
+"""Finds the jobs that a log holds. Changes nothing. Blocking: for a lane."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+
+import attrs
+
+from actors.tubes._errors import LogDamaged, LogFileMissing, LogForeign
+from actors.tubes._jobs._saved_job import SavedJob
+
+from ._files import LogFile
+from ._reader import PIECE, Scan, open_header
+from ._records import (
+    CHANGE,
+    DELETE,
+    FLOOR,
+    HEAD_SIZE,
+    HEADER_SIZE,
+    JOB,
+    JOB_BODY,
+    STATES,
+    SUM_SIZE,
+    read_floor,
+    unpack_change,
+    unpack_id,
+    unpack_job,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+    from lifecycle import OpenFile
+
+    from ._files import LogDirectory
+    from ._reader import Record
+
+
+@final
+class Replay:
+    """What a log holds, taken up record by record."""
+
+    __slots__ = ("_names", "_offset", "_owns", "floor", "highest", "jobs", "slot")
+
+    def __init__(self, owns: Callable[[bytes], bool], offset: float) -> None:
+        self._owns = owns
+        self._offset = offset
+        self._names: dict[bytes, bytes] = {}
+        self.jobs: dict[int, SavedJob] = {}
+        self.floor: int = 1
+        """The first file that is needed."""
+        self.highest: int = 0
+        """The highest id that was ever noted, also of jobs that are gone."""
+        self.slot: int = 0
+        """Whose log is read."""
+
+    def take(self, path: Path, number: int, record: Record) -> None:
+        """Take up a record of a file. Raises `LogForeign` for a tube that belongs elsewhere."""
+        kind, offset, data, at, stop = record
+        if kind == JOB:
+            job = self._read_job(data, at, stop, number)
+            if job is None:
+                name = data[at + JOB_BODY :][: data[at + JOB_BODY - 1]]
+                tube = name.decode("ascii", "replace")
+                raise LogForeign(path, offset, "a job of the tube", tube, f"one of slot {self.slot}")
+            self.jobs[job.id] = job
+            self.highest = max(self.highest, job.id)
+        elif kind == CHANGE:
+            self._change(data, at + HEAD_SIZE)
+        elif kind == DELETE:
+            self.jobs.pop(unpack_id(data, at + HEAD_SIZE)[0], None)
+        elif kind == FLOOR:
+            floor, highest = read_floor(data, at)
+            self.floor = max(self.floor, floor)
+            self.highest = max(self.highest, highest)
+
+    def _read_job(self, data: bytes, at: int, stop: int, number: int) -> SavedJob | None:
+        state: int
+        (
+            job, priority, delay, state, due, reserves, timeouts, releases, buries, kicks, ttr, created, length,
+        ) = unpack_job(data, at + HEAD_SIZE)  # fmt: skip
+        at += JOB_BODY
+        name = data[at : at + length]
+        known = self._names.get(name)
+        if known is None:
+            if not self._owns(name):
+                return None
+            known = self._names[name] = name
+        return SavedJob(
+            job, known, priority, delay, ttr, data[at + length : stop - SUM_SIZE], created - self._offset,
+            STATES[state], due - self._offset if state == 1 else due,
+            reserves, timeouts, releases, buries, kicks, number,
+        )  # fmt: skip
+
+    def _change(self, data: bytes, at: int) -> None:
+        state: int
+        number, priority, delay, state, due, reserves, timeouts, releases, buries, kicks = unpack_change(data, at)
+        job = self.jobs.get(number)
+        if job is not None:  # or else it is deleted further on, or stands whole in a later file
+            self.jobs[number] = SavedJob(
+                number, job.tube, priority, delay, job.ttr, job.body, job.created,
+                STATES[state], due - self._offset if state == 1 else due,
+                reserves, timeouts, releases, buries, kicks, job.file,
+            )  # fmt: skip
+
+
+@attrs.define
+class FoundLog:
+    """The files of a log, and what they hold."""
+
+    replay: Replay
+    used: list[LogFile] = attrs.field(factory=list)
+    """With records, the oldest first. Only the last one is open, if the log does not go on after it."""
+    ahead: list[LogFile] = attrs.field(factory=list)
+    """Preallocated, without records. Only the first few are open."""
+    unborn: int | None = None
+    """A file that was being made."""
+    torn: LogFile | None = None
+    """Where something half-written follows after the last record."""
+
+    @property
+    def last(self) -> LogFile | None:
+        """The file before the one that is read next."""
+        return self.ahead[-1] if self.ahead else self.used[-1] if self.used else None
+
+    def close(self) -> None:
+        """Close the files."""
+        for one in (*self.used, *self.ahead):
+            one.file.close()
+
+
+def read_log(place: LogDirectory, replay: Replay, *, write: bool = False) -> FoundLog:
+    """Read all files of a log; `write` opens them for writing too. Raises the errors of a log that cannot be trusted,
+    and OSError; then nothing is open."""
+    replay.slot = place.label.slot
+    found = FoundLog(replay)
+    numbers = place.numbers()
+    try:
+        for number in numbers:
+            file = place.files.open(place.file_path(number), write=write)
+            try:
+                is_open = _read_file(file, number, place, found, number == numbers[-1])
+            except BaseException:
+                file.close()
+                raise
+            if not is_open:
+                file.close()
+        _check_numbers(place, set(numbers), found)
+    except BaseException:
+        found.close()
+        raise
+    return found
+
+
+def _read_file(file: OpenFile, number: int, place: LogDirectory, found: FoundLog, is_last: bool) -> bool:
+    """Read a file, and say whether it is to stay open."""
+    header = open_header(file, number, place.label)
+    if header is None:
+        if not is_last:
+            raise LogDamaged(file.path, 0, "its header is missing")
+        found.unborn = number
+        return False
+    log = LogFile(file, number, header.seed, file.status().size)
+    before = found.last
+    if before is not None and not before.is_ended:
+        if file.read(PIECE, HEADER_SIZE).strip(b"\0"):
+            path = file.path.with_name(f"log.{before.number}")
+            raise LogDamaged(path, before.used, f"the records before those of {file.path.name!r} are missing")
+        place.add_ahead(found.ahead, log)
+        return True
+    scan = Scan(file, header.seed)
+    for record in scan.records():
+        found.replay.take(file.path, number, record)
+    log.used, log.synced, log.is_ended = scan.end, scan.synced, scan.is_ended
+    if not scan.is_ended and scan.settle_end():
+        found.torn = log
+    (found.used if log.used > HEADER_SIZE else found.ahead).append(log)
+    return not log.is_ended
+
+
+def _check_numbers(place: LogDirectory, numbers: set[int], found: FoundLog) -> None:
+    """A file may be missing only before the first one that is needed."""
+    if numbers:
+        last = max(numbers)
+        if found.last is not None and found.last.is_ended and found.unborn is None:
+            last += 1  # it was there before the one before it was ended
+        for number in range(found.replay.floor, last + 1):
+            if number not in numbers:
+                raise LogFileMissing(place.file_path(number))

@@ -1,0 +1,1 @@
+"""The measurement harness and the cases that several benchmarks share."""

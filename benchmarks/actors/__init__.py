@@ -1,0 +1,1 @@
+"""Actor benchmarks, compared with raw Trio and other frameworks."""

@@ -1,0 +1,1 @@
+"""Channel benchmarks, in one process and across processes."""

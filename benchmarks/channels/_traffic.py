@@ -1,0 +1,174 @@
+"""Messages from producers in some processes to consumers in others."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, ExitStack
+from itertools import count
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any, Final
+
+import attrs
+
+from benchmarks._common._harness import Case, CaseFailed, Sample
+from benchmarks._common._processes import Worker
+from benchmarks.channels._servers import Server
+from benchmarks.leases._server import child
+
+WITHIN: Final = 120.0
+"""Seconds after which a process that does not answer is given up, and messages that do not come."""
+
+_POLL: Final = 0.02
+_channels: Final[Iterator[int]] = count(1)
+
+
+class Crew(AbstractContextManager["Crew", None]):
+    """Processes that stay for all rounds: each is a producer's or a consumer's, of this channel or that."""
+
+    def __init__(self, make: Callable[[], Worker] = lambda: child("channels._worker")) -> None:
+        self._make = make
+        self._stack = ExitStack()
+        self._workers: dict[str, list[Worker]] = {"producer": [], "consumer": []}
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    def workers(self, role: str, number: int) -> list[Worker]:
+        """So many processes; new ones if there are too few."""
+        there = self._workers[role]
+        while len(there) < number:
+            there.append(self._stack.enter_context(self._make()))
+        return there[:number]
+
+
+def order(worker: Worker, do: str, **more: object) -> dict[str, Any]:
+    """Have a process do something; its answer. Raises CaseFailed with what it says is wrong."""
+    answer = worker.ask(json.dumps({"do": do, **more}), within=WITHIN)
+    if "error" in answer:
+        worker.close()
+        raise CaseFailed(str(answer["error"]))
+    return answer
+
+
+def order_all(
+    threads: ThreadPoolExecutor, workers: Sequence[Worker], do: str, more: Mapping[str, object]
+) -> list[dict[str, Any]]:
+    """The same for several processes at a time."""
+
+    def ask(worker: Worker) -> dict[str, Any]:
+        return order(worker, do, **more)
+
+    return list(threads.map(ask, workers))
+
+
+def new_channel() -> str:
+    """A name that nobody has used."""
+    return f"bench-{os.getpid()}-{next(_channels)}"
+
+
+@attrs.frozen
+class Traffic:
+    """Who puts what, and who takes it. Members are spread over their processes."""
+
+    engine: str
+    servers: Sequence[Server]
+    size: int
+    batch: int = 1
+    producers: int = 1
+    consumers: int = 1
+    processes: tuple[int, int] = (1, 1)
+    more: Mapping[str, object] = MappingProxyType({})
+    """What else a `Job` can have."""
+
+    def case(self, crew: Crew, name: str, family: str, n: float) -> Case:
+        """It as a case, of about `n` messages in whole batches. It has no warm-up: each run has clients of its own."""
+        least = self.batch * self.producers
+        whole = max(1, round(n / least)) * least
+        return Case(name, family, whole, lambda wanted: self.run(crew, n=wanted), optional=True, fixed=True)
+
+    def run(self, crew: Crew, **goal: float) -> Sample:
+        """Put `n` messages, or for so many `seconds`, and wait until all have come."""
+        puts, takes = self.processes
+        producers, consumers = crew.workers("producer", puts), crew.workers("consumer", takes)
+        if "n" in goal:
+            goal["n"] = goal["n"] // puts
+        try:
+            with ThreadPoolExecutor(puts + takes) as threads:
+                return self._run(threads, producers, consumers, goal)
+        except CaseFailed:
+            for worker in (*producers, *consumers):  # what they still do would disturb the next; new ones will start
+                worker.close()
+            raise
+
+    def _run(
+        self,
+        threads: ThreadPoolExecutor,
+        producers: Sequence[Worker],
+        consumers: Sequence[Worker],
+        goal: Mapping[str, float],
+    ) -> Sample:
+        self._open(threads, producers, consumers)
+        before = self._servers_cpu()
+        put = order_all(threads, producers, "put", goal)
+        got = self._all_of(sum(int(answer["n"]) for answer in put), consumers, threads)
+        after = self._servers_cpu()
+        order_all(threads, [*producers, *consumers], "close", {})
+        return _sample(put, got, None if before is None or after is None else after - before)
+
+    def _servers_cpu(self) -> float | None:
+        """Seconds of processors that the servers have used; None where the system does not tell."""
+        seconds = 0.0
+        for server in self.servers:
+            try:
+                words = Path(f"/proc/{server.pid}/stat").read_text().rpartition(")")[2].split()
+            except OSError:
+                return None
+            seconds += (int(words[11]) + int(words[12])) / os.sysconf("SC_CLK_TCK")
+        return seconds
+
+    def _open(self, threads: ThreadPoolExecutor, producers: Sequence[Worker], consumers: Sequence[Worker]) -> None:
+        urls = [server.url for server in self.servers]
+        job = {"engine": self.engine, "urls": urls, "channel": new_channel(), "size": self.size, "batch": self.batch}
+        for role, members, workers in (
+            ("consumer", self.consumers, consumers),
+            ("producer", self.producers, producers),
+        ):
+            more = {"role": role, "members": members // len(workers), **job, **self.more}
+            order_all(threads, workers, "open", more)
+
+    @staticmethod
+    def _all_of(n: int, consumers: Sequence[Worker], threads: ThreadPoolExecutor) -> list[dict[str, Any]]:
+        end = time.monotonic() + WITHIN
+        while True:
+            got = order_all(threads, consumers, "got", {})
+            there = sum(answer["n"] for answer in got)
+            if there >= n:
+                return got
+            if time.monotonic() > end:
+                raise CaseFailed(f"{there} of {n} messages came within {WITHIN:g} s")
+            time.sleep(_POLL)
+
+
+def _sample(put: Sequence[dict[str, Any]], got: Sequence[dict[str, Any]], servers: float | None) -> Sample:
+    """From the first call until the last message was settled. The processors' time is that of all processes, and of
+    the clients alone beside it."""
+    n = sum(answer["n"] for answer in put)
+    both = [*put, *got]
+    clients = sum(answer["cpu"] for answer in both)
+    extra = {
+        "put_p50": max(answer["p50"] for answer in put),
+        "put_p99": max(answer["p99"] for answer in put),
+        "p50": max(answer["p50"] for answer in got),
+        "p99": max(answer["p99"] for answer in got),
+        "cpu": clients / max(1, n),
+        "silent": sum(answer["silent"] for answer in both),
+        "failed": sum(answer["failed"] for answer in both),
+        "twice": sum(answer["n"] for answer in got) - n,
+    }
+    wall = max(answer["last"] for answer in got) - min(answer["first"] for answer in put)
+    return Sample(n, wall, None if servers is None else clients + servers, extra)

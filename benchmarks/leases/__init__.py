@@ -1,0 +1,1 @@
+"""Benchmarks of lease renewal, loss detection and failover."""

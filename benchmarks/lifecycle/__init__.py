@@ -1,0 +1,1 @@
+"""Runtime benchmarks, compared with raw Trio."""

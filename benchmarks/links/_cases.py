@@ -1,0 +1,64 @@
+"""What is measured between two processes, and by whom."""
+
+from __future__ import annotations
+
+import functools
+import os
+import sys
+from collections.abc import Mapping
+from contextlib import ExitStack
+from typing import Final
+
+from benchmarks._common._harness import Case, CaseFailed
+from benchmarks._common._processes import ROOT, Worker
+from benchmarks._environments import SCRIPTS, Peer, make
+
+LOADS: Final[Mapping[str, int]] = {
+    "ask_1": 500,
+    "ask_16": 3_200,
+    "ask_256": 15_360,
+    "oneway_100B": 10_000,
+    "oneway_1M": 50,
+    "ask_alone": 1_000,
+    "ask_beside_1M": 400,
+}
+"""Each load of `_peers/_link.py`, and how many messages it has."""
+
+PEERS: Final = (
+    Peer("xoscar", "xoscar_link.py", "xoscar>=0.12.2,<0.13"),  # in the environment that other benchmarks have for it
+    Peer("grpc", "grpc_link.py", "grpcio>=1.78,<2"),
+)
+
+
+def cases(stack: ExitStack, *, quick: bool, left_out: dict[str, str]) -> list[Case]:
+    """All loads on all, each in two processes that run until the stack is left. With `quick` only those peers take part
+    that have an environment; why one is missing goes to `left_out`."""
+    made = [
+        *_cases(stack, "tenure", _here("tenure_link.py")),
+        *_cases(stack, "tcp", _here("tcp_link.py")),
+        *_cases(stack, "tcp_tasks", _here("tcp_link.py", TENURE_BENCH_TASKS="1")),
+        *_cases(stack, "websocket", _here("trio_websocket_link.py")),
+    ]
+    for peer in PEERS:
+        try:
+            if quick and not peer.ready():
+                raise CaseFailed("no environment yet; a run without --quick makes it")
+            make(peer)
+        except CaseFailed as failure:
+            left_out[peer.name] = str(failure)
+        else:
+            made += _cases(stack, peer.name, Worker(peer.command()))
+    return made
+
+
+def _here(script: str, **variables: str) -> Worker:
+    """A script that needs nothing but what Tenure does."""
+    path = os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
+    return Worker([sys.executable, "-B", str(SCRIPTS / script)], env={**os.environ, "PYTHONPATH": path, **variables})
+
+
+def _cases(stack: ExitStack, name: str, worker: Worker) -> list[Case]:
+    stack.enter_context(worker)
+    return [
+        Case(f"{name}.{load}", load, n, functools.partial(worker.run, load), optional=True) for load, n in LOADS.items()
+    ]

@@ -1,0 +1,1 @@
+"""Tube server benchmarks, compared with beanstalkd."""

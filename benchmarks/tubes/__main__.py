@@ -1,0 +1,98 @@
+"""`python -m benchmarks.tubes [--quick] [--json FILE]`: `tenure tubes` against beanstalkd, with the same clients.
+
+By the CPU time of the server's processes, as Linux tells it; and against a bare Trio server that sends back what it
+gets, and what the disk does by itself. See `README.md`.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from contextlib import ExitStack
+from typing import Final
+
+from benchmarks._common import _command
+from benchmarks._common._harness import interleave
+from benchmarks._common._results import Figure, document, table
+from benchmarks.tubes import _cases
+from benchmarks.tubes._tables import Beside, busy_clients, cost_lines, costs
+
+FIGURES: Final = (
+    Figure(
+        "sequential",
+        "commands of one client, one at a time / beanstalkd",
+        "tenure.sequential",
+        "beanstalkd.sequential",
+        0.6,
+    ),
+    Figure(
+        "sequential_vs_echo",
+        "the same / a bare Trio server that sends them back",
+        "tenure.sequential",
+        "trio.sequential",
+        0.85,
+    ),
+    Figure("pipelined_16", "one client, 16 in one write", "tenure.pipelined", "beanstalkd.pipelined", 1.5),
+    Figure("clients_16x16", "16 such clients", "tenure.clients", "beanstalkd.clients", 1),
+    Figure(
+        "four_processes",
+        "the same, by two owners and two frontends, each a process / one process",
+        "processes.clients",
+        "tenure.clients",
+        1,
+        by="wall",
+    ),
+    Figure(
+        "synced_16",
+        "16 clients, one at a time each, all on the disk before the answer",
+        "tenure.synced",
+        "beanstalkd.synced",
+        5,
+        by="wall",
+    ),
+    Figure(
+        "synced_16_vs_disk",
+        "or: the same / records that the disk takes in groups of 16",
+        "tenure.synced",
+        "disk.synced",
+        1,
+        by="wall",
+    ),
+    Beside(
+        "bytes_per_job", "resident memory of a ready job of 100 bytes / beanstalkd", "tenure.kept", "beanstalkd.kept", 3
+    ),
+    Figure(
+        "idle_1000_vs_10",
+        "a job is put and taken while 1,000 clients wait / 10",
+        "tenure.many_idle",
+        "tenure.few_idle",
+        1.2,
+        "cost",
+    ),
+)
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Measure, print the tables, write the JSON; the status is 0 whatever the figures are."""
+    options = _command.parser("tubes", "Measure the tube server against beanstalkd.").parse_args(argv)
+    rounds, scale = _command.size(options)
+    with ExitStack() as stack:
+        many = _cases.MANY if options.scale is None else 2 * _cases.FEW
+        results = interleave(_cases.cases(stack, many), rounds, scale=scale, progress=_command.progress)
+        jobs = int(_cases.JOBS * (scale if options.scale or options.quick else 1))
+        _command.progress("memory")
+        more = interleave(_cases.memory(stack, jobs), 1 if options.quick else 3)
+    results.samples |= more.samples
+    results.failed |= more.failed
+
+    found = costs(results)
+    figures = document(results, quick=options.quick, rounds=rounds, scale=scale, left_out={}, figures=FIGURES)
+    figures["costs"], figures["busy_clients"] = found, busy_clients(found)
+    print("\n".join([table(results, (), {}, FIGURES), *cost_lines(found)]))
+    if options.json is not None:
+        _command.write(figures, options.json)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

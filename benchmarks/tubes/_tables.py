@@ -1,0 +1,64 @@
+"""What tubes have: a ratio of what is measured beside time, and a table of what a command costs each server."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import attrs
+
+from benchmarks._common._harness import By, Results
+from benchmarks._common._results import Figure, Kind
+
+
+@attrs.frozen
+class Beside(Figure):
+    """Ours / theirs, of what two cases have measured beside their time: memory, unless `key` says otherwise."""
+
+    kind: Kind = "bytes"
+    key: str = "bytes_each"
+
+    def value(self, results: Results, by: By | None = None) -> float | None:
+        """By the medians of the rounds; None when one of the two did not run."""
+        ours, theirs = results.extra(self.ours, self.key), results.extra(self.theirs, self.key)
+        return ours / theirs if ours is not None and theirs else None
+
+
+def costs(results: Results) -> dict[str, dict[str, float | None]]:
+    """Of each load on each server, for one command: microseconds of the server's processors, of its clients', and of
+    the wall; `vs` is the rate by the server's processors against that of beanstalkd in the same round."""
+    found: dict[str, dict[str, float | None]] = {}
+    for name in results.samples:
+        clients = results.extra(name, "clients")
+        if clients is not None:
+            server, wall = results.rate(name, "cpu"), results.rate(name, "wall")
+            found[name] = {
+                "server": 1e6 / server if server else None,
+                "clients": 1e6 * clients,
+                "wall": 1e6 / wall if wall else None,
+                "vs": results.ratio(name, f"beanstalkd.{name.partition('.')[2]}"),
+            }
+    return found
+
+
+def busy_clients(found: Mapping[str, Mapping[str, float | None]]) -> list[str]:
+    """The loads of many clients that took more of their own processor than of the server's: the server may do more."""
+    return [
+        name
+        for name, cost in found.items()
+        if name.endswith(".clients") and (cost["clients"] or 0) > (cost["server"] or 0)
+    ]
+
+
+def cost_lines(found: Mapping[str, Mapping[str, float | None]]) -> list[str]:
+    """The same for people."""
+    head = f"{'us for a command':<24}{'server':>10}{'clients':>10}{'wall':>10}{'/ beanstalkd':>14}"
+    lines = ["", head, "-" * len(head)]
+    for name, cost in sorted(found.items(), key=lambda item: item[0].partition(".")[::-1]):
+        numbers = "".join(f"{_short(cost[key]):>10}" for key in ("server", "clients", "wall"))
+        lines.append(f"{name:<24}{numbers}{_short(cost['vs']):>14}")
+    lines += [f"{name}: the clients were the bottleneck, not the server" for name in busy_clients(found)]
+    return lines if found else []
+
+
+def _short(value: float | None) -> str:
+    return "-" if value is None else f"{value:.3g}"

@@ -1,0 +1,1 @@
+"""Distributed locks and leader election with fencing tokens."""

@@ -1,0 +1,64 @@
+"""A lock across processes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import trio
+
+from leases._errors import MutexReentered
+
+from ._claim import Claim
+
+if TYPE_CHECKING:
+    from contextlib import AbstractAsyncContextManager
+    from types import TracebackType
+
+    from leases._keepalive._manager import LeaseManager
+    from leases._store._protocol import CoordinationStore
+    from leases._watch._hub import WatchHub
+
+    from ._held import HeldClaim
+
+
+class Mutex:
+    """Mutual exclusion by a claim: `async with mutex as guard`, in any task, again and again.
+
+    Tasks of this process and others are served in the order of arrival; each holds it under a lease of its own, of
+    `ttl` seconds. `guard` is a HeldClaim: a lock that expires protects only what `guard.compare()` or `guard.token`
+    fences. Losing it cancels the body, and ClaimLost leaves the block.
+
+    It is not reentrant: a task that has it and asks again gets MutexReentered. A task that has it and waits for another
+    task that waits for it is not noticed.
+    """
+
+    def __init__(
+        self, store: CoordinationStore, manager: LeaseManager, hub: WatchHub, name: str, *, ttl: int | None = None
+    ) -> None:
+        self._claim: Claim = Claim(store, manager, hub, name, ttl=ttl)
+        self._blocks: dict[trio.lowlevel.Task, AbstractAsyncContextManager[HeldClaim]] = {}
+
+    def __repr__(self) -> str:
+        return f"<Mutex {self.name!r}>"
+
+    @property
+    def name(self) -> str:
+        """The name of the mutex, and of its claim."""
+        return self._claim.name
+
+    async def __aenter__(self) -> HeldClaim:
+        task = trio.lowlevel.current_task()
+        if task in self._blocks:
+            raise MutexReentered(self.name)
+        block = self._blocks[task] = self._claim.hold()
+        try:
+            return await block.__aenter__()
+        except BaseException:
+            del self._blocks[task]
+            raise
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        block = self._blocks.pop(trio.lowlevel.current_task())
+        return await block.__aexit__(kind, error, trace)  # noqa: ASYNC102 (the end of the claim's block)

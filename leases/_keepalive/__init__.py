@@ -1,0 +1,1 @@
+"""Lease handles, renewal and loss detection."""

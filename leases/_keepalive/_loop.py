@@ -1,0 +1,101 @@
+"""The keepalive loop: makes the calls that the registry asks for, and announces losses by the clock."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, final
+
+import trio
+
+from leases._errors import StoreUnavailable
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from leases._rate_limited_log import QuietLog
+
+    from ._registry import Registry
+    from ._registry_entry import Renewal
+
+_NOTHING: Mapping[int, float] = {}
+
+
+@final
+class LeaseClock:
+    """Trio's clock, and the time that the machine was suspended: what the registry calls the time."""
+
+    __slots__ = ("suspended",)
+
+    def __init__(self, suspended: Callable[[], float]) -> None:
+        self.suspended: Callable[[], float] = suspended
+
+    def __call__(self) -> float:
+        return trio.current_time() + self.suspended()
+
+    def on_trio(self, time: float) -> float:
+        """When that is on Trio's clock, if the machine is not suspended before."""
+        return time - self.suspended()
+
+
+@final
+class Keepalive:
+    """One task looks at the clock; each call is a task beside it, so a call that hangs delays no announcement."""
+
+    __slots__ = ("_clock", "_log", "_look_every", "_lot", "_registry")
+
+    def __init__(self, registry: Registry, clock: LeaseClock, log: QuietLog, *, look_every: float) -> None:
+        self._registry = registry
+        self._clock = clock
+        self._log = log
+        self._look_every = look_every
+        self._lot = trio.lowlevel.ParkingLot()
+
+    def wake(self) -> None:
+        """Something has changed: look again."""
+        self._lot.unpark_all()
+
+    async def run(self) -> None:
+        """Never returns. Ended by cancellation, which ends the calls in flight; may be run again."""
+        registry = self._registry
+        registry.resumed(self._clock())
+        async with trio.open_nursery() as nursery:
+            while True:
+                registry.expire(self._clock())
+                for renewal in registry.due(self._clock()):
+                    nursery.start_soon(self._renew, renewal)
+                with trio.CancelScope(deadline=self._until()):
+                    await self._lot.park()
+
+    def _until(self) -> float:
+        """When to look again. What was missed while the machine slept is seen a little after it wakes."""
+        now = self._clock()
+        soonest = self._registry.next_time(now)
+        if soonest == inf:
+            return inf
+        return self._clock.on_trio(min(soonest, now + self._look_every))
+
+    async def _renew(self, renewal: Renewal) -> None:
+        registry = self._registry
+        answers: Mapping[int, float] | None = None
+        error: Exception | None = None
+        sent_at = self._clock()
+        try:
+            with trio.move_on_after(renewal.limit):
+                answers = await renewal.backend.keep_alive(renewal.lease_ids())
+        except Exception as exc:
+            error = exc
+        except BaseException:
+            registry.abandoned(renewal, self._clock())
+            raise
+        now = self._clock()
+        if answers is None and error is None:
+            error = StoreUnavailable(renewal.line.uid, "keep_alive", f"no answer within {renewal.limit:g} s")
+        if error is not None:
+            self._warn(renewal, error)
+        registry.finished(renewal, answers or _NOTHING, error, sent_at, now)
+        self.wake()
+
+    def _warn(self, renewal: Renewal, error: Exception) -> None:
+        uid, kind, leases = renewal.line.uid, type(error).__name__, len(renewal.entries)
+        message = "a keepalive of %d leases of %s failed, and is tried again: %s"
+        self._log.warning(f"{kind} {uid}", message, leases, uid, error, backend=uid, error=kind, leases=leases)

@@ -1,0 +1,59 @@
+"""Metrics for Prometheus about the leases of a manager. Needs the extra `metrics`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._metric import NAMES, Metric
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from lifecycle._metrics._collector import Sample
+
+    from ._manager import LeaseManager
+
+_MANAGER: Final = {"manager": NAMES}
+
+METRICS: Final = (
+    Metric("tenure_leases_running", "gauge", "1 while leases are renewed.", _MANAGER),
+    Metric("tenure_leases_kept", "gauge", "Leases that are kept alive.", _MANAGER),
+    Metric("tenure_leases_handles", "gauge", "Handles that keep them.", _MANAGER),
+    Metric("tenure_leases_first_loss_seconds", "gauge", "Time until one is lost if none is renewed.", _MANAGER),
+    Metric("tenure_leases_renewals", "counter", "Renewals that succeeded.", _MANAGER),
+    Metric("tenure_leases_failed_renewals", "counter", "Renewals that did not.", _MANAGER),
+    Metric("tenure_leases_lost", "counter", "Leases that were lost.", _MANAGER),
+    Metric("tenure_leases_calls", "counter", "Calls to stores.", _MANAGER),
+    Metric("tenure_leases_calls_in_flight", "gauge", "Those that have no answer yet.", _MANAGER),
+)
+"""Every metric there is. `manager` is its name."""
+
+
+@final
+class LeaseMetrics(Collector):
+    """The numbers of a lease manager as metrics.
+
+    Make it in the manager's own thread; to be read in any: a registry of another thread waits for that one to answer,
+    and gets nothing once it is over.
+
+    Registers itself nowhere: `page` is its own, `registry.register(metrics)` gives it to a registry. Raises
+    `MetricsUnavailable` where prometheus-client is not installed.
+    """
+
+    def __init__(self, manager: LeaseManager) -> None:
+        super().__init__(METRICS)
+        self._manager = manager
+
+    def samples_(self) -> Iterator[Sample]:
+        label, seen = (self._manager.name,), self._manager.snapshot(most=0)
+        yield "tenure_leases_running", label, seen.running
+        yield "tenure_leases_kept", label, seen.left_out
+        yield "tenure_leases_handles", label, seen.handles
+        if seen.first_loss_in is not None:
+            yield "tenure_leases_first_loss_seconds", label, seen.first_loss_in
+        yield "tenure_leases_renewals", label, seen.renewals
+        yield "tenure_leases_failed_renewals", label, seen.failures
+        yield "tenure_leases_lost", label, seen.losses
+        yield "tenure_leases_calls", label, seen.calls
+        yield "tenure_leases_calls_in_flight", label, seen.calls_in_flight

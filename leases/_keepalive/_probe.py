@@ -1,0 +1,86 @@
+"""The first keepalive of a lease: whoever registers it waits for it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, final
+
+import trio
+
+from leases._errors import (
+    CertificateRefused,
+    LeaseNotFound,
+    LoginRefused,
+    NotAStore,
+    PermissionRefused,
+    StoreError,
+    StoreUnavailable,
+)
+
+if TYPE_CHECKING:
+    from leases._store._protocol import LeaseBackend
+
+    from ._loop import LeaseClock
+    from ._settings import KeepaliveSettings
+    from ._timing import Pace
+
+FINAL = (CertificateRefused, LoginRefused, NotAStore, PermissionRefused)
+"""Errors of a store that another try does not change."""
+
+
+@final
+class Probes:
+    """Probes of a manager. One lease is probed by one caller at a time; the others find it registered after that."""
+
+    __slots__ = ("_clock", "_in_flight", "_pace", "_settings")
+
+    def __init__(self, settings: KeepaliveSettings, pace: Pace, clock: LeaseClock) -> None:
+        self._settings = settings
+        self._pace = pace
+        self._clock = clock
+        self._in_flight: dict[tuple[str, int], trio.Event] = {}
+
+    def budget(self, ttl: int) -> float:
+        """How long a registration may take, in seconds."""
+        return min(ttl / 2, self._settings.probe_within)
+
+    @asynccontextmanager
+    async def turn(self, uid: str, lease_id: int) -> AsyncGenerator[None, None]:
+        """Wait until no other task is probing the lease.
+
+        All waiters wake together, since after a successful probe none of them needs another. A lock would admit one
+        per event loop iteration, and in a busy program the last ones would time out.
+        """
+        key = (uid, lease_id)
+        while key in self._in_flight:
+            await self._in_flight[key].wait()
+        self._in_flight[key] = trio.Event()
+        try:
+            yield
+        finally:
+            self._in_flight.pop(key).set()
+
+    async def probe(self, backend: LeaseBackend, lease_id: int, ttl: int) -> tuple[float, float]:
+        """Renew a lease: when that was sent, and the TTL that was answered. Raises LeaseNotFound, StoreUnavailable
+        after some tries, or what the store raises if another try is of no use."""
+        last: StoreError = StoreUnavailable(backend.uid, "keep_alive", "there was no time for a call")
+        limit = min(self._pace.limit(ttl), self.budget(ttl) / self._settings.probe_attempts)
+        for attempt in range(1, self._settings.probe_attempts + 1):
+            if attempt > 1:
+                await trio.sleep(self._pace.retry(attempt - 1, ttl))
+            sent_at = self._clock()
+            last = StoreUnavailable(backend.uid, "keep_alive", f"lease {lease_id} was not answered in {limit:g} s")
+            try:
+                with trio.move_on_after(limit):
+                    answered = (await backend.keep_alive([lease_id])).get(lease_id)
+                    if answered is not None and answered > 0:
+                        return sent_at, answered
+                    if answered is not None and answered <= 0:
+                        raise LeaseNotFound(backend.uid, lease_id)
+            except (LeaseNotFound, *FINAL):
+                raise
+            except StoreError as error:
+                last = error
+        problem = f"lease {lease_id} could not be renewed in {self._settings.probe_attempts} tries"
+        raise StoreUnavailable(backend.uid, "keep_alive", problem) from last

@@ -1,0 +1,1 @@
+"""Cluster membership records and live member lists."""

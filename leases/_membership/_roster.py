@@ -1,0 +1,132 @@
+"""Who is a member, from what the records say: changes to keys in, joins and leaves out."""
+
+from __future__ import annotations
+
+from types import MappingProxyType
+from typing import TYPE_CHECKING
+
+import attrs
+
+from leases._errors import NewerFormat, RecordDamaged
+from leases._store._values import Changed
+
+from ._member import unpack_member
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from leases._store._values import Change, KeyValue
+
+    from ._member import Member
+
+
+@attrs.frozen
+class Joined:
+    """A member is there that was not."""
+
+    member: Member
+
+
+@attrs.frozen
+class Left:
+    """A member is gone: it left, its lease ended, or a later incarnation of the same name has joined."""
+
+    member: Member
+
+
+@attrs.frozen
+class Updated:
+    """A member tells something else of itself than `before`."""
+
+    member: Member
+    before: Member
+
+
+MemberEvent = Joined | Left | Updated
+"""Of each name, these alternate: Joined, any number of Updated, Left."""
+
+
+class Roster:
+    """The members of a cluster: of each name, the record with the highest incarnation. What cannot be read is set
+    aside.
+
+    It is the same for everybody who has seen the same records, in whatever steps.
+    """
+
+    def __init__(self, store: str, cluster: str) -> None:
+        self._store = store
+        self._cluster = cluster
+        self._records: dict[str, Member] = {}  # by key
+        self._of_name: dict[str, dict[str, Member]] = {}  # by name, then by key
+        self._now: dict[str, Member] = {}  # by name
+        self._unreadable: dict[str, NewerFormat | RecordDamaged] = {}  # by key
+        self.now: Mapping[str, Member] = MappingProxyType(self._now)
+        self.unreadable: Mapping[str, NewerFormat | RecordDamaged] = MappingProxyType(self._unreadable)
+
+    def superseded(self) -> tuple[Member, ...]:
+        """Members whose records stand beside a later one of the same name, by incarnation."""
+        older = [member for member in self._records.values() if self._now[member.name] is not member]
+        return tuple(sorted(older, key=lambda member: member.incarnation))
+
+    def apply(self, changes: Iterable[Change]) -> list[MemberEvent]:
+        """Take changes; what they mean, in order."""
+        events: list[MemberEvent] = []
+        for change in changes:
+            self._forget(change.key, events, settle=not isinstance(change, Changed))
+            if isinstance(change, Changed):
+                self._take(change.item, events)
+        return events
+
+    def replace(self, items: Mapping[str, KeyValue], *, anew: bool = False) -> list[MemberEvent]:
+        """Take all records anew; what that means: those that left first. With `anew`, incarnations from before are not
+        those of now, so that all have left."""
+        events: list[MemberEvent] = []
+        for key in [key for key in (*self._records, *self._unreadable) if anew or key not in items]:
+            self._forget(key, events, settle=True)
+        for item in sorted(items.values(), key=lambda item: item.create_revision):
+            known = self._records.get(item.key)
+            if known is None or (known.revision, known.incarnation) != (item.mod_revision, item.create_revision):
+                self._forget(item.key, events, settle=False)
+                self._take(item, events)
+        return events
+
+    def _take(self, item: KeyValue, events: list[MemberEvent]) -> None:
+        try:
+            member = unpack_member(self._store, self._cluster, item)
+        except (NewerFormat, RecordDamaged) as error:
+            self._unreadable[item.key] = error
+            self._settle(item.key, events)
+            return
+        self._records[item.key] = member
+        self._of_name.setdefault(member.name, {})[item.key] = member
+        self._settle(item.key, events)
+
+    def _forget(self, key: str, events: list[MemberEvent], *, settle: bool) -> None:
+        self._unreadable.pop(key, None)
+        member = self._records.pop(key, None)
+        if member is not None:
+            self._of_name[member.name].pop(key)
+        if settle:
+            self._settle(key, events)
+
+    def _settle(self, key: str, events: list[MemberEvent]) -> None:
+        """Say who bears the name of this key now."""
+        name = key.rsplit("/", 2)[-2]
+        of_name = self._of_name.get(name, {})
+        before = self._now.get(name)
+        after = max(of_name.values(), key=lambda member: member.incarnation, default=None)
+        if not of_name:
+            self._of_name.pop(name, None)
+        if before is after:
+            return
+        if before is not None and after is not None and before.incarnation == after.incarnation:
+            self._now[name] = after
+            if before.info != after.info:
+                events.append(Updated(after, before))
+            return
+        if before is not None:
+            del self._now[name]
+            events.append(Left(before))
+        if after is not None:
+            self._now[name] = after
+            events.append(Joined(after))

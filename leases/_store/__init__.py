@@ -1,0 +1,1 @@
+"""The coordination store protocol, its values and its transactions."""

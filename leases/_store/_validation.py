@@ -1,0 +1,231 @@
+"""What every backend checks before anything is sent: keys, values, TTLs, ids, revisions and whole transactions.
+
+Duplicate writes of a transaction follow etcd's rule (server/etcdserver/api/v3rpc/key.go, checkTxnRequest): within one
+branch no key is put twice, and none is put that a delete of the same branch covers.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from leases._errors import ArgumentRefused, KeyRefused, TransactionRefused, TtlRefused, ValueRefused, ValueTooLarge
+
+from ._transaction import Compare, Delete, DeletePrefix, Get, List, Put
+from ._values import StoreLimits
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from ._transaction import Action
+
+_LARGEST = 2**63 - 1  # ids and revisions are signed numbers of 64 bits on the wire
+_RELATIONS = ("=", "!=", "<", ">")
+_NUMBERS = ("create_revision", "mod_revision", "version", "lease")
+_DEFAULT = StoreLimits()
+
+
+def check_key(key: str, limits: StoreLimits = _DEFAULT) -> bytes:
+    """The key as UTF-8. Raises KeyRefused if it is no text, is empty, is too long or cannot be written."""
+    written = _written(key, limits)
+    if not written:
+        raise KeyRefused(key, "it must have at least one character")
+    return written
+
+
+def check_prefix(prefix: str, limits: StoreLimits = _DEFAULT, *, empty: bool = True) -> bytes:
+    """The prefix as UTF-8. Raises KeyRefused as `check_key` does; the empty one, all keys, if it is not allowed."""
+    written = _written(prefix, limits)
+    if not written and not empty:
+        raise KeyRefused(prefix, "this would be every key of the store; name a prefix")
+    return written
+
+
+def check_value(key: str, value: bytes, limits: StoreLimits = _DEFAULT) -> None:
+    """Raises ValueRefused if a value is not `bytes`, and ValueTooLarge if it is over the limit."""
+    if not isinstance(value, bytes):  # pyright: ignore[reportUnnecessaryIsInstance]
+        raise ValueRefused(key, type(value).__name__)
+    if len(value) > limits.max_value:
+        raise ValueTooLarge(key, len(value), limits.max_value)
+
+
+def check_ttl(ttl: int, limits: StoreLimits = _DEFAULT) -> None:
+    """Raises TtlRefused if it is no whole number of seconds within the limits; `True` is none."""
+    if not _is_whole(ttl) or not limits.min_ttl <= ttl <= limits.max_ttl:
+        raise TtlRefused(ttl, limits.min_ttl, limits.max_ttl)
+
+
+def clamp_ttl(ttl: int, limits: StoreLimits) -> int:
+    """The TTL nearest to `ttl` that the store accepts. For defaults; an explicit TTL goes through `check_ttl`."""
+    return min(max(ttl, limits.min_ttl), limits.max_ttl)
+
+
+def check_lease_id(lease_id: int) -> None:
+    """Raises ArgumentRefused if it cannot name a lease: it is a whole number from 1 to 2**63 - 1."""
+    _check_number("lease id", lease_id, 1)
+
+
+def check_lease_ids(lease_ids: Iterable[int]) -> None:
+    """The same for each of several."""
+    for lease_id in lease_ids:
+        _check_number("lease id", lease_id, 1)
+
+
+def check_binding(lease: int) -> None:
+    """Raises ArgumentRefused if a key cannot be bound to it: it is a lease id, or `NO_LEASE`."""
+    _check_number("lease", lease, 0)
+
+
+def check_revision(revision: int, least: int = 0) -> None:
+    """Raises ArgumentRefused if it is no revision: a whole number, at least `least`."""
+    _check_number("revision", revision, least)
+
+
+def check_limit(limit: int) -> None:
+    """Raises ArgumentRefused if it is no number of keys; 0 means all."""
+    _check_number("limit", limit, 0)
+
+
+def check_transaction(
+    compares: Sequence[Compare],
+    then: Sequence[Action],
+    otherwise: Sequence[Action] = (),
+    limits: StoreLimits = _DEFAULT,
+) -> None:
+    """Raises TransactionRefused, or what the checks of its parts raise; the transaction that it lets pass can be sent.
+
+    The size of a transaction is that of all keys and values in it, whichever branch is taken.
+    """
+    most = limits.max_operations
+    if len(compares) > most or len(then) > most or len(otherwise) > most:
+        raise TransactionRefused(f"{_most_of(compares, then, otherwise)} are over the limit of {most}; split it up")
+    size = 0
+    for compare in compares:
+        size += _plain_compare(compare, limits) or _compare_size(compare, limits)
+    for branch in (then, otherwise):
+        for action in branch:
+            size += _plain_write(action, limits) or _action_size(action, limits)
+        if len(branch) > 1:
+            _check_written_once(branch)
+    if size > limits.max_transaction:
+        raise ValueTooLarge(_largest(compares, then, otherwise, limits), size, limits.max_transaction)
+
+
+def _most_of(*parts: Sequence[object]) -> str:
+    number, what = max(zip(map(len, parts), ("compares", "actions", "other actions"), strict=True))
+    return f"{number} {what}"
+
+
+def _largest(
+    compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action], limits: StoreLimits
+) -> str:
+    """The key of the part that counts most; an action, if there is one."""
+    actions = (*then, *otherwise)
+    return _target(max(actions, key=lambda action: _action_size(action, limits))) if actions else compares[0].key
+
+
+def _written(key: str, limits: StoreLimits) -> bytes:
+    if not isinstance(key, str):  # pyright: ignore[reportUnnecessaryIsInstance]  # what callers without types send
+        raise KeyRefused(key, f"it must be text, not {type(key).__name__}")
+    try:
+        written = key.encode()
+    except UnicodeEncodeError as error:
+        raise KeyRefused(key, "it cannot be written as UTF-8") from error
+    if len(written) > limits.max_key:
+        raise KeyRefused(key, f"its {len(written)} bytes are over the limit of {limits.max_key}")
+    return written
+
+
+def _is_whole(number: object) -> bool:
+    return isinstance(number, int) and not isinstance(number, bool)
+
+
+def _check_number(what: str, number: int, least: int) -> None:
+    if not _is_whole(number):
+        raise ArgumentRefused(what, f"it must be a whole number, not {type(number).__name__}")
+    if not least <= number <= _LARGEST:
+        raise ArgumentRefused(what, f"{number} is not between {least} and {_LARGEST}")
+
+
+def _plain_compare(compare: Compare, limits: StoreLimits) -> int:
+    """The size of a compare of a number that is as it should be, with a key in ASCII; 0 if that takes a closer look."""
+    if type(compare) is Compare and type(compare.operand) is int and 0 <= compare.operand <= _LARGEST:
+        key = compare.key
+        if compare.field in _NUMBERS and compare.relation in _RELATIONS and type(key) is str and key.isascii():
+            return len(key) if len(key) <= limits.max_key else 0
+    return 0
+
+
+def _plain_write(action: Action, limits: StoreLimits) -> int:
+    """The same for a `Put` or a `Delete`."""
+    length = 0
+    if type(action) is Put:
+        length = len(action.value) if type(action.value) is bytes else limits.max_value + 1
+        if length > limits.max_value or type(action.lease) is not int or not 0 <= action.lease <= _LARGEST:
+            return 0
+    elif type(action) is not Delete:
+        return 0
+    key = action.key
+    return len(key) + length if type(key) is str and key.isascii() and 0 < len(key) <= limits.max_key else 0
+
+
+def _compare_size(compare: Compare, limits: StoreLimits) -> int:
+    if not isinstance(compare, Compare):  # pyright: ignore[reportUnnecessaryIsInstance]
+        raise TransactionRefused(f"a compare must be a Compare, not {type(compare).__name__}")
+    size = len(check_key(compare.key, limits))
+    if compare.relation not in _RELATIONS:
+        raise TransactionRefused(f"a compare of {compare.key!r} has no relation {compare.relation!r}")
+    operand = compare.operand
+    if compare.field == "value":
+        if not isinstance(operand, bytes):
+            raise ValueRefused(compare.key, type(operand).__name__)
+        check_value(compare.key, operand, limits)
+        return size + len(operand)
+    if compare.field not in _NUMBERS:
+        raise TransactionRefused(f"a compare of {compare.key!r} has no field {compare.field!r}")
+    if isinstance(operand, bytes):
+        raise ArgumentRefused(compare.field, "it must be a whole number, not bytes")
+    _check_number(compare.field, operand, 0)
+    return size
+
+
+def _action_size(action: Action, limits: StoreLimits) -> int:
+    match action:
+        case Put(key, value, lease=lease):
+            size = len(check_key(key, limits))
+            check_value(key, value, limits)
+            check_binding(lease)
+            return size + len(value)
+        case Delete(key) | Get(key):
+            return len(check_key(key, limits))
+        case DeletePrefix(prefix):
+            return len(check_prefix(prefix, limits, empty=False))
+        case List(prefix, limit, _):
+            check_limit(limit)
+            return len(check_prefix(prefix, limits))
+        case _:  # pyright: ignore[reportUnnecessaryComparison]
+            raise TransactionRefused(
+                f"an action must be Put, Delete, DeletePrefix, Get or List, not {type(action).__name__}"
+            )
+
+
+def _target(action: Action) -> str:
+    return action.prefix if isinstance(action, (DeletePrefix, List)) else action.key
+
+
+def _check_written_once(branch: Sequence[Action]) -> None:
+    put: set[str] = set()
+    for action in branch:
+        if isinstance(action, Put):
+            if action.key in put:
+                raise TransactionRefused(f"the key {action.key!r} is written twice")
+            put.add(action.key)
+    if not put:
+        return
+    for action in branch:
+        if isinstance(action, Delete):
+            if action.key in put:
+                raise TransactionRefused(f"the key {action.key!r} is written and deleted")
+        elif isinstance(action, DeletePrefix):
+            for key in put:
+                if key.startswith(action.prefix):
+                    raise TransactionRefused(f"the key {key!r} is written, and deleted by the prefix {action.prefix!r}")

@@ -1,0 +1,1 @@
+"""Shared watches and live views of key prefixes."""

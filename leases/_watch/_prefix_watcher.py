@@ -1,0 +1,301 @@
+"""One list and watch: what keeps the views of one prefix up to date."""
+
+from __future__ import annotations
+
+import copy
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
+
+import trio
+
+from leases._errors import (
+    CertificateRefused,
+    Compacted,
+    LeaseContractViolation,
+    LeasesError,
+    LoginRefused,
+    NotAStore,
+    PermissionRefused,
+    RevisionNotReached,
+    ServerError,
+    StoreError,
+    StoreUnavailable,
+)
+from leases._store._direct_watch import DirectStream
+
+from ._prefix_cache import Listing, Mirror
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Awaitable, Callable
+
+    from leases._rate_limited_log import QuietLog
+    from leases._store._protocol import CoordinationStore, WatchStream
+    from leases._store._values import Batch, Change, StoreStatus
+
+    from ._settings import HubSettings
+    from ._snapshot import HubCounts
+    from ._view import PrefixView
+
+T = TypeVar("T")
+
+REFUSALS = (LoginRefused, PermissionRefused, NotAStore, CertificateRefused, LeaseContractViolation)
+"""What does not get better by waiting: it is raised to those who wait for the first list, and retried slowly later."""
+
+LOUD = 3  # failures in a row from which on they are worth a warning
+
+
+class Hearsay:
+    """What the lines of one hub share: the store that was seen last, what is counted, chance, and the log."""
+
+    def __init__(
+        self, store: CoordinationStore, settings: HubSettings, rng: random.Random, counts: HubCounts, log: QuietLog
+    ) -> None:
+        self.store: CoordinationStore = store
+        self.settings: HubSettings = settings
+        self.rng: random.Random = rng
+        self.counts: HubCounts = counts
+        self.log: QuietLog = log
+        self.cluster: str = ""
+
+
+class _Displaced(Exception):
+    """The store is not the one that was listed, or was seen to be behind it: list it anew."""
+
+
+class Line:
+    """A list and watch. `run` it in a nursery of the hub; it ends when `end` is called, or at a first refusal.
+
+    Whatever is listed or resumed counts only after the stream that follows it is open and the store has said, by a
+    decision of its own, that it is the same one and not behind: so a store that is swapped at any point is noticed.
+    """
+
+    def __init__(self, prefix: str, shared: Hearsay) -> None:
+        self.prefix: str = prefix
+        self.mirror: Mirror = Mirror()
+        self.views: list[PrefixView] = []
+        self.first: trio.Event = trio.Event()  # the first list is in, or `refusal` says why there is none
+        self.refusal: LeasesError | None = None
+        self.failure: LeasesError | None = None
+        self.ended: bool = False
+        self._shared = shared
+        self._confirmed = -float("inf")
+        self._following = False
+        self._list = True
+        self._anew = False
+        self._compacted = False
+        self._audit_at = float("inf")
+        self._failures = 0  # of calls and streams, in a row
+        self._lists = 0  # that were needed anew, in a row
+        self._scope: trio.CancelScope | None = None
+
+    @property
+    def stale_since(self) -> float | None:
+        """When the store confirmed the mirror last; None while it follows the store."""
+        if self._following and trio.current_time() <= self._confirmed + self._shared.settings.fresh_for:
+            return None
+        return self._confirmed
+
+    async def entered(self) -> None:
+        """Wait for the first list. Raises the refusal, if that is what came of it. A checkpoint."""
+        await self.first.wait()
+        if self.refusal is not None:
+            raise copy.copy(self.refusal) from self.refusal  # for several views: each with a traceback of its own
+
+    def end(self) -> None:
+        """Nobody looks any more."""
+        self.ended = True
+        if self._scope is not None:
+            self._scope.cancel()
+
+    async def run(self) -> None:
+        """Follow the store. Ends only by `end`, by a first refusal, by cancellation, and by an error that is none of a
+        store's; it may then be run again and goes on where it was."""
+        if self.ended:
+            return
+        try:
+            with trio.CancelScope() as self._scope:
+                while self.refusal is None:
+                    await self._turn()
+        finally:
+            self._scope = None
+            self._following = False
+
+    async def _turn(self) -> None:
+        """One life of a stream, and the pause after it."""
+        settings, rng = self._shared.settings, self._shared.rng
+        try:
+            await self._follow()
+        except Compacted:
+            self._shared.counts.compactions += 1
+            self._compacted = True
+            await self._list_again()
+        except RevisionNotReached:
+            self._anew = True
+            self._shared.cluster = ""
+            await self._list_again()
+        except _Displaced:
+            await self._list_again()
+        except REFUSALS as error:
+            self.failure = error
+            self._following = False
+            if not self.mirror.filled:
+                self.refusal = error
+                self.first.set()
+                return
+            self._warn(error, "is refused by the store, and goes stale")
+            await trio.sleep(settings.refused_delay(rng))
+        except StoreError as error:
+            self.failure = error
+            self._following = False
+            self._failures += 1
+            self._shared.counts.lost += 1
+            if self._failures >= LOUD:
+                self._warn(error, f"cannot follow the store, after {self._failures} attempts")
+            await trio.sleep(settings.delay(self._failures, rng))
+        else:
+            self._failures = self._lists = 0
+
+    async def _list_again(self) -> None:
+        """The store answers, but what was known of it cannot be gone on from: list soon, and not in a spin."""
+        self._list = True
+        self._following = False
+        self._lists += 1
+        await trio.sleep(self._shared.settings.delay(self._lists, self._shared.rng))
+
+    def _warn(self, error: LeasesError, what: str) -> None:
+        cause, message = type(error).__name__, "the view of %r %s, and tries on: %s"
+        self._shared.log.warning(cause, message, self.prefix, what, error, prefix=self.prefix)
+
+    async def _follow(self) -> None:
+        """List if need be, open a stream, make sure of both, and take what it tells until it is silent."""
+        settings = self._shared.settings
+        before, listing = await self._listed()
+        after = self.mirror.revision if listing is None else listing.revision
+        opened = False
+        with trio.CancelScope(deadline=trio.current_time() + settings.call_limit) as scope:
+            async with self._shared.store.watch(self.prefix, after=after) as stream:
+                opened = True
+                scope.deadline = float("inf")
+                self._shared.counts.opens += 1
+                now = trio.current_time()
+                status = await self._status()
+                if listing is None:
+                    self._resume(status)
+                else:
+                    self._accept(listing, before, status)
+                self._confirm(now)
+                await (self._listen(stream) if isinstance(stream, DirectStream) else self._receive(stream, scope))
+        if not opened:
+            raise self._silent("watch")
+        if trio.current_time() < self._audit_at:
+            self._shared.counts.quiet += 1
+
+    async def _receive(self, stream: WatchStream, scope: trio.CancelScope) -> None:
+        """Take changes. Ends by the scope, when the stream is silent, and when it is time for an audit."""
+        while True:
+            silent = trio.current_time() + self._shared.settings.silence(self._shared.rng)
+            scope.deadline = min(silent, self._audit_at)
+            batch = await stream.receive()
+            scope.deadline = float("inf")
+            self._take(batch)
+
+    async def _listen(self, stream: DirectStream) -> None:
+        """The same for a stream that tells changes at once: what is told so ends a silence too."""
+        stream.on_batch(self._take)
+        quiet = self._shared.settings.silence(self._shared.rng)
+        while trio.current_time() < (until := min(self._confirmed + quiet, self._audit_at)):
+            with trio.CancelScope(deadline=until):
+                self._take(await stream.receive())
+
+    def _take(self, batch: Batch) -> None:
+        self._failures = self._lists = 0
+        changes = self.mirror.apply(batch)
+        self._confirm(trio.current_time())
+        if changes:
+            self._tell(changes, None)
+
+    async def _listed(self) -> tuple[str, Listing | None]:
+        """A list, if one is due, and the store that was there before it."""
+        if not self._list and trio.current_time() < self._audit_at:
+            return "", None
+        before = self._shared.cluster or (await self._status()).cluster
+        if not self._list:
+            try:
+                return before, await self._read(self.mirror.revision)
+            except Compacted:
+                pass  # quiet for long: then the list of now has to do
+        return before, await self._read(0)
+
+    async def _read(self, revision: int) -> Listing:
+        """All pages of the prefix at a revision, or at that of the first page."""
+        store, page_size = self._shared.store, self._shared.settings.page
+        listing, after = Listing(revision), ""
+        while True:
+            call = partial(store.range, self.prefix, limit=page_size, after=after, revision=listing.revision)
+            try:
+                page = await self._ask("range", call)
+            except ServerError as error:
+                if error.code is not None or page_size == 1:
+                    raise
+                page_size //= 2  # so many values are more than one answer may have
+                continue
+            following = listing.add(page)
+            if following is None:
+                self._shared.counts.lists += 1
+                return listing
+            after = following
+
+    def _resume(self, status: StoreStatus) -> None:
+        """The stream goes on after the last change: that is the truth if the store is the same."""
+        if status.cluster != self.mirror.cluster or status.revision < self.mirror.revision:
+            self._anew = True
+            raise _Displaced
+        self._shared.counts.resumes += 1
+
+    def _accept(self, listing: Listing, before: str, status: StoreStatus) -> None:
+        """A list is in and followed: make it the truth."""
+        if status.cluster != before or status.revision < listing.revision:
+            raise _Displaced
+        same = status.cluster == self.mirror.cluster and not self._anew
+        if same and listing.revision < self.mirror.revision <= status.revision:
+            raise _Displaced  # an old list of the same store
+        first, audit = not self.mirror.filled, not self._list
+        pinned = audit and listing.revision == self.mirror.revision
+        difference = self.mirror.replace(listing, status.cluster, anew=self._anew)
+        counts = self._shared.counts
+        counts.anew += difference.anew
+        counts.audits += audit
+        counts.corrections += pinned and (difference.anew or bool(difference.changes))
+        if first:
+            self.first.set()
+        elif self._compacted or difference.anew or difference.changes:
+            self._tell(difference.changes, difference.anew)
+        self._list = self._anew = self._compacted = False
+        self._audit_at = trio.current_time() + self._shared.settings.relist_every * self._shared.rng.uniform(0.9, 1.1)
+
+    def _confirm(self, now: float) -> None:
+        if self.failure is not None and self._failures >= LOUD:
+            self._shared.log.info("the view of %r follows the store again", self.prefix, prefix=self.prefix)
+        self._confirmed = now
+        self._following = True
+        self.failure = None
+
+    def _tell(self, changes: tuple[Change, ...], resynced: bool | None) -> None:
+        for view in tuple(self.views):
+            if not view.tell(changes, resynced):
+                self._shared.counts.overflows += 1
+
+    async def _status(self) -> StoreStatus:
+        status = await self._ask("status", self._shared.store.status)
+        self._shared.cluster = status.cluster
+        return status
+
+    async def _ask(self, operation: str, call: Callable[[], Awaitable[T]]) -> T:
+        with trio.move_on_after(self._shared.settings.call_limit):
+            return await call()
+        raise self._silent(operation)
+
+    def _silent(self, operation: str) -> StoreUnavailable:
+        limit = self._shared.settings.call_limit
+        return StoreUnavailable(self._shared.store.uid, operation, f"no answer within {limit:g} s")

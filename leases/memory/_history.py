@@ -1,0 +1,83 @@
+"""What keys held before, as long as it can be read."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import deque
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from ._key_index import Names
+
+if TYPE_CHECKING:
+    from leases._store._values import KeyValue
+
+_Version = tuple[int, "KeyValue"]
+"""What a key held, behind the revision at which that ended: it was written over, or deleted."""
+
+
+class Past:
+    """The versions of keys that are no longer so. `size` is what they count for.
+
+    They are kept as they ended, and found by their keys only once somebody has asked for the past: few do.
+    """
+
+    def __init__(self) -> None:
+        self.size: int = 0
+        self._versions: deque[_Version] = deque()
+        self._found: int = 0  # how many of them, from the oldest on, are in _by_key
+        self._by_key: dict[str, list[_Version]] = {}
+        self._names = Names()  # of _by_key
+
+    def __len__(self) -> int:
+        return len(self._versions)
+
+    def add(self, item: KeyValue, until: int) -> None:
+        """What a key held until a revision."""
+        self.size += len(item.key) + len(item.value)
+        self._versions.append((until, item))
+
+    def get(self, key: str, revision: int) -> KeyValue | None:
+        """What a key held at a revision, if it is no longer so."""
+        self._find()
+        versions = self._by_key.get(key, ())
+        place = bisect_right(versions, revision, key=_end)
+        if place == len(versions) or versions[place][1].mod_revision > revision:
+            return None
+        return versions[place][1]
+
+    def names(self, prefix: str) -> list[str]:
+        """The keys that begin so and held something else before, in order."""
+        self._find()
+        return self._names.under(prefix)
+
+    def forget(self, revision: int) -> int:
+        """Forget what ended by a revision; what that counted for."""
+        before = self.size
+        while self._versions and self._versions[0][0] <= revision:
+            _, item = self._versions.popleft()
+            self.size -= len(item.key) + len(item.value)
+            if self._found:
+                self._found -= 1
+                self._lose(item.key)
+        return before - self.size
+
+    def _find(self) -> None:
+        for version in islice(self._versions, self._found, None):
+            key = version[1].key
+            if key not in self._by_key:
+                self._by_key[key] = []
+                self._names.add(key)
+            self._by_key[key].append(version)
+        self._found = len(self._versions)
+
+    def _lose(self, key: str) -> None:
+        versions = self._by_key[key]
+        del versions[0]
+        if not versions:
+            del self._by_key[key]
+            self._names.remove(key)
+
+
+def _end(version: _Version) -> int:
+    return version[0]

@@ -1,0 +1,208 @@
+"""The way from one client to the store, and everything that can happen on it."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+import trio
+
+from lifecycle._util._struct import Struct
+
+from .._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
+from ._server import attempt
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from ._faults import Fault, MemoryFaults, Operation
+    from ._server import Server
+    from ._watch import MemoryWatch
+
+_Result = TypeVar("_Result")
+
+
+class Call(Struct, Generic[_Result], frozen=True):
+    """A call: what it does to the store at a time, whether it changes anything, and for some what it does when the
+    answer is to be short."""
+
+    operation: Operation
+    effect: Callable[[float], _Result]
+    write: bool = False
+    shortened: Callable[[float], _Result] | None = None
+
+
+class Link:
+    """Carries calls to the store. A call has its effect at one moment after its first checkpoint: one that is
+    cancelled before has none."""
+
+    def __init__(self, server: Server, name: str, faults: MemoryFaults) -> None:
+        self.server: Server = server
+        self.label: str = f"{server.uid} ({name})"
+        self.closed: bool = False
+        self.faults: MemoryFaults = faults
+        faults._flush = server.catch_up  # pyright: ignore[reportPrivateUsage]
+        self._cut_until: float = -inf
+        self._patience: float = 0.0
+        self._cuts: int = 0
+        self._healed = trio.Event()
+        self._watches: dict[MemoryWatch, None] = {}
+
+    async def call(self, call: Call[_Result]) -> _Result:
+        """Ask the store. Raises what the effect raises, StoreClosed, StoreUnavailable and OutcomeUnknown."""
+        fault = self.begin(call.operation)
+        await trio.lowlevel.checkpoint()
+        return await self.finish(call, fault)
+
+    def begin(self, operation: Operation) -> Fault | None:
+        """A call begins: what it will meet. Its checkpoint is next. Raises StoreClosed."""
+        if self.closed:
+            raise StoreClosed(self.label)
+        return self.faults.draw(operation)
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether calls reach the store, as far as the link goes, and nothing is planned to go wrong."""
+        return not self.closed and self._cut_until == -inf and self.faults.none
+
+    def is_free(self) -> bool:
+        """Whether a call that meets nothing can have its effect at once: then the store is up to date."""
+        if self.closed or self._cut_until != -inf:
+            return False
+        self.server.now()
+        return self.server.running
+
+    async def finish(self, call: Call[_Result], fault: Fault | None) -> _Result:
+        """The rest of a call, after its checkpoint."""
+        if fault is None:
+            return call.effect(await self._arrive(call))
+        if fault.kind in ("slow_reply", "lost_request", "lost_reply", "late"):
+            return await self._answer_hindered(call, fault)
+        return await self._request_hindered(call, fault)
+
+    async def hinder_receive(self) -> None:
+        """What a watch meets when it asks for changes."""
+        fault = self.faults.draw("receive")
+        if fault is None:
+            await trio.lowlevel.checkpoint()
+        elif fault.kind == "slow":
+            await trio.sleep(fault.delay)
+        else:
+            await trio.lowlevel.checkpoint()
+            if fault.kind == "lost_watch":
+                self.lose_watches("the connection ended")
+            elif fault.kind == "partition":
+                self.partition(lasting=fault.delay)
+            else:
+                self.server.restart(down=fault.delay)
+
+    def check_open(self) -> None:
+        """Raises StoreClosed if the client was closed."""
+        if self.closed:
+            raise StoreClosed(self.label)
+
+    # ---------------------------------------------------------------- the state of the link
+
+    def close(self) -> None:
+        """Let no call through any more, and end the watches."""
+        self.closed = True
+        self.lose_watches("the client was closed")
+
+    def partition(self, *, lasting: float = inf, patience: float = 0.0) -> None:
+        """Cut the link for a time; each call waits for so long before it gives up."""
+        self._cut_until = trio.current_time() + lasting
+        self._patience = patience
+        self._cuts += 1
+        if self._healed.is_set():
+            self._healed = trio.Event()
+        self.lose_watches("the client is cut off from the store")
+
+    def heal(self) -> None:
+        """End a partition."""
+        self._cut_until = -inf
+        self._healed.set()
+
+    def lose_watches(self, problem: str) -> None:
+        """End all watches."""
+        for watch in tuple(self._watches):
+            watch.lose(problem)
+
+    def add_watch(self, watch: MemoryWatch) -> None:
+        """A watch is to be lost with the others."""
+        self._watches[watch] = None
+
+    def drop_watch(self, watch: MemoryWatch) -> None:
+        """It has ended. May be repeated."""
+        self._watches.pop(watch, None)
+
+    # ---------------------------------------------------------------- a call on its way
+
+    async def _arrive(self, call: Call[_Result]) -> float:
+        """Reach the store: the time there. No checkpoint unless the link is cut."""
+        if self._cut_off():
+            patience = min(self._cut_until, trio.current_time() + self._patience)
+            with trio.move_on_at(patience):
+                await self._healed.wait()
+            if self._cut_off():
+                raise self._unavailable(call, "the client is cut off from the store")
+        self.check_open()
+        now = self.server.now()
+        if not self.server.running:
+            raise self._unavailable(call, "the store is down")
+        return now
+
+    async def _request_hindered(self, call: Call[_Result], fault: Fault) -> _Result:
+        match fault.kind:
+            case "slow":
+                await trio.sleep(fault.delay)
+            case "error":
+                await trio.sleep(fault.delay)
+                raise fault.error or self._unavailable(call, "a fault was injected")
+            case "partition":
+                self.partition(lasting=fault.delay)
+            case "restart":
+                self.server.restart(down=fault.delay)
+                raise self._unavailable(call, "the store restarted")
+            case "short_answer":
+                return (call.shortened or call.effect)(await self._arrive(call))
+            case _:
+                result = call.effect(await self._arrive(call))  # first, so that a watch is lost that it opens
+                self.lose_watches("the connection ended")
+                return result
+        return call.effect(await self._arrive(call))
+
+    async def _answer_hindered(self, call: Call[_Result], fault: Fault) -> _Result:
+        now = await self._arrive(call)
+        match fault.kind:
+            case "slow_reply":
+                return await self._reply_late(call, fault.delay, now)
+            case "lost_reply":
+                attempt(call.effect, now)
+                await trio.sleep(fault.delay)
+            case "late":
+                self.server.later(fault.delay, call.effect)
+            case _:
+                await trio.sleep(fault.delay)
+        raise self._unanswered(call, "the answer was lost")
+
+    async def _reply_late(self, call: Call[_Result], delay: float, now: float) -> _Result:
+        breaks, answer = self._breaks(), attempt(call.effect, now)
+        await trio.sleep(delay)
+        if self._breaks() != breaks:
+            raise self._unanswered(call, "the connection ended before the answer")
+        return answer()
+
+    def _cut_off(self) -> bool:
+        return trio.current_time() < self._cut_until
+
+    def _breaks(self) -> tuple[int, int]:
+        self.server.now()
+        return self._cuts, self.server.stops
+
+    def _unavailable(self, call: Call[_Result], problem: str) -> StoreUnavailable:
+        return StoreUnavailable(self.server.uid, call.operation, problem)
+
+    def _unanswered(self, call: Call[_Result], problem: str) -> OutcomeUnknown | StoreUnavailable:
+        if call.write:
+            return OutcomeUnknown(self.server.uid, call.operation, problem)
+        return self._unavailable(call, problem)

@@ -1,0 +1,240 @@
+"""A pool of connections to the Redis primary.
+
+A connection serves one call at a time and is closed if that call is canceled, so no caller gets another's reply.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Any, cast
+
+import attrs
+import trio
+from coredis.exceptions import AuthorizationError, BusyLoadingError, ReadOnlyError, RedisError, ResponseError
+
+from leases._errors import CertificateRefused, LoginRefused, StoreClosed
+from leases._net._dial import Dialer
+
+from ._errors import Unanswered, Unsent, is_from_replica
+from ._stream import AnyioStream, RedisConnection
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from ._sentinel import PrimaryLocator
+    from ._stream import Command
+    from ._url import RedisUrl
+
+CONNECTING = 0.5
+"""The part of a call's time that may go into making a connection."""
+
+
+@attrs.define(eq=False)
+class _Attempt:
+    """A connection that is being made."""
+
+    done: trio.Event = attrs.field(factory=trio.Event)
+    connection: RedisConnection | None = None
+    failure: Exception | None = None
+
+
+class _Started:
+    """What `coredis` calls when a connection is ready."""
+
+    def __init__(self, call: Callable[[], None]) -> None:
+        self._call = call
+
+    def started(self, value: object = None) -> None:
+        self._call()
+
+
+class ConnectionPool:
+    """Opens connections on demand and reuses them. The caller limits concurrency and keeps `run` running.
+
+    Connects to the primary that `locator` reports, or without one to the URL's endpoint.
+    """
+
+    def __init__(self, url: RedisUrl, locator: PrimaryLocator | None = None) -> None:
+        self.url = url
+        self._locator = locator
+        self._dial = Dialer(url.tls or Dialer().tls, limit=url.timeout * CONNECTING)
+        self._idle: list[RedisConnection] = []
+        self._left: list[_Attempt] = []  # those that nobody waits for any more
+        self._logins: set[AnyioStream] = set()
+        self._nursery: trio.Nursery | None = None
+        self._running = trio.Event()
+        self._closed = False
+
+    async def run(self) -> None:
+        """Hold the connections. Never returns; cancelled, it closes them."""
+        try:
+            async with trio.open_nursery() as self._nursery:
+                self._running.set()
+                try:
+                    await trio.sleep_forever()
+                finally:
+                    self._running = trio.Event()
+                    for wire in self._logins:
+                        wire.abort()
+        finally:
+            self._idle.clear()
+
+    def close(self) -> None:
+        """End `run`, and with it all connections: who waits for an answer is told at once."""
+        self._closed = True
+        if self._nursery is not None:
+            self._nursery.cancel_scope.cancel()
+
+    def close_idle(self) -> None:
+        """Close unused connections, so that the next call resolves the address again."""
+        while self._idle:
+            self._idle.pop().invalidate()
+
+    async def execute(self, commands: Sequence[Command], *, idempotent: bool) -> list[Any]:
+        """Send commands on one connection and return their replies. If canceled, they may still take effect.
+
+        Retries on a new connection if a pooled one leads to a demoted primary or, if `idempotent`, turns out to be
+        broken. Raises Unsent, Unanswered, or the first error reply as a RedisError.
+        """
+        while self._idle:
+            connection = self._idle.pop()
+            if not connection.reusable or self._is_superseded(connection):
+                connection.invalidate()
+                continue
+            try:
+                return await self._execute(connection, commands)
+            except RedisError as error:
+                if not is_from_replica(error):
+                    raise
+            except Unanswered:
+                if not idempotent:
+                    raise
+            self.close_idle()
+        return await self._execute(await self._connected(), commands)
+
+    async def _execute(self, connection: RedisConnection, commands: Sequence[Command]) -> list[Any]:
+        reuse = False
+        try:
+            replies = await connection.execute(commands)
+            for reply in replies:
+                if isinstance(reply, Exception):
+                    raise reply
+            if any(map(_reports_missing, replies)):
+                await self._confirm_primary(connection)
+            reuse = not self._is_superseded(connection)
+        except (ResponseError, BusyLoadingError) as error:
+            reuse = not is_from_replica(error)
+            raise
+        except Exception as error:  # coredis passes on whatever ended the connection.
+            raise Unanswered("the connection was closed before the reply") from error
+        finally:
+            if reuse and connection.reusable:
+                self._idle.append(connection)
+            else:
+                connection.invalidate()
+        if not reuse:
+            raise Unanswered("the primary changed during the call")
+        return replies
+
+    async def _confirm_primary(self, connection: RedisConnection) -> None:
+        """A demoted primary serves stale reads without an error, and callers would take a miss for lost data."""
+        (hello,) = await connection.execute([(b"HELLO", 3)])
+        if isinstance(hello, Exception):
+            if not isinstance(hello, AuthorizationError):  # Early Redis 6 releases apply ACLs to HELLO.
+                raise hello
+        elif hello.get(b"role") == b"replica":
+            raise ReadOnlyError("a replica cannot confirm that a key is missing")
+        if self._locator is not None:
+            await self._locator.refresh()
+
+    def _is_superseded(self, connection: RedisConnection) -> bool:
+        return self._locator is not None and connection.endpoint != self._locator.primary
+
+    async def _connected(self) -> RedisConnection:
+        """A new connection. A canceled caller leaves its attempt to the next one, which bounds the attempts."""
+        self._check_open()
+        await self._running.wait()
+        assert self._nursery is not None
+        if self._left:
+            attempt = self._left.pop()
+        else:
+            attempt = _Attempt()
+            self._nursery.start_soon(self._connect, attempt)
+        try:
+            await attempt.done.wait()
+        except trio.Cancelled:
+            self._left.append(attempt)
+            raise
+        if attempt.connection is None:
+            self._check_open()
+            raise Unsent from attempt.failure
+        return attempt.connection
+
+    def _check_open(self) -> None:
+        if self._closed:
+            raise Unsent from StoreClosed(self.url.uid)
+
+    async def _connect(self, attempt: _Attempt) -> None:
+        """Make a connection, and carry it until it ends."""
+        deadline = trio.current_time() + self.url.timeout
+        try:
+            password = await self._password()
+            endpoint = self.url.endpoint if self._locator is None else await self._locator.refresh()
+            stream = await self._dial(endpoint)
+            wire = AnyioStream(stream, deadline if self._running.is_set() else -inf)
+            user = None if self.url.credentials is None else self.url.credentials.user
+            await self._carry(RedisConnection(wire, endpoint, user, password, self.url.db), attempt)
+        except Exception as error:
+            attempt.failure = error
+        finally:
+            attempt.done.set()
+            if attempt in self._left:
+                self._left.remove(attempt)
+
+    async def _carry(self, connection: RedisConnection, attempt: _Attempt) -> None:
+        wire = connection.wire
+        self._logins.add(wire)
+        try:
+            with wire.login:
+                await connection.run(task_status=_Started(lambda: self._ready(connection, attempt)))
+        except Exception as error:
+            self._check_certificate(connection, error)
+            raise
+        finally:
+            self._logins.discard(wire)
+
+    def _ready(self, connection: RedisConnection, attempt: _Attempt) -> None:
+        connection.wire.logged_in()
+        self._logins.discard(connection.wire)
+        attempt.connection = connection
+        if attempt in self._left:
+            self._left.remove(attempt)
+            self._idle.append(connection)
+        attempt.done.set()
+
+    def _check_certificate(self, connection: RedisConnection, error: Exception) -> None:
+        """Raises NotSent if a server with TLS ended the connection without a word: since TLS 1.3 it looks at the
+        client's certificate when the client has done its handshake."""
+        endpoint, wire = connection.endpoint, connection.wire
+        if endpoint.tls and wire.silent and trio.current_time() < wire.deadline:
+            refusal = self._dial.refusal(endpoint, wire.failure)
+            if wire.failure is None:
+                problem = "it ends the connection before the login: this client's certificate may be why"
+                raise CertificateRefused(str(endpoint), problem) from error
+            raise refusal from error
+
+    async def _password(self) -> str | None:
+        """What is said at the login. It is read each time, so that it may be replaced while the process runs."""
+        credentials = self.url.credentials
+        if credentials is None:
+            return None
+        try:
+            return await credentials.read()
+        except (OSError, ValueError) as error:
+            problem = f"its password cannot be read from {credentials.source}"
+            raise LoginRefused(self.url.uid, credentials.user, problem) from error
+
+
+def _reports_missing(reply: object) -> bool:
+    """Whether a reply may mean that a lease or value does not exist: it is, or contains, nil, zero or nothing."""
+    return not reply or (isinstance(reply, list) and not all(cast("list[object]", reply)))

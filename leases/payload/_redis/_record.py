@@ -1,0 +1,176 @@
+"""How a value stands in the hash of its lease.
+
+Three kinds of fields, told apart by their first character: `+name` says how the value is made up, `=name` is its
+content if that is small, and `.mark:number` are the pieces of a large one. The mark is another one at each write, so
+that nobody puts together pieces of two values; pieces keep replies small, and with them the memory that a reader needs.
+"""
+
+from __future__ import annotations
+
+import re
+from io import BytesIO
+from secrets import token_hex
+from typing import TYPE_CHECKING
+
+import attrs
+
+from leases.payload._frame import FORMAT, Unreadable, check_format, read_sizes
+from leases.payload._validation import flat
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from leases.payload._store import Parts
+
+INLINE = 2 * 1024**2
+"""Bytes up to which the content of a value is read together with what describes it."""
+
+PIECE = 4 * 1024**2
+"""Bytes of one piece of a larger one."""
+
+_PLACE = re.compile(rb"(?P<mark>[0-9a-f]{16}) (?P<pieces>[0-9]{1,3})")
+
+
+@attrs.frozen
+class Record:
+    """How a value is made up: the sizes of its parts, and how many pieces hold its content (0: it is inline)."""
+
+    mark: str
+    pieces: int
+    sizes: tuple[int, ...]
+
+    @classmethod
+    def of(cls, parts: Parts, mark: str) -> Record:
+        """What is to be written for a value, whose parts are flat."""
+        sizes = tuple(map(len, parts))
+        total = sum(sizes)
+        return cls(mark, 0 if total <= INLINE else -(-total // PIECE), sizes)
+
+    @property
+    def size(self) -> int:
+        """Bytes of all parts."""
+        return sum(self.sizes)
+
+    def written(self) -> bytes:
+        """As it is stored."""
+        return b"%d %s %d %s" % (FORMAT, self.mark.encode(), self.pieces, ",".join(map(str, self.sizes)).encode())
+
+    @classmethod
+    def read(cls, written: bytes) -> Record:
+        """From what is stored. Raises Unreadable."""
+        version, _, rest = written.partition(b" ")
+        check_format(version)
+        place, _, sizes = rest.rpartition(b" ")
+        found = _PLACE.fullmatch(place)
+        if found is None:
+            raise Unreadable("it does not say where its content is")
+        return cls(found["mark"].decode(), int(found["pieces"]), read_sizes(sizes))
+
+    def fields(self, name: bytes) -> list[bytes]:
+        """The fields that hold the content, in order."""
+        if not self.pieces:
+            return [b"=" + name]
+        return [f".{self.mark}:{number}".encode() for number in range(1, self.pieces + 1)]
+
+
+@attrs.frozen
+class Written:
+    """A value as it is to be written. Buffers that may change later are copied, `bytes` are not."""
+
+    name: bytes
+    record: Record
+    content: Sequence[Parts]
+    """What each field of `record` holds."""
+
+    @classmethod
+    def of(cls, name: bytes, parts: Parts) -> Written:
+        """A value under a mark that nobody else has."""
+        parts = tuple([kept_as_is(part) for part in parts])
+        record = Record.of(parts, token_hex(8))
+        return cls(name, record, list(cut(parts)) if record.pieces else [parts])
+
+    def fields(self) -> Iterator[tuple[bytes, Parts]]:
+        """All hash fields, each with its content."""
+        yield b"+" + self.name, (self.record.written(),)
+        yield from zip(self.record.fields(self.name), self.content, strict=True)
+
+    def told(self) -> Iterator[bytes | int | Parts]:
+        """What the script `PUT` is told of it."""
+        fields = self.record.fields(self.name)
+        yield from (self.name, self.record.written(), len(fields))
+        for field, piece in zip(fields, self.content, strict=True):
+            yield field
+            yield piece
+
+
+def kept_as_is(part: bytes | memoryview) -> bytes | memoryview:
+    """The bytes of a part in a row, as they are now."""
+    part = flat(part)
+    return part if isinstance(part, bytes) or type(part.obj) is bytes else bytes(part)
+
+
+def cut(parts: Parts) -> Iterator[Parts]:
+    """The content in pieces, each in one buffer or several: nothing is copied."""
+    if sum(map(len, parts)) <= PIECE:
+        yield parts
+        return
+    gathered: list[bytes | memoryview] = []
+    room = PIECE
+    for part in parts:
+        rest = memoryview(part)
+        while len(rest) >= room:
+            yield (*gathered, rest[:room])
+            rest, room = rest[room:], PIECE
+            gathered.clear()
+        gathered.append(rest)
+        room -= len(rest)
+    if any(gathered):
+        yield tuple(gathered)
+
+
+def restored(record: Record, pieces: Sequence[bytes]) -> Parts:
+    """The parts again. Raises Unreadable if the pieces do not have the size of them."""
+    there = sum(map(len, pieces))
+    if there != record.size:
+        raise Unreadable(f"it has {there} bytes instead of {record.size}")
+    return tuple(_taken(record.sizes, pieces))
+
+
+def _taken(sizes: Sequence[int], pieces: Sequence[bytes]) -> Iterator[bytes]:
+    """Each part by itself: a piece as it is if it is one, else copied once, so that it keeps no memory of others."""
+    left = iter(pieces)
+    piece, rest = b"", memoryview(b"")
+    for size in sizes:
+        gathered: list[memoryview] = []
+        while size > 0:
+            if not rest:
+                piece = next(left)
+                if len(piece) == size and not gathered:
+                    break
+                rest = memoryview(piece)
+            gathered.append(rest[:size])
+            size -= len(gathered[-1])
+            rest = rest[len(gathered[-1]) :]
+        yield piece if size else b"".join(gathered)
+
+
+class PartAssembler:
+    """Rebuilds the parts of a large value piece by piece, so that the value is never in memory twice."""
+
+    def __init__(self, sizes: Sequence[int]) -> None:
+        self.received = 0
+        self._sizes = sizes
+        self._buffer = BytesIO()
+        self.parts: list[bytes] = []
+
+    def feed(self, piece: bytes) -> None:
+        """Add the next piece. Bytes beyond the last part are counted in `received` and dropped."""
+        self.received += len(piece)
+        rest = memoryview(piece)
+        while len(self.parts) < len(self._sizes):
+            size = self._sizes[len(self.parts)]
+            rest = rest[self._buffer.write(rest[: size - self._buffer.tell()]) :]
+            if self._buffer.tell() < size:
+                return
+            self.parts.append(self._buffer.getvalue())  # Takes over the buffer without copying it.
+            self._buffer = BytesIO()

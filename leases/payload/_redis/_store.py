@@ -1,0 +1,341 @@
+"""The payload store on a Redis."""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack
+from importlib import import_module
+from importlib.util import find_spec
+from secrets import randbits
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
+
+import trio
+
+from leases._errors import (
+    CoredisMissing,
+    LeaseExists,
+    LeaseNotFound,
+    NewerFormat,
+    RecordDamaged,
+    StoreClosed,
+    StoreError,
+)
+from leases._store._validation import check_binding, check_lease_id, check_lease_ids, check_prefix, check_ttl
+from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
+from leases.payload._frame import FORMAT, Unreadable
+from leases.payload._store import PayloadUsage
+from leases.payload._validation import check_names, check_values
+from lifecycle._util._background import running
+
+from ._record import INLINE, PIECE, PartAssembler, Record, Written, restored
+from ._scripts import CHECK, CLEAR, DELETE, GRANT, KEEP_ALIVE, PUT, TIME_TO_LIVE
+from ._url import RedisUrl
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+    from types import TracebackType
+    from typing import Self
+
+    from leases.payload._store import Parts
+
+    from ._calls import RedisClient
+
+REDIS_LIMITS = StoreLimits(min_ttl=5, max_value=512 * 1024**2)
+"""What a Redis takes as it is configured by default; the least TTL is Tenure's, since a Redis takes any."""
+
+_AT_ONCE = 8 * 1024**2  # bytes that one command sends or brings, unless a value is larger
+_BY_ITSELF = 256 * 1024  # bytes from which on a script does not get the values: it copies them several times
+_WORDS = 10_000  # that one command has, unless a value needs more
+_UNSEEN = _AT_ONCE // INLINE  # values that are got in one command whatever their size is
+_LEASES = 1000  # that are renewed in one command
+_TRIES = 5  # to read a large value that is replaced meanwhile
+
+_Item = TypeVar("_Item")
+_Found: TypeAlias = "tuple[Record, Sequence[bytes] | None]"
+
+
+class RedisPayloads:
+    """A `PayloadStore` on Redis or Valkey, standalone or with Sentinel. Use it in an `async with` block.
+
+    See `RedisUrl` for the URL. Entering the block logs in and checks the server. It raises CoredisMissing,
+    StoreUnavailable, LoginRefused, PermissionRefused or CertificateRefused, and NotAStore for Redis Cluster, a missing
+    database or an eviction policy. Leaving the block closes all connections; it can be entered again. The store
+    reconnects after a broken connection or a failover.
+
+    A call times out after the URL's `timeout`, plus one second per 8 MiB that it sends. Up to `connections` calls run
+    concurrently. Others wait, and the wait does not count against their timeout while the server keeps replying. Each
+    value is stored atomically, even if the call is canceled.
+    """
+
+    def __init__(self, url: str | RedisUrl, *, limits: StoreLimits | None = None, connections: int = 16) -> None:
+        self.url: RedisUrl = RedisUrl.parse(url) if isinstance(url, str) else url
+        self._limits: StoreLimits = limits or REDIS_LIMITS
+        self._connections = connections
+        self._calls: RedisClient | None = None
+        self._block: AsyncExitStack = AsyncExitStack()
+
+    def __repr__(self) -> str:
+        return f"<RedisPayloads {self.url}, {'closed' if self._calls is None else 'open'}>"
+
+    @property
+    def uid(self) -> str:
+        """Identifies the database by its address; see `RedisUrl.uid`."""
+        return self.url.uid
+
+    @property
+    def limits(self) -> StoreLimits:
+        """What the store takes."""
+        return self._limits
+
+    # ---------------------------------------------------------------- values
+
+    async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
+        """Store values, in one step for each 8 MiB. Raises LeaseNotFound, StoreFull, ValueTooLarge, KeyRefused."""
+        sizes = check_values(lease_id, values, self._limits)
+        some: list[Written] = []
+        waiting = words = 0
+        for name, parts in values.items():
+            if some and (waiting + sizes[name] > _AT_ONCE or words > _WORDS):
+                await self._put(lease_id, some, waiting)
+                some, waiting, words = [], 0, 0
+            some.append(Written.of(name.encode(), parts))
+            waiting += sizes[name]
+            words += 3 + 2 * len(some[-1].content)
+        await self._put(lease_id, some, waiting)
+
+    async def _put(self, lease_id: int, values: Sequence[Written], size: int) -> None:
+        calls, key = self._open(), _key(lease_id)
+        if size < _BY_ITSELF:
+            words = [word for value in values for word in value.told()]
+            done = await calls.put((b"EVAL", PUT, 1, key, *words), key=key.decode(), size=size)
+        else:
+            fields = [field for value in values for field in value.fields()]
+            # A very large value takes one HSET per piece, so that only one piece at a time is copied for sending.
+            groups = _batches(fields, 1) if size > _AT_ONCE else [fields]
+            done = await calls.put(
+                (b"EVAL", CLEAR, 1, key, *[value.name for value in values]),
+                *[(b"HSET", key, *[word for field in group for word in field]) for group in groups],
+                (b"EVAL", CHECK, 1, key, *[name for name, _ in fields]),
+                size=size,
+                key=key.decode(),
+            )
+        if not done:
+            raise LeaseNotFound(self.uid, lease_id)
+
+    async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
+        """Values by their names. Those that are not there, or whose lease is gone, are missing in the answer. Raises
+        RecordDamaged and NewerFormat for what another program, or a newer one, has written."""
+        check_lease_id(lease_id)
+        check_names(names, self._limits)
+        calls, wanted = self._open(), list(dict.fromkeys(names))
+        found: dict[str, Parts] = {}
+        for some in await self._portions(calls, lease_id, wanted):
+            for name, (record, content) in (await self._records(calls, lease_id, some)).items():
+                parts = await self._parts(calls, lease_id, name, record, content)
+                if parts is not None:
+                    found[name] = parts
+        return found
+
+    async def _portions(self, calls: RedisClient, lease_id: int, names: Sequence[str]) -> list[Sequence[str]]:
+        """The names of what is got by one command each. Of many values the sizes are asked first."""
+        if len(names) <= _UNSEEN:
+            return [names]
+        portions: list[Sequence[str]] = []
+        portion: list[str] = []
+        size = 0
+        for name, record in await self._described("get", calls, lease_id, names):
+            content = 0 if record.pieces else record.size
+            if portion and (size + content > _AT_ONCE or len(portion) == _LEASES):
+                portions.append(portion)
+                portion, size = [], 0
+            portion.append(name)
+            size += content
+        return [*portions, portion] if portion else portions
+
+    async def _described(
+        self, operation: str, calls: RedisClient, lease_id: int, names: Sequence[str]
+    ) -> list[tuple[str, Record]]:
+        """How those of the values that are there are made up."""
+        key = _key(lease_id)
+        found: list[tuple[str, Record]] = []
+        for some in _batches(names, _LEASES):
+            records = await calls.ask(
+                operation, b"HMGET", key, *[b"+" + name.encode() for name in some], key=key.decode()
+            )
+            pairs = zip(some, records, strict=True)
+            found += [(name, self._read(lease_id, name, record)) for name, record in pairs if record]
+        return found
+
+    async def _records(self, calls: RedisClient, lease_id: int, names: Sequence[str]) -> dict[str, _Found]:
+        """How values are made up, and the content of those that are not very large."""
+        fields = [mark + name.encode() for name in names for mark in (b"+", b"=")] or [b"ttl"]
+        key = _key(lease_id)
+        answer = await calls.ask("get", b"HMGET", key, *fields, key=key.decode())
+        found: dict[str, _Found] = {}
+        for name, described, content in zip(names, answer[::2], answer[1::2], strict=False):
+            if described:
+                found[name] = self._read(lease_id, name, described), None if content is None else [content]
+        return found
+
+    async def _parts(
+        self, calls: RedisClient, lease_id: int, name: str, record: Record, content: Sequence[bytes] | None
+    ) -> Parts | None:
+        """The value; None if it was deleted meanwhile."""
+        for _ in range(_TRIES):
+            if record.pieces:
+                content = await self._pieces(calls, lease_id, name, record)
+            if content is not None:
+                try:
+                    return restored(record, content)
+                except Unreadable as error:
+                    raise RecordDamaged(self.uid, _shown(lease_id, name), str(error)) from None
+            now = (await self._records(calls, lease_id, [name])).get(name)
+            if now is None:
+                return None
+            if now[0] == record:
+                break
+            record, content = now
+        raise RecordDamaged(self.uid, _shown(lease_id, name), "a part of its content is missing")
+
+    async def _pieces(self, calls: RedisClient, lease_id: int, name: str, record: Record) -> Sequence[bytes] | None:
+        """The content of a very large value; None if some of it is not there."""
+        if record.size > record.pieces * PIECE:
+            return None
+        assembler = PartAssembler(record.sizes)
+        for field in record.fields(name.encode()):
+            piece = await calls.ask("get", b"HGET", _key(lease_id), field)
+            if piece is None:
+                return None
+            assembler.feed(piece)
+        return [part for part in assembler.parts if part] if assembler.received == record.size else None
+
+    def _read(self, lease_id: int, name: str, written: bytes) -> Record:
+        try:
+            return Record.read(written)
+        except Unreadable as error:
+            if error.newer:
+                raise NewerFormat(self.uid, _shown(lease_id, name), error.newer, FORMAT) from None
+            raise RecordDamaged(self.uid, _shown(lease_id, name), str(error)) from None
+
+    async def delete(self, lease_id: int, names: Collection[str]) -> int:
+        """Delete values; how many were there. After a connection that broke it may be less."""
+        check_lease_id(lease_id)
+        check_names(names, self._limits)
+        key, calls = _key(lease_id), self._open()
+        encoded = [name.encode() for name in names]
+        deleted = 0
+        for some in _batches(encoded, _LEASES) or [[]]:
+            deleted += int(await calls.ask("delete", b"EVAL", DELETE, 1, key, *some, key=key.decode()))
+        return deleted
+
+    async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
+        """What there is under a lease, or under names that begin so. Reads all names, and the sizes of these."""
+        names = await self.names(lease_id, prefix)
+        described = await self._described("usage", self._open(), lease_id, names)
+        return PayloadUsage(len(described), sum(record.size for _, record in described))
+
+    async def names(self, lease_id: int, prefix: str = "") -> Sequence[str]:
+        """The names under a lease that begin so, in no order."""
+        check_lease_id(lease_id)
+        check_prefix(prefix, self._limits)
+        key, start = _key(lease_id), b"+" + prefix.encode()
+        fields: list[bytes] = await self._open().ask("names", b"HKEYS", key, key=key.decode())
+        return [field[1:].decode(errors="replace") for field in fields if field.startswith(start)]
+
+    # ---------------------------------------------------------------- leases
+
+    async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
+        """A new lease of so many seconds, under an id that the store chooses, or under this one. Raises TtlRefused
+        below the limit, LeaseExists, StoreFull, and OutcomeUnknown."""
+        check_ttl(ttl, self._limits)
+        check_binding(lease_id)
+        chosen = lease_id or randbits(62) + 1
+        key = _key(chosen)
+        if not await self._open().ask("grant", b"EVAL", GRANT, 1, key, ttl, of_lease=True, once=True):
+            raise LeaseExists(self.uid, chosen)
+        return LeaseGrant(chosen, ttl)
+
+    async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
+        """Give leases their whole TTL again, a thousand in each command. For each: its TTL in seconds, or 0 if the
+        store has no such lease. If only some could be asked, the others are missing."""
+        asked = list(dict.fromkeys(lease_ids))
+        check_lease_ids(asked)
+        calls = self._open()
+        answers: dict[int, float] = {}
+        for some in _batches(asked, _LEASES) or [[]]:
+            keys = map(_key, some)
+            try:
+                ttls = await calls.ask("keep_alive", b"EVAL", KEEP_ALIVE, len(some), *keys, of_lease=True)
+            except StoreError:
+                if not answers:
+                    raise
+                break
+            answers.update(zip(some, map(float, ttls), strict=True))
+        return answers
+
+    async def time_to_live(self, lease_id: int) -> LeaseInfo:
+        """What is left of a lease. Raises LeaseNotFound."""
+        check_lease_id(lease_id)
+        key = _key(lease_id)
+        ttl, left = await self._open().ask(
+            "time_to_live", b"EVAL", TIME_TO_LIVE, 1, key, key=key.decode(), of_lease=True
+        )
+        if ttl is None or left < 0:
+            raise LeaseNotFound(self.uid, lease_id)
+        return LeaseInfo(lease_id, int(ttl), left / 1000)
+
+    async def revoke(self, lease_id: int) -> None:
+        """End a lease now, and with it all its values. Raises LeaseNotFound, and OutcomeUnknown."""
+        check_lease_id(lease_id)
+        if not await self._open().ask("revoke", b"UNLINK", _key(lease_id), of_lease=True, once=True):
+            raise LeaseNotFound(self.uid, lease_id)
+
+    # ---------------------------------------------------------------- the connection
+
+    async def __aenter__(self) -> Self:
+        if find_spec("coredis") is None:
+            raise CoredisMissing
+        # On the event loop, this slow import would use up the timeouts of other stores' calls.
+        await trio.to_thread.run_sync(import_module, "coredis", limiter=trio.CapacityLimiter(1))
+        from anyio.lowlevel import checkpoint
+
+        from ._calls import RedisClient
+
+        await checkpoint()  # Makes AnyIO import its Trio backend before the first timeout starts.
+        calls = RedisClient(self.url, connections=self._connections)
+        async with AsyncExitStack() as block:
+            await block.enter_async_context(running(*calls.runs))
+            await calls.check_server()
+            self._block = block.pop_all()
+        self._calls = calls
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        self._calls = None
+        return await self._block.__aexit__(kind, error, trace)  # noqa: ASYNC102 (`running` shields it, and ends at once)
+
+    async def aclose(self) -> None:
+        """Close all connections. Calls under way fail, further ones raise StoreClosed. Nothing that is stored changes.
+        May be repeated; the block is still to be left."""
+        calls, self._calls = self._calls, None
+        if calls is not None:
+            calls.close()
+        await trio.lowlevel.checkpoint()
+
+    def _open(self) -> RedisClient:
+        if self._calls is None:
+            raise StoreClosed(self.uid)
+        return self._calls
+
+
+def _key(lease_id: int) -> bytes:
+    return b"tenure:payloads:%016x" % lease_id
+
+
+def _shown(lease_id: int, name: str) -> str:
+    return f"{_key(lease_id).decode()} +{name}"
+
+
+def _batches(items: Sequence[_Item], most: int) -> list[Sequence[_Item]]:
+    return [items[at : at + most] for at in range(0, len(items), most)]

@@ -1,0 +1,1 @@
+"""Hierarchical resource budgets and rate limits."""

@@ -1,0 +1,1 @@
+"""Diagnostics snapshots and the runtime metrics derived from them."""

@@ -1,0 +1,1 @@
+"""Lanes: thread and process pools for blocking work."""

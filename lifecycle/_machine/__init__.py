@@ -1,0 +1,1 @@
+"""Detection of the CPU and memory limits of the process."""

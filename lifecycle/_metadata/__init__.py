@@ -1,0 +1,1 @@
+"""The background writer for small durable files."""

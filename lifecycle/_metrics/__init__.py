@@ -1,0 +1,1 @@
+"""Metric types and Prometheus exposition, shared by all four packages."""

@@ -1,0 +1,110 @@
+"""The base class of metric collectors, which converts samples to prometheus-client metric families."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
+
+import trio
+
+from lifecycle._diagnostics._errors import MetricsUnavailable
+from lifecycle._schedules._snapshot import Histogram
+
+from ._page import MetricsPage
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+    from prometheus_client.metrics_core import Metric as Exported
+
+    from ._metric import Family, Metric
+
+T = TypeVar("T")
+
+Sample: TypeAlias = "tuple[str, tuple[str, ...], float | Histogram]"
+"""The name of the metric, the values of its labels in order, and the number."""
+
+
+class Collector:
+    """Metrics of one thing. Made in the thread of its Trio program, to be read in any: a registry of another thread
+    waits for that one to answer, and gets nothing once it is over. Counters never go down, though what they add up may
+    come and go.
+
+    Registers itself nowhere: `registry.register(metrics)` gives it to a registry of prometheus-client. Raises
+    `MetricsUnavailable` where that is not installed.
+    """
+
+    def __init__(self, vocabulary: Iterable[Metric]) -> None:
+        try:
+            import_module("prometheus_client")
+        except ImportError:
+            raise MetricsUnavailable from None
+        self._vocabulary = {metric.name: metric for metric in vocabulary}
+        self._counters = {name for name, metric in self._vocabulary.items() if metric.kind == "counter"}
+        self._token = trio.lowlevel.current_trio_token()
+        self._counts: dict[tuple[str, ...], tuple[float, float]] = {}
+
+    def samples_(self) -> Iterable[Sample]:
+        """The numbers as they stand, each series once."""
+        raise NotImplementedError
+
+    def collect(self) -> Iterable[Exported]:
+        """The metrics as they stand, for a registry. A metric without a number has no samples."""
+        return self._in_run(self._families, [])
+
+    def describe(self) -> Iterable[Exported]:
+        """All metrics there are, without samples."""
+        return [metric.family() for metric in self._vocabulary.values()]
+
+    def render(self) -> tuple[str, bytes]:
+        """The content type and the text of the metrics, as Prometheus reads them."""
+        _, content_type, body = MetricsPage((self,))()
+        return content_type, body
+
+    @property
+    def page(self) -> Callable[[], tuple[int, str, bytes]]:
+        """A function that returns the metrics as status, content type and body, for `pages` of `transport.HttpSurface`.
+
+        Use `metrics_page` to serve several collectors together.
+        """
+        return MetricsPage((self,))
+
+    # -- in the thread of the program
+
+    def _in_run(self, read: Callable[[], T], nothing: T) -> T:
+        if trio.lowlevel.in_trio_run() and trio.lowlevel.current_trio_token() is self._token:
+            return read()
+        try:
+            return trio.from_thread.run_sync(read, trio_token=self._token)
+        except trio.RunFinishedError:
+            return nothing
+
+    def _families(self) -> list[Family]:
+        families = {name: metric.family() for name, metric in self._vocabulary.items()}
+        for name, labels, value in self.samples_():
+            if isinstance(value, Histogram):
+                buckets, total = self._cumulative((name, *labels), value)
+                cast("HistogramMetricFamily", families[name]).add_metric(labels, buckets, total)
+            elif name in self._counters:
+                cast("CounterMetricFamily", families[name]).add_metric(labels, self._grown((name, *labels), value))
+            else:
+                cast("GaugeMetricFamily", families[name]).add_metric(labels, float(value))
+        return list(families.values())
+
+    def _cumulative(self, key: tuple[str, ...], histogram: Histogram) -> tuple[list[tuple[str, float]], float]:
+        """The buckets as Prometheus has them, each with all that is below it, and the sum."""
+        buckets: list[tuple[str, float]] = []
+        below = 0.0
+        for bound, count in zip([*map(str, histogram.bounds), "+Inf"], histogram.counts, strict=True):
+            below += self._grown((*key, bound), count)
+            buckets.append((bound, below))
+        return buckets, self._grown((*key, "sum"), histogram.total)
+
+    def _grown(self, key: tuple[str, ...], now: float) -> float:
+        """A counter that stays where it was when what it adds up has lost a part."""
+        last, lost = self._counts.get(key, (0.0, 0.0))
+        if now < last:
+            lost += last - now
+        self._counts[key] = now, lost
+        return now + lost

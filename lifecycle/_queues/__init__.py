@@ -1,0 +1,1 @@
+"""Bounded queues whose items are charged to a budget."""

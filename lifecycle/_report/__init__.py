@@ -1,0 +1,1 @@
+"""The shutdown report and its text and JSON formats."""

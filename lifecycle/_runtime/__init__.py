@@ -1,0 +1,1 @@
+"""Runtime startup, configuration, signal handling and shutdown."""

@@ -1,0 +1,200 @@
+"""Enforce the shutdown deadline from a thread, so that it holds while the event loop is blocked.
+
+Python runs signal handlers only between bytecodes of the main thread, so a handler cannot see a signal that arrives
+during a C call such as a database query. The interpreter does write every signal number to its wakeup descriptor
+immediately. The watchdog takes over that descriptor and forwards what it reads to the previous owner.
+
+All times in this module are real time (`time.monotonic`).
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import os
+import signal
+import socket
+import threading
+import time
+from contextlib import suppress
+from math import inf
+from typing import TYPE_CHECKING, NoReturn, Self, final
+
+import trio
+
+from lifecycle._report._publish import end_process
+from lifecycle._tasks._stack import thread_frames
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from types import FrameType
+
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+
+GRACE = 1.0
+"""Seconds past the deadline in which a responsive event loop can produce the full shutdown report itself."""
+
+OUTPUT_TIMEOUT = 1.0
+"""Seconds for the watchdog's own output. The blocked call may be a write to stderr, or may hold a logging lock."""
+
+_MAX_WAIT = 86400.0  # larger timeouts can overflow the system's time types
+_STDERR = 2
+
+_active: list[DeadlineWatchdog] = []
+
+
+@final
+class DeadlineWatchdog:
+    """A context manager that exits the process if its block outlasts the shutdown deadline.
+
+    Enter it in the main thread, inside `trio.open_signal_receiver` for SIGINT and SIGTERM. The deadline is `within`
+    seconds after the first signal, or the time of the second. `GRACE` seconds later the watchdog prints the main
+    thread's stack, passes it to `on_expiry` in another thread, and exits with `status`.
+    """
+
+    def __init__(
+        self, name: str, within: float, status: int = 70, on_expiry: Callable[[tuple[str, ...]], object] | None = None
+    ) -> None:
+        self._name = name
+        self._within = within
+        self._status = status
+        self._on_expiry = on_expiry
+        self._deadline = inf
+        self._requested_at = inf
+        self._not_before = -inf
+        # Arrival times of the first two signals, according to the wakeup descriptor and to the Python handler.
+        self._seen: list[float] = []
+        self._handled: list[float] = []
+        self._handlers: dict[int, Callable[[int, FrameType | None], object]] = {}
+        self._previous_fd = -1
+        self._backstop_armed = False
+        self._closed = False
+
+    def __enter__(self) -> Self:
+        self._token = trio.lowlevel.current_trio_token()
+        self._pid, self._loop_thread = os.getpid(), threading.get_ident()
+        self._reader, self._writer = socket.socketpair()
+        self._writer.setblocking(False)
+        self._thread = threading.Thread(target=self._watch, name="tenure-shutdown-watchdog", daemon=True)
+        self._thread.start()
+        for number in STOP_SIGNALS:
+            handler = signal.getsignal(number)
+            if callable(handler):
+                self._handlers[number] = handler
+                signal.signal(number, self._handle)
+        self._previous_fd = signal.set_wakeup_fd(self._writer.fileno(), warn_on_full_buffer=False)
+        _active.append(self)
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self._closed = True
+        for number, handler in self._handlers.items():
+            signal.signal(number, handler)
+        self._restore_wakeup_fd()
+        self._wake()
+        self._thread.join()
+        if self._backstop_armed:
+            faulthandler.cancel_dump_traceback_later()
+        self._reader.close()
+        self._writer.close()
+
+    def _restore_wakeup_fd(self) -> None:
+        # Blocks in different tasks can end in any order. Nothing may keep the number of a closed descriptor.
+        own = self._writer.fileno()
+        _active.remove(self)
+        for other in _active:
+            if other._previous_fd == own:
+                other._previous_fd = self._previous_fd
+        current = signal.set_wakeup_fd(-1)
+        signal.set_wakeup_fd(self._previous_fd if current == own else current, warn_on_full_buffer=False)
+
+    def since_signal(self) -> float:
+        """Return the seconds since the first signal arrived, or 0.0 if there was none."""
+        return max(0.0, time.monotonic() - self._signal_time(0))
+
+    def elapsed(self) -> float:
+        """Return the seconds since the first signal or `expire_in` call, or 0.0 if there was none."""
+        return max(self.since_signal(), time.monotonic() - self._requested_at)
+
+    def expire_in(self, seconds: float) -> None:
+        """Move the deadline to `seconds` from now, unless it is already earlier."""
+        self._requested_at = min(self._requested_at, time.monotonic())
+        self._deadline = min(self._deadline, time.monotonic() + seconds)
+        self._wake()
+
+    def postpone(self, seconds: float) -> None:
+        """Do not exit during the next `seconds`, even if the deadline has passed."""
+        self._not_before = time.monotonic() + seconds
+        self._arm_backstop()
+
+    def _signal_time(self, index: int) -> float:
+        return min([inf, *self._seen[index : index + 1], *self._handled[index : index + 1]])
+
+    def _time_left(self) -> float:
+        deadline = min(self._deadline, self._signal_time(0) + self._within, self._signal_time(1))
+        return max(deadline + GRACE, self._not_before) - time.monotonic()
+
+    def _wake(self) -> None:
+        with suppress(OSError):  # full, so the thread wakes anyway, or already closed
+            self._writer.send(b"\0")
+
+    def _handle(self, number: int, frame: FrameType | None) -> None:
+        if len(self._handled) < 2 and os.getpid() == self._pid:
+            self._handled.append(time.monotonic())
+            self._arm_backstop()
+            self._wake()
+        self._handlers[number](number, frame)
+
+    def _arm_backstop(self) -> None:
+        """Cover C code that holds the GIL and so starves the thread. faulthandler needs no GIL, but exits with 1.
+
+        A process has only one such timer, which test runners also use, so it is taken only after a signal.
+        """
+        left = self._time_left()
+        if self._handled and not self._closed and left < _MAX_WAIT:
+            self._backstop_armed = True
+            faulthandler.dump_traceback_later(max(0.0, left) + 2 * OUTPUT_TIMEOUT, exit=True, file=_STDERR)
+
+    def _discard_foreign_signals(self) -> None:
+        # A forked child shares the wakeup descriptor. Once the loop runs, all of our own signals have been handled.
+        del self._seen[len(self._handled) :]
+
+    # -- the watchdog thread
+
+    def _watch(self) -> None:
+        while not self._closed:
+            left = self._time_left()
+            if left <= 0:
+                self._expire()
+            self._reader.settimeout(min(left, _MAX_WAIT))
+            with suppress(TimeoutError):
+                for number in self._reader.recv(256).replace(b"\0", b""):
+                    self._receive(number)
+
+    def _receive(self, number: int) -> None:
+        if number in STOP_SIGNALS and len(self._seen) < 2 and signal.getsignal(number) == self._handle:
+            self._seen.append(time.monotonic())
+            self._token.run_sync_soon(self._discard_foreign_signals)
+        if self._previous_fd != -1:
+            with suppress(OSError):
+                os.write(self._previous_fd, bytes([number]))
+
+    def _expire(self) -> NoReturn:
+        try:
+            reporter = threading.Thread(target=self._report, name="tenure-shutdown-report", daemon=True)
+            reporter.start()
+            reporter.join(OUTPUT_TIMEOUT)
+        finally:
+            os._exit(self._status)
+
+    def _report(self) -> None:
+        stack = thread_frames(self._loop_thread)
+        cause = "after a second signal" if self._signal_time(1) < inf else "by its shutdown deadline"
+        heading = (
+            f"{self._name} did not stop {cause}; exiting with status {self._status}. "
+            "Event loop stack (most recent call last):"
+        )
+        with suppress(OSError):
+            os.write(_STDERR, "\n  ".join([heading, *stack]).encode(errors="backslashreplace") + b"\n")
+        if self._on_expiry is not None:
+            self._on_expiry(stack)
+        end_process(self._status)

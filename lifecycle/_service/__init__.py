@@ -1,0 +1,1 @@
+"""Service readiness, liveness and critical tasks."""

@@ -1,0 +1,1 @@
+"""Task groups, task accounting and shutdown deadlines."""

@@ -1,0 +1,78 @@
+"""What a group remembers of tasks and groups that have ended: totals, and a bounded number of lines for the report."""
+
+from __future__ import annotations
+
+from typing import final
+
+from lifecycle._report._outcomes import Outcome, OutcomeCounts, Outcomes
+from lifecycle._report._report import MAX_REMAINING, ShutdownReport
+
+MAX_NOTES = 256
+"""How many ended children a shutdown report lists one by one; the others are in the totals."""
+
+
+@final
+class Ended:
+    """The accounts of one group. While it is open, only totals and a bounded number of failures are kept."""
+
+    __slots__ = ("counts", "notes", "omitted")
+
+    def __init__(self) -> None:
+        self.counts: OutcomeCounts = OutcomeCounts()
+        self.notes: list[ShutdownReport] = []
+        self.omitted: int = 0
+
+    def outcomes(self) -> Outcomes:
+        """The totals, those in the notes included."""
+        outcomes = self.counts.snapshot()
+        for note in self.notes:
+            outcomes += note.totals()
+        return outcomes
+
+    def absorb(self, other: Ended) -> None:
+        """Take over the totals of a group that has ended, and the lines that name its failures."""
+        self.counts.merge(other.counts)
+        for note in other.notes:
+            if note.is_healthy() or len(self.notes) >= MAX_NOTES:
+                self.counts.merge(note.totals())
+            else:
+                self.notes.append(note)
+
+    def note_report(self, report: ShutdownReport) -> None:
+        """Keep the report of a process that has ended as a child of its own."""
+        if len(self.notes) < MAX_NOTES + MAX_REMAINING:
+            self.notes.append(report)
+        else:
+            self.omitted += 1
+            self.counts.merge(report.totals())
+
+    def note_task(self, name: str, outcome: Outcome, timed_out: bool, own: Ended | None, end: str, took: float) -> None:
+        """Keep a line for a task that failed or ended during shutdown. `own` are the accounts of the group it had."""
+        counts = own.counts if own is not None else OutcomeCounts()
+        counts.add(outcome, timed_out)
+        self._note(name, counts, own, end, took)
+
+    def note_group(self, name: str, ended: Ended, took: float) -> None:
+        """Keep a line for a child group that ended after the gate was closed."""
+        self._note(name, ended.counts, ended, "closed", took)
+
+    def _note(self, name: str, counts: OutcomeCounts, ended: Ended | None, end: str, took: float) -> None:
+        # Beyond the bound only the totals are kept; what is wrong finds room for longer.
+        healthy = counts.is_healthy() and (ended is None or all(note.is_healthy() for note in ended.notes))
+        room = MAX_NOTES if healthy else MAX_NOTES + MAX_REMAINING
+        if len(self.notes) >= room:
+            self.omitted += 1
+            self.counts.merge(counts)
+            for note in ended.notes if ended is not None else ():
+                self.counts.merge(note.totals())
+            return
+        self.notes.append(
+            ShutdownReport(
+                name=name,
+                outcome=end,
+                elapsed=took,
+                outcomes=counts.snapshot(),
+                children=tuple(ended.notes) if ended is not None else (),
+                children_omitted=ended.omitted if ended is not None else 0,
+            )
+        )

@@ -1,0 +1,241 @@
+"""`tenure channels`: what it shows of an etcd, what it exits with, and what it keeps to itself."""
+
+from __future__ import annotations
+
+import json
+import logging
+from typing import TYPE_CHECKING
+
+import pytest
+import trio
+
+from actors.cli import main
+from actors.cli._format import plain, size, span
+from actors.mq import MPSC, open_kv_client
+from actors.mq._keys import ChannelKeys
+from leases import NO_LEASE, open_store
+from tests.examples.programs import python
+from tests.leases._etcd import EtcdServer, find_etcd
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator
+
+    from actors.mq import KvClient
+
+
+@pytest.fixture(scope="module")
+def etcd() -> Iterator[EtcdServer]:
+    with EtcdServer("debian" if find_etcd("debian") else "wheel", name="channels") as server:
+        yield server
+
+
+@pytest.fixture
+def quiet() -> Iterator[None]:
+    """The command silences the log, which is right for a program that ends with it."""
+    log = logging.getLogger("tenure")
+    level = log.level
+    yield
+    log.setLevel(level)
+
+
+@pytest.fixture
+async def kv(etcd: EtcdServer, request: pytest.FixtureRequest) -> AsyncIterator[KvClient]:
+    """A client on an etcd, below a prefix of the test's own."""
+    async with open_kv_client(etcd.url(request.node.name), instance="ship-1") as client:
+        yield client
+
+
+class Shown:
+    """What the command has printed, and its status."""
+
+    def __init__(self, status: int, output: str, errors: str) -> None:
+        self.status = status
+        self.output = output
+        self.errors = errors
+        self.lines = output.splitlines()
+
+    def row(self, begin: str) -> list[str]:
+        """The cells of the line that begins so."""
+        (line,) = [line for line in self.lines if line.strip().startswith(begin)]
+        return line.split()
+
+
+async def tenure_channels(capsys: pytest.CaptureFixture[str], *arguments: str) -> Shown:
+    capsys.readouterr()
+    status = await trio.to_thread.run_sync(main, ["channels", *arguments])
+    return Shown(status, *capsys.readouterr())
+
+
+@pytest.mark.usefixtures("quiet")
+async def test_all_channels_are_a_table_and_one_is_told_in_detail(
+    kv: KvClient, etcd: EtcdServer, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
+) -> None:
+    url = etcd.url(request.node.name)
+    assert (await tenure_channels(capsys, url)).output == "there is no channel\n"
+    async with (
+        kv.producer("orders") as orders,
+        kv.producer("7", kind=MPSC, capacity=3) as seven,
+        kv.consumer("orders") as reader,
+    ):
+        await orders.put_many([b"x" * 1000] * 1234)
+        await seven.put(b"y" * 100_000)
+        for _ in range(34):
+            await (await reader.get()).ack()
+        await reader.flush()
+
+        every = await tenure_channels(capsys, url)
+        assert (every.status, every.errors) == (0, "")
+        assert every.row("1  ")[:6] == ["1", "orders", "mpmc", "1,200", "1.2", "MB"]
+        assert every.row("1  ")[-2:] == ["1", "1"]
+        assert every.row("2  ")[:4] == ["2", "7", "mpsc", "1"]
+        assert len({len(line) for line in every.lines}) == 1
+
+        stored = await tenure_channels(capsys, url, "--payload", url)
+        assert stored.row("2  ")[-2:] == ["100", "kB"]
+
+        one = await tenure_channels(capsys, url, "1")  # no channel is called so: it is an id
+        assert (one.status, one.errors) == (0, "")
+        assert one.lines[0].startswith("orders, channel 1, made ")
+        assert one.row("1  ")[:4] == ["1", "open", reader.member, "1,200"]
+        assert one.row(f"{orders.member}  producer")[2:] == ["ship-1", "1"]
+        assert one.row(f"{orders.member}  1")[2:] == ["1,234", "34", "1,200"]
+
+        told = json.loads((await tenure_channels(capsys, url, "--json", "7")).output)
+        assert [(channel["id"], channel["name"], channel["messages"]) for channel in told] == [(2, "7", 1)]
+        assert told[0]["settings"]["capacity"] == 3
+
+        other = await tenure_channels(capsys, url, "--cluster", "other")
+        assert (other.status, other.output) == (0, "there is no channel\n")
+
+
+@pytest.mark.usefixtures("quiet")
+async def test_what_cannot_be_read_is_named_and_makes_the_status(
+    kv: KvClient, etcd: EtcdServer, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async with kv.producer("orders") as orders, kv.producer("others"):
+        key = ChannelKeys.of("default", orders.channel).consumer("nobody")
+        await kv.stores.control.put(key, b"?", lease=NO_LEASE)
+        shown = await tenure_channels(capsys, etcd.url(request.node.name))
+    assert shown.status == 1
+    assert shown.row("2  ")[1] == "others"
+    assert shown.lines[-1].startswith(f"cannot be read: {key}: ")
+
+
+def test_the_program_shows_an_etcd_and_writes_nothing_to_it(etcd: EtcdServer) -> None:
+    url = etcd.url("program")
+
+    async def put() -> None:
+        async with open_kv_client(url) as kv, kv.producer("orders") as orders:
+            await orders.put(b"x")
+
+    async def revision() -> int:
+        async with open_store(url) as store:
+            return (await store.status()).revision
+
+    trio.run(put)  # the channel is there for its TTL
+    before = trio.run(revision)
+    status, output, errors = python("-m", "actors.cli", "channels", url)
+    assert (status, errors) == (0, "")
+    assert "orders" in output
+    assert trio.run(revision) == before
+
+
+@pytest.mark.usefixtures("quiet")
+async def test_command_administers_a_channel(kv, etcd, request, capsys):
+    url = etcd.url(request.node.name)
+    async with kv.producer("jobs", max_deliveries=1) as jobs, kv.consumer("jobs") as consumer:
+        await jobs.put_many([b"x" * 5000, b"y", b"z"])
+        await (await consumer.get()).nack()
+    for invalid in (["--delete"], ["jobs", "--delete", "--purge"], ["jobs", "--retention", "0"], ["typo", "--purge"]):
+        assert (await tenure_channels(capsys, url, *invalid)).status == 2
+    assert (await tenure_channels(capsys, url, "jobs", "--retention", "inf")).status == 0
+    assert '"retention": "inf"' in (await tenure_channels(capsys, url, "--json")).output
+    for flag, count in (("--redrive", 1), ("--purge-dead-letters", 0), ("--purge", 3)):
+        assert (await tenure_channels(capsys, url, "jobs", flag)).output.endswith(f": {count}.\n")
+    assert (await tenure_channels(capsys, url, "jobs", "--delete")).status == 0
+    assert await kv.channels() == ()
+
+
+SECRET = "hunter2"
+
+
+@pytest.mark.usefixtures("quiet")
+@pytest.mark.parametrize(
+    ("arguments", "status", "words"),
+    [
+        (["etcd://127.0.0.1:1/"], 1, "Connection refused"),
+        (["redis://127.0.0.1:1/"], 2, "begins with 'etcd://'"),
+        (["embedded:"], 2, "await kv.channels()"),
+        ([f"etcd://me:{SECRET}@127.0.0.1/"], 2, "password-file="),
+        ([f"etcdd://me:{SECRET}@127.0.0.1/"], 2, "begins with 'etcd://'"),
+    ],
+)
+def test_what_goes_wrong_is_one_line_that_says_what_to_do(
+    capsys: pytest.CaptureFixture[str], arguments: list[str], status: int, words: str
+) -> None:
+    assert main(["channels", *arguments]) == status
+    shown = capsys.readouterr()
+    assert shown.out == ""
+    assert shown.err.startswith("tenure channels: ")
+    assert shown.err.count("\n") == 1
+    assert words in shown.err
+    assert SECRET not in shown.err
+
+
+@pytest.mark.usefixtures("quiet")
+def test_a_channel_that_there_is_not_and_a_payload_store_that_cannot_be_used(
+    etcd: EtcdServer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    url = etcd.url("nothing")
+    for arguments, words in (
+        ([url, "orders"], "there is no channel 'orders'"),
+        ([url, "12"], "there is no channel 12"),
+        ([url, "--payload", f"redis://me:{SECRET}@h/0"], "password-file="),
+    ):
+        assert main(["channels", *arguments]) == 2
+        errors = capsys.readouterr().err
+        assert words in errors
+        assert errors.count("\n") == 1
+        assert SECRET not in errors
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        [],
+        ["etcd://h", "orders", f"etcd://me:{SECRET}@h/"],
+        ["etcd://h", f"--paylod=redis://:{SECRET}@h", "orders", "x"],
+        ["etcd://h", f"--json=redis:me:{SECRET}@h"],
+    ],
+)
+def test_arguments_that_cannot_be_used_are_refused_without_their_passwords(
+    capsys: pytest.CaptureFixture[str], arguments: list[str]
+) -> None:
+    assert main(["channels", *arguments]) == 2
+    errors = capsys.readouterr().err
+    assert errors.startswith("tenure channels: ")
+    assert errors.count("\n") == 1
+    assert SECRET not in errors
+
+
+def test_the_help_tells_the_exit_status_and_loads_no_trio() -> None:
+    program = (
+        "import sys\n"
+        "from actors.cli import main\n"
+        "main(['channels', '--help'])\n"
+        "print(sorted({'trio', 'actors.mq'} & set(sys.modules)))\n"
+    )
+    status, output, _ = python("-c", program)
+    assert status == 0
+    assert "Exit status:" in output
+    assert output.splitlines()[-1] == "[]"
+
+
+def test_numbers_are_short_and_names_cannot_steer_the_terminal() -> None:
+    assert [size(n) for n in (0, 999, 1000, 99_949, 99_950, 999_499, 999_500, 10**12, 10**16)] == [
+        "0 B", "999 B", "1.0 kB", "99.9 kB", "100 kB", "999 kB", "1.0 MB", "1.0 TB", "10000 TB",
+    ]  # fmt: skip
+    assert [span(n) for n in (None, 0.4, 119, 120, 7199, 7200, 200_000)] == [
+        "-", "0 s", "119 s", "2 min", "120 min", "2 h", "2 d",
+    ]  # fmt: skip
+    assert plain("a\x1b[2Jb\nc ä") == r"a\x1b[2Jb\nc ä"

@@ -1,0 +1,69 @@
+"""docs/cli.md is in step with the program: every command and option is there, and its topology runs."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from actors.cli._commands._completion import whole_program
+from actors.cli._registry import COMMANDS
+from tests.examples.programs import python
+from tools.conformance import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from cyclopts import App
+
+PAGE = (ROOT / "docs" / "cli.md").read_text()
+
+
+def options(app: App) -> Iterator[str]:
+    """Those of a command and of its own commands."""
+    if app.default_command is not None:
+        for argument in app.assemble_argument_collection():
+            yield from (name for name in argument.names if name.startswith("-"))
+    for name in app:
+        if not name.startswith("-"):
+            yield from options(app[name])
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_a_command_is_described_with_all_its_options(name: str) -> None:
+    assert re.search(rf"`{name}`.* \| .*\|$", PAGE, re.MULTILINE), "it is not in the table"
+    assert f"tenure {name}" in PAGE, "there is no example"
+    found = set(options(whole_program()[name]))
+    assert found
+    assert {option for option in found if not re.search(rf"`[^`]*{option}\b", PAGE)} == set()
+
+
+def test_the_first_sentence_about_a_command_is_that_of_the_list() -> None:
+    program = whole_program()
+    for name, command in COMMANDS.items():
+        assert program[name].help.partition("\n")[0] == command.summary
+
+
+ONCE = """\
+import os, signal, trio.testing
+from shop import open_shop
+
+async def main(system):
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(open_shop, system)
+        await trio.testing.wait_all_tasks_blocked()
+        os.kill(os.getpid(), signal.SIGTERM)
+"""
+"""Tells the topology to end as soon as it stands."""
+
+
+def test_the_topology_of_the_page_runs(tmp_path: Path) -> None:
+    assert "tenure run shop:open_shop\n" in PAGE
+    (program,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+    (tmp_path / "shop.py").write_text(program)
+    (tmp_path / "once.py").write_text(ONCE)
+    status, _, errors = python("-m", "actors.cli", "run", "once:main", folder=tmp_path)
+    assert status == 0, errors
+    assert "reason: signal" in errors

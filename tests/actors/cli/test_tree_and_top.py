@@ -1,0 +1,221 @@
+"""`tenure tree` and `tenure top`: what they show of a live page, once and at a terminal."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import select
+import subprocess
+import sys
+import termios
+import time
+from typing import TYPE_CHECKING
+
+import pytest
+
+from actors.cli import main
+from tests.actors.cli._live_page import actor, live_page
+from tests.examples.programs import LONGEST
+from tools.conformance import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.actors.cli._live_page import LivePage
+
+
+@pytest.fixture
+def page() -> Iterator[LivePage]:
+    with live_page() as page:
+        page.actors = [
+            actor("/shop", body="Supervisor"),
+            actor("/shop/till", queued=950, handled=1234, state="running", message="Sale", age=240.0),
+            actor("/shop/till/printer"),
+            actor("/shop/kitchen", restarts=3, error="ValueError: no\x1b[2Jflour"),
+            actor("/door"),
+        ]
+        yield page
+
+
+# ---------------------------------------------------------------- tree
+
+
+def test_the_tree_is_drawn(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["tree", page.url]) == 0
+    head, columns, *rows = capsys.readouterr().out.splitlines()
+    assert head == "shop, up 12 s, 5 actors"
+    assert columns.split()[:4] == ["ACTOR", "STATE", "WAITING", "HANDLED"]
+    assert [row.split("  ")[0] for row in rows] == ["/shop", "├─ till", "│", "└─ kitchen", "/door"]
+    assert rows[1].split()[1:] == ["till", "running", "950", "1,234", "0", "4", "min", "Sale"]
+    assert rows[2].startswith("│  └─ printer ")
+    assert rows[3].endswith(r"ValueError: no\x1b[2Jflour")
+
+
+def test_a_part_of_the_tree_is_asked_of_the_page(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["tree", page.url, "--under", "/shop/till", "--filter", "t", "--limit", "1"]) == 0
+    assert page.asked == [{"sort": "path", "limit": "1", "under": "/shop/till", "filter": "t"}]
+    head, _, row = capsys.readouterr().out.splitlines()
+    assert head == "shop, up 12 s, 5 actors, 1 of them not shown"
+    assert row.startswith("/shop/till ")
+
+
+def test_one_actor_is_shown_in_detail(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+    page.more = {
+        "stack": ["till.py:12 in sell\x1b[2J", "  await printer.ask(Bill())"],
+        "children": [],
+        "watchers": ["/shop"],
+    }
+    assert main(["tree", page.url, "/shop/till"]) == 0
+    assert capsys.readouterr().out.splitlines() == [
+        "/shop/till, Worker: running, 0 restarts",
+        "950 of 1,000 messages wait, 1,234 are handled",
+        "in hand for 4 min: Sale",
+        "",
+        "stands at:",
+        r"  till.py:12 in sell\x1b[2J",
+        "    await printer.ask(Bill())",
+        "",
+        "watched by:",
+        "  /shop",
+    ]
+    assert main(["tree", page.url, "/shop/till", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out) == {"format": 1, **page.actors[1], **page.more}
+    assert main(["tree", page.url, "/shop/tile"]) == 2
+    assert "does not take this: there is no actor /shop/tile" in capsys.readouterr().err
+
+
+def test_a_deep_tree_is_not_wider_than_it_must_be(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+    path = ""
+    page.actors = [actor(path := f"{path}/{level}") for level in range(500)]
+    assert main(["tree", page.url]) == 0
+    assert max(map(len, capsys.readouterr().out.splitlines())) < 200
+
+
+@pytest.mark.parametrize("command", ["tree", "top"])
+def test_the_answer_of_the_page_may_be_passed_on(
+    command: str, page: LivePage, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main([command, page.url, "--json"]) == 0
+    found = json.loads(capsys.readouterr().out)
+    assert (found["format"], found["system"], found["total"]) == (1, "shop", 5)
+    assert sorted(found["actors"], key=str) == sorted(page.actors, key=str)
+
+
+@pytest.mark.parametrize("command", ["tree", "top"])
+@pytest.mark.parametrize(
+    ("raw", "status", "words"),
+    [
+        ((400, b"there is no actor /x\n"), 2, "does not take this: there is no actor /x"),
+        ((404, b"no"), 1, "answers 404"),
+        ((200, b"<html>"), 1, "is no live page"),
+        ((200, b'{"format": 2}'), 1, "answers in format 2"),
+        ((200, b'{"format": 1, "system": 3}'), 1, "is no live page"),
+    ],
+)
+def test_an_answer_that_cannot_be_used_is_said_in_one_line(
+    command: str, raw: tuple[int, bytes], status: int, words: str, page: LivePage, capsys: pytest.CaptureFixture[str]
+) -> None:
+    page.raw = raw
+    assert main([command, page.url]) == status
+    shown = capsys.readouterr()
+    assert shown.out == ""
+    assert shown.err.startswith(f"tenure {command}: {page.url} ")
+    assert words in shown.err
+    assert shown.err.count("\n") == 1
+
+
+def test_an_answer_that_has_no_end_is_given_up(
+    page: LivePage, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("actors.cli._commands._page_client.LARGEST", 100)
+    assert main(["tree", page.url]) == 1
+    assert "ask for fewer actors" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("url", "status", "words"),
+    [
+        ("127.0.0.1:1", 1, "http://127.0.0.1:1 cannot be reached: "),
+        ("1", 1, "http://127.0.0.1:1 cannot be reached: "),
+        ("ftp://h", 2, "write http://HOST:PORT"),
+        ("http://me:hunter2@h", 2, "write http://HOST:PORT"),
+        ("h:port", 2, "is no URL"),
+    ],
+)
+def test_a_page_that_cannot_be_reached_is_said_in_one_line(
+    url: str, status: int, words: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main(["tree", url]) == status
+    errors = capsys.readouterr().err
+    assert words in errors
+    assert errors.count("\n") == 1
+    assert "hunter2" not in errors
+
+
+# ---------------------------------------------------------------- top
+
+
+def test_without_a_terminal_it_is_printed_once_with_rates(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+    page.handles = 1000
+    assert main(["top", page.url, "--every", "0.1", "--sort", "waiting"]) == 0
+    head, _, *rows = capsys.readouterr().out.splitlines()
+    assert head.endswith(" messages per second")
+    assert rows[0].split()[0] == "/shop/till"
+    assert [query["sort"] for query in page.asked] == ["queued", "queued"]
+    rate = int(rows[0].split()[4].replace(",", ""))
+    assert 100 < rate <= 10_000  # the second look comes when it comes
+
+
+class Terminal:
+    """`tenure top` at a terminal of its own."""
+
+    def __init__(self, *arguments: str) -> None:
+        self.keys, other = pty.openpty()
+        self.before = termios.tcgetattr(self.keys)
+        size = {"TERM": "xterm", "COLUMNS": "120", "LINES": "20"}
+        self.process = subprocess.Popen(
+            [sys.executable, "-m", "actors.cli", "top", *arguments],
+            stdin=other, stdout=other, stderr=other, cwd=ROOT, env={**os.environ, **size}, start_new_session=True,
+        )  # fmt: skip
+        os.close(other)
+        self.shown = ""
+
+    def shows(self, text: str) -> None:
+        """Wait until this is on the screen, and forget what came before."""
+        end = time.monotonic() + LONGEST
+        while text not in self.shown:
+            assert time.monotonic() < end, self.shown
+            if select.select([self.keys], [], [], 0.1)[0]:
+                self.shown += os.read(self.keys, 65536).decode(errors="replace")
+        self.shown = self.shown.partition(text)[2]
+
+    def press(self, key: str) -> None:
+        os.write(self.keys, key.encode())
+
+    def end(self) -> int:
+        """Its status, when it has left the terminal as it was."""
+        status = self.process.wait(LONGEST)
+        assert termios.tcgetattr(self.keys) == self.before
+        os.close(self.keys)
+        return status
+
+
+def test_at_a_terminal_keys_sort_it_and_q_ends_it(page: LivePage) -> None:
+    terminal = Terminal(page.url, "--every", "0.1")
+    terminal.shows("\x1b[?1049h")  # the other screen
+    terminal.shows("q quits")
+    terminal.press("p")
+    terminal.shows("└─ kitchen")
+    terminal.press("xr")
+    terminal.shows("/shop/kitchen")
+
+    page.raw = (500, b"")
+    terminal.shows("answers 500")
+    terminal.shows("/shop/kitchen")
+    page.raw = None
+    terminal.shows("messages per second")
+
+    terminal.press("q")
+    terminal.shows("\x1b[?1049l")
+    assert terminal.end() == 0

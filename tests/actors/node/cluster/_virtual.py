@@ -1,0 +1,74 @@
+"""Nodes of one cluster in one process, each with a system and a client of the embedded store of its own, on a virtual
+clock: they meet over unix sockets, which are as fast as the test."""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+import attrs
+
+from actors import System, one_for_one
+from actors.node import Cluster, Node, NodeSettings
+from actors.testing import open_test_system
+from leases import Leases, MemoryStore, StoreLimits
+from tests.actors.node.cluster._actors import Speaker, Watcher
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+    from pathlib import Path
+
+    from leases.memory import MemoryClient
+
+TTL = 10
+
+
+@attrs.frozen
+class Member:
+    """One of them."""
+
+    system: System
+    node: Node
+    cluster: Cluster
+    client: MemoryClient
+    heard: list[str]
+
+    async def watch(self, *refs: Any) -> list[tuple[str, str]]:
+        """The ends that an actor of this member is told of, from now on."""
+        ends: list[tuple[str, str]] = []
+        await self.system.spawn(Watcher, ends, *refs)
+        return ends
+
+
+class Place:
+    """Where they meet."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.store = MemoryStore(limits=StoreLimits(min_ttl=1))
+        self._lives = 0
+
+    @asynccontextmanager
+    async def member(self, name: str, **options: Any) -> AsyncGenerator[Member]:
+        """A node for the length of a block. `options` are those of `Cluster`."""
+        self._lives += 1
+        settings = NodeSettings(name, listen=[f"unix:{self.folder}/{name}{self._lives}"])
+        async with (
+            self.store.client(f"{name}{self._lives}") as client,
+            open_test_system(name=name, shutdown_within=60) as system,
+        ):
+            node = Node(settings)
+            cluster = Cluster(node, Leases(client), **{"ttl": TTL, **options})
+            heard: list[str] = []
+            node.export(await system.spawn(Speaker, name, heard, name="speaker"), "speaker")
+            await system.supervise(one_for_one(), *cluster.children(), name="net")
+            yield Member(system, node, cluster, client, heard)
+
+    @asynccontextmanager
+    async def members(self, *names: str) -> AsyncGenerator[list[Member]]:
+        """Several, linked to each other."""
+        async with AsyncExitStack() as stack:
+            found = [await stack.enter_async_context(self.member(name)) for name in names]
+            for member in found:
+                await member.cluster.until(lambda seen: len(seen) == len(names) and all(one.is_linked for one in seen))
+            yield found

@@ -1,0 +1,47 @@
+"""A member that is stopped for longer than its TTL, by real processes on a real etcd."""
+
+from __future__ import annotations
+
+import signal
+from typing import TYPE_CHECKING
+
+import pytest
+
+from actors.testing import eventually
+from tests.actors.node.cluster._processes import START, peer
+
+if TYPE_CHECKING:
+    from tests.leases._etcd import EtcdServer
+
+pytest.importorskip("leases.etcd")
+
+TTL = 5
+
+
+async def test_a_member_that_was_stopped_past_its_ttl_is_fenced_in_both_directions(etcd_debian: EtcdServer) -> None:
+    """The links would have held: only the lease says that it is lost. What it says late is not taken, nor does it do
+    what was asked of it before the others gave it up."""
+    settings = {
+        "store": etcd_debian.url("fencing"),
+        "ttl": TTL,
+        "listen": ["tcp://127.0.0.1:0"],
+        "links": {"beat": 0.3, "suspect": 30, "dead": 60},
+    }
+    async with peer("a", **settings) as a, peer("b", **settings) as b, peer("c", **settings) as c:
+        for one, other in ((a, b), (b, a), (b, c), (c, a)):
+            assert await one.do(f"watch {other.name}") == "done"
+        a.signal(signal.SIGSTOP)
+        await b.order("tell a buffered")  # it waits in the sockets of the one that does not run
+        await eventually(lambda: b.ends == ["a lost"], START)
+        await eventually(lambda: c.ends == ["a lost"], START)
+        assert "c" in b.others
+        await a.order("tell b late")  # by the ref that it has; it is the first that it reads
+        a.signal(signal.SIGCONT)
+        await eventually(lambda: a.outcomes("tell b late"), START)
+        await eventually(lambda: a.ends == ["b lost"], START)
+        for one in (a, b, c):  # it has joined anew
+            await eventually(lambda: len(one.others) == 2, START)  # noqa: B023
+        assert await b.do("ask a hello") == "a: hello"
+        assert await a.do("ask b hello") == "b: hello"
+        assert a.all("heard") == b.all("heard") == ["hello"]
+        assert (a.ends, b.ends, c.ends) == (["b lost"], ["a lost"], ["a lost"])

@@ -1,0 +1,297 @@
+"""Bad input to a node that runs, by real sockets: whoever brings it gets a typed error and is counted, and the link
+beside it notices nothing."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING, Any
+
+import attrs
+import msgspec
+import pytest
+import trio
+import trustme
+from wsproto.events import BytesMessage, CloseConnection
+
+from actors import Child, one_for_one, open_system
+from actors.node import Node, NodeKeeper, NodeSettings, NotGranted
+from actors.node._remoting._control import Find, Found
+from actors.node._remoting._error_codec import pack, read_told
+from actors.node._remoting._session_manager import REFUSALS, Resume
+from actors.node._snapshot import look
+from actors.testing import eventually
+from tests.actors.node.cluster._actors import Echo, Speaker
+from tests.actors.node.cluster._tls import secured, tls
+from tests.transport.link._link_pair import Raw
+from transport.link import (
+    Dialer,
+    Identity,
+    Lane,
+    Link,
+    Links,
+    LinkSettings,
+    PeerGarbled,
+    Redial,
+    TcpAddress,
+    TlsFailed,
+    Why,
+    WrongCertificate,
+    WrongCluster,
+    WrongFingerprint,
+    WrongToken,
+    WrongVersion,
+)
+from transport.link._handshake import Greeting
+from transport.wire import Frame, Operation, read_frame
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable
+
+WITHIN = 60.0
+"""Seconds for whatever must happen, on a machine that has much to do."""
+
+TOKEN = b"a token for tests"  # that of `Raw` too
+
+
+@attrs.frozen
+class Bank:
+    """The node that strangers come to."""
+
+    node: Node
+    address: TcpAddress
+    heard: list[str]
+
+
+@asynccontextmanager
+async def bank(settings: NodeSettings, friend: NodeSettings) -> AsyncGenerator[Bank]:
+    """It runs, and a friend asks it all the time: not one answer may fail, and the ref must live to the end."""
+    async with open_system(shutdown_within=5) as system, open_system(shutdown_within=5) as other:
+        heard: list[str] = []
+        node = Node(settings)
+        node.export(await system.spawn(Speaker, "bank", heard, name="speaker"), "speaker")
+        await system.supervise(one_for_one(), Child(NodeKeeper, node, name="node"))
+        (address,) = node.addresses
+        assert isinstance(address, TcpAddress)
+        there = Node(attrs.evolve(friend, seeds=[address]))
+        await other.supervise(one_for_one(), Child(NodeKeeper, there, name="node"))
+        with trio.fail_after(WITHIN):
+            speaker = await there.find("speaker", Speaker, at="bank")
+        asked = 0
+
+        async def ask() -> None:
+            nonlocal asked
+            while True:
+                with trio.fail_after(WITHIN):
+                    assert await speaker.ask(Echo("friend")) == "bank: friend"
+                asked += 1
+                await trio.sleep(0.005)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(ask)
+            before = node.home_.sessions["friend"].id
+            yield Bank(node, address, heard)
+            now = asked
+            await eventually(lambda: asked > now + 3, within=WITHIN)
+            assert speaker.alive
+            assert node.home_.sessions["friend"].id == before
+            nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def loopback() -> AsyncGenerator[Bank]:
+    """One that is protected by a token."""
+    settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN, fingerprint="v1")
+    async with bank(settings, NodeSettings("friend", token=TOKEN, fingerprint="v1")) as found:
+        yield found
+
+
+@pytest.mark.parametrize(
+    ("wrong", "error"),
+    [
+        ({"token": b"another token...."}, WrongToken),
+        ({"token": b""}, WrongToken),
+        ({"cluster": "elsewhere"}, WrongCluster),
+        ({"fingerprint": "v2"}, WrongFingerprint),
+        ({"versions": (7, 9)}, WrongVersion),
+    ],
+)
+async def test_who_does_not_belong_there_is_told_why(wrong: dict[str, Any], error: type[Exception]) -> None:
+    async with loopback() as there, trio.open_nursery() as nursery:
+        me = Identity(**{"node": "stranger", "token": TOKEN, "fingerprint": "v1", **wrong})
+        links = Links(attrs.evolve(me, token=TOKEN), lambda *_: None)
+        dialer = Dialer(links, there.address, redial=Redial(least=0.01, most=0.02))
+        links.me = me
+        nursery.start_soon(dialer.run)
+        await eventually(lambda: there.node.refused[error.code] > 1, WITHIN)  # type: ignore[attr-defined]
+        await eventually(lambda: type(dialer.failure) is error, WITHIN)
+        assert there.node.others == ("friend",)
+        nursery.cancel_scope.cancel()
+
+
+async def test_with_certificates_a_node_is_who_its_certificate_says_and_has_those_grants() -> None:
+    authority = trustme.CA()
+    settings = secured(authority, "bank", listen=["tcp://127.0.0.1:0"], grants={"admin": {"stop"}})
+    async with bank(settings, secured(authority, "friend")) as there, trio.open_nursery() as nursery:
+        victim = await there.node.home_.system.spawn(Speaker, "bank", [], name="victim")
+        there.node.export(victim, "victim")
+
+        async def dial(settings: NodeSettings, ready: Callable[[Node], Awaitable[object]]) -> None:
+            async with open_system(shutdown_within=5) as system:
+                node = Node(attrs.evolve(settings, seeds=[there.address]))
+                await system.supervise(one_for_one(), Child(NodeKeeper, node))
+                await ready(node)
+
+        def refused(code: str) -> Callable[[Node], Awaitable[object]]:
+            return lambda _: eventually(lambda: there.node.refused[code], within=WITHIN)
+
+        async def stop(node: Node) -> None:
+            await (await node.find("victim", Speaker, at="bank")).stop()
+
+        async def may_not(node: Node) -> None:
+            with pytest.raises(NotGranted):
+                await stop(node)
+            assert victim.alive
+
+        await dial(NodeSettings("admin", **tls(authority, "guest")), refused(WrongCertificate.code))
+        await dial(NodeSettings("admin", **tls(trustme.CA(), "admin")), refused(TlsFailed.code))
+        await dial(secured(authority, "guest"), may_not)
+        await dial(secured(authority, "admin"), stop)
+        assert not victim.alive
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    "data",
+    [b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", bytes(range(256)) * 64],
+    ids=["http", "tls", "noise"],
+)
+async def test_garbage_before_the_handshake(data: bytes) -> None:
+    async with loopback() as there:
+        async with await trio.open_tcp_stream("127.0.0.1", there.address.port) as stream:
+            await stream.send_all(data)
+            await eventually(lambda: there.node.refused[PeerGarbled.code] + there.node.refused["connect"] == 1, WITHIN)
+        assert there.node.others == ("friend",)
+
+
+async def test_garbage_in_the_handshake_and_after_it() -> None:
+    settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN)
+    async with bank(settings, NodeSettings("friend", token=TOKEN)) as there:
+        for is_linked in (False, True):
+            stream = await trio.open_tcp_stream("127.0.0.1", there.address.port)
+            raw = Raw(stream, dials=True)
+            if is_linked:
+                await raw.greet()
+                await eventually(lambda: len(there.node._board.links) == 2, WITHIN)
+            else:
+                await raw.upgrade()
+            await raw.send(BytesMessage(data=b"\x01\xff\xff\xff\xff no bundle"))
+            while not isinstance(event := await raw.next(), CloseConnection):
+                assert event is not None
+            assert event.code == (1002 if is_linked else 4000)
+            await stream.aclose()
+        await eventually(lambda: there.node.others == ("friend",), WITHIN)
+        assert there.node.refused["garbled"] == 1
+
+
+class Rogue:
+    """A node that has the token, and says what it likes."""
+
+    def __init__(self, there: Bank) -> None:
+        self.links = Links(Identity("rogue", token=TOKEN, fingerprint="v1"), self._receive)
+        self.dialer = Dialer(self.links, there.address, redial=Redial(least=0.01, most=0.02))
+        self.came: list[Frame] = []
+
+    def _receive(self, _: Link, data: bytes, __: Lane) -> None:
+        frame = read_frame(data, 0)
+        if frame is not None:
+            self.came.append(frame)
+
+    async def link(self) -> Link:
+        """A link with a session."""
+        link: Link = await eventually(lambda: self.links.to("bank"), WITHIN)
+        link.press(Frame(Operation.SESSION, meta=pack(Resume(0, 7))))
+        await self.answer(Operation.SESSION)
+        return link
+
+    async def answer(self, operation: Operation, id: int = 0) -> Frame:
+        """Wait for what is said with that id."""
+        found: list[Frame] = await eventually(
+            lambda: [frame for frame in self.came if (frame.operation, frame.id) == (operation, id)], WITHIN
+        )
+        return found[0]
+
+    async def speaker(self, link: Link) -> str:
+        """The address of the bank's speaker."""
+        link.press(Frame(Operation.FIND, 1, meta=pack(Find("speaker", "Speaker"))))
+        return msgspec.msgpack.decode((await self.answer(Operation.REPLY, 1)).meta, type=Found).address
+
+
+async def test_frames_without_sense_cost_themselves_and_many_of_them_the_link() -> None:
+    async with loopback() as there, trio.open_nursery() as nursery:
+        rogue = Rogue(there)
+        nursery.start_soon(rogue.dialer.run)
+        link = await rogue.link()
+        speaker = await rogue.speaker(link)
+        name = f"{Echo.__module__}.{Echo.__qualname__}"
+        bad = {
+            10: Frame(99, 10),  # an unknown kind of frame
+            11: Frame(Operation.ASK, 11, speaker, meta=pack(["no.such.Class", {}])),
+            12: Frame(Operation.ASK, 12, speaker, meta=pack([name, {"text": 7}])),  # of the wrong type
+            13: Frame(Operation.ASK, 13, speaker, meta=pack([name, {}])),  # a field is missing
+            14: Frame(Operation.ASK, 14, speaker, meta=b"\xc1"),
+            15: Frame(Operation.ASK, 15, "/nobody#9", meta=pack([name, {"text": "x"}])),
+            16: Frame(Operation.FIND, 16, meta=pack(Find("nothing", "Speaker"))),
+        }
+        for frame in bad.values():
+            link.press(frame)
+        for id in bad:
+            assert read_told((await rogue.answer(Operation.ERROR, id)).meta).code
+        link.press(Frame(Operation.ASK, 20, speaker, meta=pack([name, {"text": "still here"}])))
+        await rogue.answer(Operation.REPLY, 20)
+        assert there.heard.count("still here") == 1
+        for _ in range(REFUSALS):
+            link.press(Frame(Operation.FIND, 30, meta=b"\xc1"))
+        await eventually(lambda: link.lost, WITHIN)
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("what", ["frame", "message"])
+async def test_more_than_the_limit_ends_the_link_that_brings_it(what: str) -> None:
+    links = LinkSettings(bulk_frame=1 << 20)
+    settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN, fingerprint="v1", links=links)
+    async with bank(settings, NodeSettings("friend", token=TOKEN, fingerprint="v1")) as there:
+        async with trio.open_nursery() as nursery:
+            if what == "frame":
+                rogue = Rogue(there)
+                nursery.start_soon(rogue.dialer.run)
+                link = await rogue.link()
+                link.press(Frame(Operation.TELL, 0, "/x#1", body=bytes(2 << 20)), Lane.BULK)
+                await eventually(lambda: link.lost, WITHIN)
+                assert link.lost is not None
+                assert link.lost.why in (Why.PEER_CLOSED, Why.BROKEN)
+            else:
+                raw = Raw(await trio.open_tcp_stream("127.0.0.1", there.address.port), dials=True)
+                raw.greeting = Greeting(Identity("raw", token=TOKEN, fingerprint="v1"), 1 << 22, dials=True)
+                await raw.greet()
+                with suppress(trio.BrokenResourceError):
+                    await raw.send(BytesMessage(data=bytes(8 << 20)))
+                await raw.drain()
+                await raw.stream.aclose()
+            nursery.cancel_scope.cancel()
+        await eventually(lambda: there.node.others == ("friend",), WITHIN)
+
+
+async def test_a_flood_of_connections_that_prove_nothing() -> None:
+    links = LinkSettings(handshake=1.0, close=0.1)
+    settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN, links=links)
+    async with bank(settings, NodeSettings("friend", token=TOKEN)) as there:
+        strangers = [await trio.open_tcp_stream("127.0.0.1", there.address.port) for _ in range(100)]
+        # Sixteen may come from one address, and one is a friend. Where the machine is slow, some have had their time
+        # before the last ones come.
+        await eventually(lambda: there.node.refused.total() == 100, WITHIN)
+        found = look(there.node).strangers
+        assert found.keys() == {"full", "late"}
+        assert found["late"] >= 15
+        for stream in strangers:
+            await stream.aclose()
+        assert there.node.others == ("friend",)

@@ -1,0 +1,169 @@
+"""Who is a member, and what becomes of the links when somebody is one no more. In virtual time, but for the sockets."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+import attrs
+import pytest
+import trio
+import trio.testing
+from trio.testing import MockClock
+
+from actors import Child, one_for_one
+from actors.node import Node, NodeKeeper, NodeSettings
+from actors.testing import eventually, open_test_system
+from tests.actors.node.cluster._actors import Echo, Speaker
+from tests.actors.node.cluster._virtual import TTL, Place
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+@pytest.fixture
+def place(tmp_path: Path) -> Place:
+    return Place(tmp_path)
+
+
+async def crash() -> None:
+    raise RuntimeError("planted")
+
+
+async def test_nodes_that_join_find_each_other(place: Place, autojump_clock: MockClock) -> None:
+    async with place.members("a", "b", "c") as (a, b, c):
+        for here in (a, b, c):
+            assert [member.name for member in here.cluster.members] == ["a", "b", "c"]
+        speaker = await a.node.find("speaker", Speaker, at="c")
+        assert await speaker.ask(Echo("hello")) == "c: hello"
+
+
+async def test_a_member_that_has_lost_its_lease_is_lost_for_all_and_they_for_it_until_it_has_joined_anew(
+    place: Place, autojump_clock: MockClock
+) -> None:
+    async with place.members("a", "b", "c") as (a, b, _):
+        there = await b.node.find("speaker", Speaker, at="a")
+        back = await a.node.find("speaker", Speaker, at="b")
+        seen_by_b, seen_by_a = await b.watch(there), await a.watch(back)
+        joined = a.cluster.members[0].incarnation
+        a.client.partition()
+        began = trio.current_time()
+        await a.cluster.until(lambda members: not members)
+        assert trio.current_time() - began < TTL
+        await b.cluster.until(lambda members: len(members) == 2)
+        await trio.sleep(1)
+        assert seen_by_a == [("//b/speaker", "lost")]
+        assert seen_by_b == [("//a/speaker", "lost")]
+        assert a.node.others == ()
+        assert b.node.others == ("c",)
+        a.client.heal()
+        await b.cluster.until(lambda members: len(members) == 3 and all(member.is_linked for member in members))
+        assert b.cluster.members[0].incarnation > joined
+        assert await (await b.node.find("speaker", Speaker, at="a")).ask(Echo("again")) == "a: again"
+        assert len(seen_by_a) == len(seen_by_b) == 1
+
+
+async def test_a_member_that_leaves_is_gone_at_once_and_what_it_said_last_arrives(
+    place: Place, autojump_clock: MockClock
+) -> None:
+    async with place.members("a", "b") as (a, b):
+        async with place.member("c") as c:
+            await b.cluster.until(lambda members: len(members) == 3 and all(member.is_linked for member in members))
+            ends = await b.watch(await b.node.find("speaker", Speaker, at="c"))
+            to_b = await c.node.find("speaker", Speaker, at="b")
+            began = trio.current_time()
+            for number in range(100):
+                to_b.tell(Echo(str(number)))
+        await b.cluster.until(lambda members: len(members) == 2)
+        assert trio.current_time() - began < 1
+        assert b.heard == [str(number) for number in range(100)]
+        assert len(ends) == 1
+        assert a.node.others == ("b",)
+        assert (await place.store.range("members/")).count == 2
+
+
+async def test_the_earlier_run_of_a_name_is_refused_and_a_new_one_is_taken_at_once(
+    place: Place, autojump_clock: MockClock
+) -> None:
+    async with place.members("a", "b") as (a, _), place.member("c") as old:
+        await a.cluster.until(lambda members: len(members) == 3 and members[2].is_linked)
+        ends = await a.watch(await a.node.find("speaker", Speaker, at="c"))
+        async with place.member("c") as new:  # as after a crash: the old record is there still
+            await a.cluster.until(lambda members: members[2].incarnation == new.cluster.members[-1].incarnation)
+            await a.cluster.until(lambda members: members[2].is_linked)
+            assert ends == [("//c/speaker", "lost")]
+            assert not old.cluster.has_joined
+            await trio.sleep(5 * TTL)  # nor do they take turns
+            assert not old.cluster.has_joined
+            assert old.node.others == ()
+            assert await (await a.node.find("speaker", Speaker, at="c")).ask(Echo("new")) == "c: new"
+            assert new.heard == ["new"]
+        await old.cluster.until(lambda members: len(members) == 3)
+
+
+async def test_a_node_that_starts_anew_is_linked_again_where_it_listens_then(
+    place: Place, autojump_clock: MockClock
+) -> None:
+    async with place.members("a", "b") as (a, b):
+        b.node.settings = attrs.evolve(b.node.settings, listen=[f"unix:{place.folder}/elsewhere"])
+        assert b.node._nursery is not None
+        b.node._nursery.start_soon(crash)
+        await a.cluster.until(lambda members: members[1].address.endswith("elsewhere") and members[1].is_linked)
+        assert await (await a.node.find("speaker", Speaker, at="b")).ask(Echo("there")) == "b: there"
+
+
+async def test_who_looks_for_an_actor_goes_on_when_its_node_is_lost_meanwhile(
+    place: Place, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with place.members("a", "b") as (a, b):
+        asked: list[object] = []
+        with monkeypatch.context() as patch:
+            patch.setattr(b.node.home_, "find", lambda *question: asked.append(question))
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(partial(a.node.find, "speaker", Speaker, at="b"))
+                await eventually(lambda: asked)
+                patch.undo()
+                a.node.give_up("b", "for a test")
+
+
+async def test_members_tell_what_they_can_do(place: Place, autojump_clock: MockClock) -> None:
+    async with place.members("a") as (a,), place.member("b", capabilities={"gpu"}, metadata={"rack": "7"}) as b:
+        await a.cluster.until(lambda members: len(members) == 2)
+        assert (a.cluster.members[1].capabilities, a.cluster.members[1].metadata) == ({"gpu"}, {"rack": "7"})
+        await b.cluster.update(capabilities=(), metadata={})
+        await a.cluster.until(lambda members: not members[1].capabilities)
+        assert a.cluster.members[1].metadata == {}
+        await a.cluster.until(lambda members: members[1].is_linked)
+
+
+async def test_the_store_may_be_away_for_less_than_the_ttl(place: Place, autojump_clock: MockClock) -> None:
+    async with place.members("a", "b") as (a, b):
+        ends = await a.watch(await a.node.find("speaker", Speaker, at="b"))
+        for member in (a, b):
+            member.client.partition()
+        await trio.sleep(TTL / 2)
+        for member in (a, b):
+            member.client.heal()
+        await trio.sleep(3 * TTL)
+        assert ends == []
+        assert a.node.others == ("b",)
+
+
+async def test_a_node_that_did_not_join_is_refused_and_a_child_process_is_not(
+    place: Place, autojump_clock: MockClock
+) -> None:
+    async with place.members("a") as (a,), open_test_system() as system:
+        stranger = Node(NodeSettings("stranger", seeds=[a.cluster.members[0].address]))
+        await system.supervise(one_for_one(), Child(NodeKeeper, stranger))
+        await eventually(lambda: a.node.refused["member"])
+        assert a.node.others == ()
+        async with trio.open_nursery() as nursery:
+            here, there = trio.testing.memory_stream_pair()
+            nursery.start_soon(partial(a.node.carry, here, dials=True))
+            nursery.start_soon(partial(stranger.carry, there, dials=False))
+            await a.node.wait_for("stranger")
+            a.client.partition()
+            await trio.sleep(2 * TTL)
+            assert not a.cluster.has_joined
+            assert a.node.others == ("stranger",)
+            nursery.cancel_scope.cancel()

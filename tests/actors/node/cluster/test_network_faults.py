@@ -1,0 +1,130 @@
+"""Nodes on hosts of their own, and what they notice when the network or a process fails."""
+
+from __future__ import annotations
+
+import signal
+import time
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import trio
+
+from actors.testing import eventually
+from tests.actors.node.cluster._network import Network
+from tests.actors.node.cluster._processes import START, Peer, peer
+from tests.leases._etcd import free_port
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+PATIENCE = 4.0
+
+SOME = "numgen random mod 100 < 10 drop"
+
+FAULTS: dict[str, tuple[float, dict[str, str]]] = {
+    "well": (0, {}),
+    "distant": (0, {}),  # a fifth of a second away, and less or more
+    "brief": (0.7, {"comes": "drop", "leaves": "drop"}),  # shorter than the silence that ends a link
+    "short": (2.5, {"comes": "drop", "leaves": "drop"}),  # the link ends, and another one comes in time
+    "long": (8, {"comes": "drop", "leaves": "drop"}),
+    "deaf": (8, {"comes": "drop"}),
+    "mute": (8, {"leaves": "drop"}),
+    "stopped": (8, {}),
+    "lossy": (8, {"comes": SOME, "leaves": SOME}),
+}
+"""What is wrong with the host of this name, for how many seconds: in all directions, or in one."""
+
+
+async def test_each_fault_is_noticed_once_by_both_sides_and_by_nobody_else() -> None:
+    """One node is linked to all others, and each of these has another fault, at the same time."""
+    with Network("hub", *FAULTS) as network:
+        network.delay("distant", 100, jitter=50)
+        async with AsyncExitStack() as stack:
+
+            async def start(name: str, **settings: Any) -> Peer:
+                prefix = ("ip", "netns", "exec", network.space(name))
+                settings |= {"insecure": True, "patience": PATIENCE}
+                return await stack.enter_async_context(peer(name, *prefix, **settings))
+
+            hub = await start("hub", listen=[f"tcp://{network.address('hub')}:7000"])
+            spokes = [await start(name, seeds=[f"tcp://{network.address('hub')}:7000"]) for name in FAULTS]
+            for spoke in spokes:
+                await spoke.ready()
+                assert await hub.do(f"watch {spoke.name}") == "done"
+                assert await spoke.do("watch hub") == "done"
+
+            async def suffer(spoke: Peer) -> None:
+                seconds, rules = FAULTS[spoke.name]
+                if spoke.name == "stopped":
+                    spoke.signal(signal.SIGSTOP)
+                else:
+                    await network.spoil(spoke.name, **rules)
+                await trio.sleep(seconds)
+                if spoke.name == "stopped":
+                    spoke.signal(signal.SIGCONT)
+                else:
+                    await network.spoil(spoke.name)
+
+            async with trio.open_nursery() as nursery:
+                for spoke in spokes:
+                    nursery.start_soon(suffer, spoke)
+            for spoke in spokes:
+                await eventually(lambda: "hub" in spoke.others and spoke.name in hub.others, START)  # noqa: B023
+                assert await hub.do(f"ask {spoke.name} again") == f"{spoke.name}: again"
+            sent = trio.current_time()
+            assert await hub.do("ask distant hello") == "distant: hello"
+            assert trio.current_time() - sent > 0.1
+            lost = ["deaf", "long", "mute", "stopped"]
+            assert sorted(hub.ends) == [f"{name} lost" for name in lost]
+            assert {spoke.name: spoke.ends for spoke in spokes if spoke.ends} == {name: ["hub lost"] for name in lost}
+
+
+STRICT = {"patience": 0, "links": {"beat": 0.3, "suspect": 2, "dead": 4}}
+"""Settings of a node that gives others up after four seconds of silence."""
+
+
+@asynccontextmanager
+async def pair(first: dict[str, Any], second: dict[str, Any]) -> AsyncGenerator[tuple[Peer, Peer]]:
+    """Two nodes on loopback that watch each other, with these settings."""
+    address = f"tcp://127.0.0.1:{free_port()}"
+    async with peer("a", **{"listen": [address], **first}) as a, peer("b", **{"seeds": [address], **second}) as b:
+        assert await b.do("watch a") == "done"
+        assert await a.do("watch b") == "done"
+        yield a, b
+
+
+async def test_a_process_that_was_paused_does_not_give_others_up() -> None:
+    """The others are patient with it, and it is not with them: but it was not they who were silent."""
+    patient = {"beat": 0.3, "suspect": 30, "dead": 60}
+    async with pair({"links": patient}, STRICT) as (a, b):
+        b.signal(signal.SIGSTOP)
+        await trio.sleep(6)
+        b.signal(signal.SIGCONT)
+        assert await b.do("ask a hello") == "a: hello"
+        await trio.sleep(1)
+        assert a.ends == b.ends == []
+        a.signal(signal.SIGSTOP)  # this one is silent
+        await eventually(lambda: b.ends == ["a lost"], START)
+        a.signal(signal.SIGCONT)
+
+
+async def test_jumps_of_the_wall_clock_change_nothing(tmp_path: Path) -> None:
+    if not (library := sorted(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"))):  # noqa: ASYNC240
+        pytest.skip("a wall clock of one's own needs libfaketime: apt install libfaketime")
+    clock = tmp_path / "clock"
+    clock.write_text("+0")
+    environment = {
+        "LD_PRELOAD": str(library[0]),
+        "FAKETIME_TIMESTAMP_FILE": str(clock),
+        "FAKETIME_NO_CACHE": "1",
+        "DONT_FAKE_MONOTONIC": "1",
+    }
+    async with pair({}, {"environment": environment, **STRICT}) as (a, b):
+        for days in (10, -10, 0):
+            clock.write_text(f"{days:+}d")
+            assert await b.do("ask a now") == "a: now"
+            assert abs(b.all("clock")[-1] - time.time() - days * 86400) < 3600
+            await trio.sleep(1)  # some heartbeats
+        assert a.ends == b.ends == []

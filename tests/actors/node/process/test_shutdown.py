@@ -1,0 +1,146 @@
+"""Guarantees: a process ends with the program, within its deadline, and its report is a part of the program's."""
+
+from __future__ import annotations
+
+import logging
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from actors import open_system
+from actors.node import in_process
+from actors.testing import eventually
+from tests.actors.node._bodies import Note, Sleep, Spin, Square, WhoAreYou, Worker, echo, has_ended
+from tools.conformance import ROOT
+
+LONG = 60.0
+
+
+def lines(log: Path) -> list[str]:
+    return log.read_text().splitlines() if log.exists() else []
+
+
+async def test_its_shutdown_report_is_a_child_of_the_actor(tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    async with open_system(shutdown_within=LONG) as system:
+        ref = await system.spawn(in_process(Worker), str(log), name="worker")
+        pid = await ref.ask(WhoAreYou())
+        ref.tell(Note("the last one"))
+    report = system.report
+    assert report is not None
+    assert report.is_healthy()
+    (worker,) = [node for node in report.walk() if node.name == "worker" and node.children]
+    assert [child.name for child in worker.children] == [f"process-{pid}"]
+    assert lines(log) == ["the last one", "ends: drained"]
+
+
+async def test_one_that_does_not_report_in_time_is_killed_and_the_report_says_so(tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    async with open_system(shutdown_within=1) as system:
+        ref = await system.spawn(in_process(Worker), str(log), name="worker")
+        pid = await ref.ask(WhoAreYou())
+        ref.tell(Spin())
+        await eventually(lambda: lines(log) == ["spins"], within=LONG)
+    assert has_ended(pid)
+    report = system.report
+    assert report is not None
+    assert not report.is_healthy()
+    assert report.outcome == "completed"  # nothing here ran on
+    (process,) = [node for node in report.walk() if node.name == f"process-{pid}"]
+    assert process.outcome == "killed"
+    assert "/worker gave no report in time" in process.annotations[0]
+
+
+async def test_the_deadline_of_the_program_is_that_of_the_process(tmp_path: Path) -> None:
+    """A handler that waits there is cancelled in time for the clean-up and for the report."""
+    log = tmp_path / "log"
+    async with open_system(shutdown_within=2) as system:
+        ref = await system.spawn(in_process(Worker), str(log), name="worker")
+        pid = await ref.ask(WhoAreYou())
+        ref.tell(Sleep())
+        await eventually(lambda: lines(log) == ["sleeps"], within=LONG)
+    assert lines(log) == ["sleeps", "is cancelled", "ends: killed"]
+    assert system.report is not None
+    (process,) = [node for node in system.report.walk() if node.name == f"process-{pid}"]
+    assert process.outcome != "killed"  # it has reported
+    assert process.totals().timed_out == 1
+
+
+@pytest.mark.parametrize("busy", [False, True], ids=["a busy process", "a busy program"])
+async def test_a_killed_program_takes_its_processes_along(tmp_path: Path, busy: bool) -> None:
+    log = tmp_path / "log"
+    command = [sys.executable, "-m", "tests.actors.node._bodies", str(log), *(["busy"] if busy else [])]
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as program:  # noqa: ASYNC220
+        assert program.stdout is not None
+        pids = [int(pid) for pid in (await trio.to_thread.run_sync(program.stdout.readline)).split()]
+        assert len(pids) == 2
+        if not busy:
+            await eventually(lambda: lines(log) == ["spins"], within=LONG)
+        program.kill()
+        await eventually(lambda: all(map(has_ended, pids)), within=LONG)
+
+
+def test_where_no_signal_does_it_a_thread_ends_the_process_with_the_program() -> None:
+    code = (
+        "import fcntl, sys; from actors.node._process._boot import end_with; vars(fcntl).pop('F_SETSIG', None)\n"
+        "end_with(int(sys.argv[1]))\nwhile True: pass"
+    )
+    heard, lifeline = os.pipe()
+    process = subprocess.Popen([sys.executable, "-c", code, str(heard)], pass_fds=[heard], start_new_session=True)
+    os.close(heard)
+    os.close(lifeline)
+    assert process.wait(LONG) == -signal.SIGKILL
+
+
+async def test_signals_that_a_terminal_or_a_service_manager_sends_do_not_end_it() -> None:
+    async with open_system(shutdown_within=LONG) as system:
+        ref = await system.spawn(in_process(Worker), "/dev/null")
+        pid = await ref.ask(WhoAreYou())
+        assert os.getsid(pid) == pid  # Ctrl-C at the terminal never gets there
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            os.kill(pid, number)
+        assert await ref.ask(Square(2)) == 4
+
+
+async def test_what_it_prints_and_logs_goes_where_the_program_does(
+    capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    handler = logging.StreamHandler()
+    handler.setFormatter(logging.Formatter("LOG %(levelname)s %(name)s %(message)s"))
+    monkeypatch.setattr(logging.getLogger(), "handlers", [handler])
+    async with open_system(shutdown_within=LONG) as system:
+        ref: Any = await system.spawn(in_process(echo), 1)
+        ref.tell(Note("print"))
+        ref.tell(Note("log"))
+        ref.tell(Note("leave"))
+        await ref.wait_stopped()
+    output, errors = capfd.readouterr()
+    assert output == "printed in the process\n"
+    assert "LOG WARNING a.logger logged in the process\n" in errors
+
+
+async def test_ending_it_while_the_program_lives_has_no_deadline(tmp_path: Path) -> None:
+    log, go = tmp_path / "log", tmp_path / "go"
+    async with open_system(shutdown_within=0.5) as system, trio.open_nursery() as nursery:
+        ref = await system.spawn(in_process(Worker), str(log))
+        other = await system.spawn(in_process(Worker), "/dev/null")
+        ref.tell(Spin(str(go)))
+        await eventually(lambda: lines(log) == ["spins"], within=LONG)
+        ends: list[str] = []
+
+        async def stop() -> None:
+            ends.append((await ref.stop()).kind)
+
+        nursery.start_soon(stop)
+        await trio.sleep(1)
+        assert ends == []
+        assert await other.ask(Square(2)) == 4  # others go on
+        go.touch()
+        await eventually(lambda: ends == ["stopped"], within=LONG)
+        await other.stop()

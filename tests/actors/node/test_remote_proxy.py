@@ -1,0 +1,104 @@
+"""Guarantees: an actor on another node that is supervised here."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+import trio
+
+from actors import ActorCrashed, Child, Inbox, StartFailed, one_for_one
+from actors.node import NotGranted
+from actors.testing import eventually
+
+from ._pair import Ask, Fail, Note, Pair, Slowly, open_pair
+from .remoting.test_spawning import Add, Counter, Start, echo
+
+GRANTED: dict[str, Any] = {"b_grants": {"a": ["spawn"]}}
+
+HANDLED: list[int] = []
+
+
+async def keep(inbox: Inbox[Note | Ask | Slowly | Fail]) -> None:
+    async for msg in inbox:
+        match msg:
+            case Note(n):
+                HANDLED.append(n)
+            case Ask(n):
+                inbox.reply(msg, n)
+            case Slowly(n, seconds):
+                await trio.sleep(seconds)
+                inbox.reply(msg, n)
+            case Fail():
+                raise ValueError("as it was told")
+
+
+@pytest.fixture(autouse=True)
+def _nothing_handled() -> None:
+    HANDLED.clear()
+
+
+async def supervised(pair: Pair) -> Any:
+    pair.b.allow(keep)
+    child = Child(pair.a.remote(keep, at="b"), name="keeper", restart="transient")
+    return (await pair.here.supervise(one_for_one(max_restarts=10), child)).child("keeper", keep)
+
+
+async def test_it_is_spawned_asked_and_drained_like_any_other(autojump_clock: trio.abc.Clock) -> None:
+    async with open_pair(**GRANTED) as pair:
+        pair.b.allow(Counter)
+        pair.b.allow(echo)
+        ref = await pair.here.spawn(pair.a.remote(Counter, at="b"), Start(1), 10, name="counter")
+        assert ref.path == "/counter"
+        assert await ref.ask(Add(1)) == 11
+        other = await pair.here.spawn(pair.a.remote(echo, at="b"), 2)
+        assert await other.ask(Add(1)) == 3
+        assert (await ref.drain()).kind == "drained"
+        assert "Counter" not in str(pair.there.dump())
+
+
+async def test_a_crash_there_is_decided_about_here(autojump_clock: trio.abc.Clock) -> None:
+    async with open_pair(**GRANTED, unread_failures=True) as pair:
+        ref = await supervised(pair)
+        with pytest.raises(ActorCrashed):
+            await ref.ask(Fail())
+        for number in range(10):
+            ref.tell(Note(number))
+        assert await ref.ask(Ask(1)) == 1
+        assert [*range(10)] == HANDLED
+        assert ref.generation == 2
+
+
+async def test_a_lost_node_costs_the_message_in_hand_and_the_rest_waits_for_it(autojump_clock: trio.abc.Clock) -> None:
+    async with open_pair(**GRANTED) as pair, trio.open_nursery() as nursery:
+        ref = await supervised(pair)
+
+        async def ask() -> None:
+            with pytest.raises(ActorCrashed):
+                await ref.ask(Slowly(1, 5))
+
+        nursery.start_soon(ask)
+        await trio.sleep(0.1)
+        ref.tell(Note(7))
+        pair.cable.cut()
+        await trio.sleep(10)
+        assert HANDLED == []
+        pair.cable.plug()
+        await eventually(lambda: HANDLED == [7])
+
+
+async def test_an_asker_who_has_gone_makes_room_for_the_next(autojump_clock: trio.abc.Clock) -> None:
+    async with open_pair(**GRANTED) as pair:
+        ref = await supervised(pair)
+        with trio.move_on_after(1):
+            await ref.ask(Slowly(1, 5))
+        assert await ref.ask(Ask(2)) == 2
+        assert ref.generation == 1
+
+
+async def test_without_the_right_to_spawn_it_does_not_start(autojump_clock: trio.abc.Clock) -> None:
+    async with open_pair() as pair:
+        pair.b.allow(keep)
+        with pytest.raises(StartFailed) as failed:
+            await pair.here.spawn(pair.a.remote(keep, at="b"), name="keeper")
+        assert isinstance(failed.value.cause, NotGranted)

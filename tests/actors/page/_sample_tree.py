@@ -1,0 +1,64 @@
+"""What the tests of the page need: a tree, and somebody who looks at it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from actors import System
+from actors.page import PageSources
+from actors.page._panels import Parts
+from actors.page._sampler import Sampler
+from actors.page._view import View, Wish
+
+from .._systems import Doer
+from .._trees import spawns
+
+
+async def plant(system: System, *families: int) -> None:
+    """Parents `/a`, `/b`, and so on, with so many children `0`, `1`, and so on."""
+    for name, children in zip("abcdefgh", families, strict=False):
+        parent = await system.spawn(Doer, name=name)
+        for number in range(children):
+            await parent.ask(spawns(Doer, name=f"{number}"))
+
+
+class Screen:
+    """What a browser has on its screen, put together from what it was sent."""
+
+    def __init__(self, system: System, sources: PageSources | None = None, **options: Any) -> None:
+        self.sampler = Sampler(system)
+        self.parts = Parts(sources or PageSources())
+        system.service.group.spawn_cancellable(self.parts.run)
+        self.view = View(self.sampler, self.parts, **options)
+        self.lines: list[dict[str, Any]] = []
+        self.total = 0
+        self.first = 0
+        self.last: dict[str, Any] = {}
+
+    async def look(self, **wish: Any) -> dict[str, Any]:
+        """Take a sample, and see what is new."""
+        await self.sampler.look()
+        return await self.see(**wish)
+
+    async def see(self, **wish: Any) -> dict[str, Any]:
+        """Wish something else, and see what is new."""
+        if wish:
+            self.view.want(msgspec.structs.replace(self.view.wish, **wish))
+        message: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(await self.view.update()))
+        self.last = message
+        if "lines" in message:
+            self.first, self.lines = message["first"], message["lines"]
+        for number, change in message.get("changes", {}).items():
+            self.lines[int(number)] |= change
+        self.total = message.get("total", self.total)
+        return message
+
+    @property
+    def paths(self) -> list[str]:
+        """The paths of the lines."""
+        return [line["path"] for line in self.lines]
+
+
+__all__ = ["Screen", "Wish", "plant"]

@@ -1,0 +1,115 @@
+"""What there is beside actors: found in the tree, or given to the page."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import trio
+
+from actors import Child, System, one_for_one, open_system
+from actors.keepalive import LeaseKeepalive
+from actors.page import PageSources
+from actors.scheduled import ScheduledTask
+from actors.tubes import GetAddresses, TubeClient, TubeServer
+from leases import LeaseManager, MemoryStore
+from lifecycle import FixedRate, Schedule
+
+from .._trees import settled
+from ..node._pair import open_pair
+from ._sample_tree import Screen
+
+
+def rows(part: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """The rows of the only table, by the titles of the columns."""
+    (table,) = part
+    titles = [column["title"] for column in table["columns"]]
+    return [dict(zip(titles, row, strict=True)) for row in table["rows"]]
+
+
+async def test_schedules_and_leases_are_found_in_the_tree(actor_system: System) -> None:
+    manager, store = LeaseManager(), MemoryStore()
+    schedule = Schedule("compaction", trio.lowlevel.checkpoint, FixedRate(10))
+    await actor_system.supervise(
+        one_for_one(), Child(LeaseKeepalive, manager, name="leases"), Child(ScheduledTask, schedule, name="task")
+    )
+    screen = Screen(actor_system)
+    async with await manager.grant(store, 10, label="shop/open"):
+        await trio.sleep(13)
+        head = (await screen.look(tab="schedules"))["head"]
+        assert head["tabs"] == [["actors", "Actors"], ["schedules", "Schedules"], ["leases", "Leases"]]
+        assert "lines" not in screen.last
+        (row,) = rows(screen.last["part"])
+        assert (row["Schedule"], row["State"], row["Next run in"], row["Runs"]) == ("compaction", "running", 7, 2)
+        (row,) = rows((await screen.see(tab="leases"))["part"])
+        assert (row["Held for"], row["State"], row["Time to live"]) == ("shop/open", "kept", 10)
+        assert 0 < row["Time left"] <= 10
+    assert (await screen.see(tab="tubes"))["part"] == []
+    assert "lines" in await screen.see(tab="")
+
+
+async def test_what_is_no_actor_is_given_to_the_page(actor_system: System) -> None:
+    schedules, manager = actor_system.service.schedules("upkeep"), LeaseManager()
+    schedules.add(Schedule("rounds", trio.lowlevel.checkpoint, FixedRate(10)))
+    await trio.sleep(1)
+    screen = Screen(actor_system, PageSources(schedules=schedules, leases=manager))
+    assert [row["Schedule"] for row in rows((await screen.look(tab="schedules"))["part"])] == ["rounds"]
+    assert rows((await screen.see(tab="leases"))["part"]) == []
+
+
+class Channels:
+    """A client whose store breaks after the first call."""
+
+    calls = 0
+
+    async def channels(self) -> tuple[Any, ...]:
+        self.calls += 1
+        if self.calls > 1:
+            raise OSError("no route")
+        return ()
+
+
+async def test_channels_are_read_beside_the_page_and_not_too_often(actor_system: System) -> None:
+    client: Any = Channels()
+    screen = Screen(actor_system, PageSources(channels=client))
+    notes = []
+    for _ in range(8):
+        notes.append((await screen.see(tab="channels"))["part"][0]["note"])
+        await trio.sleep(1)
+    assert notes[:2] == ["reading", "0 channels"]
+    assert notes[-1] == "as they were: the store cannot be read now (no route)"
+    assert client.calls == 2
+
+
+async def test_tubes_with_their_jobs() -> None:
+    async with open_system(name="shop", shutdown_within=5) as system:
+        await system.supervise(one_for_one(), Child(LocalTubes, name="tubes"))
+        (address,) = await system.find("/tubes", TubeServer).ask(GetAddresses())
+        async with await TubeClient.connect(address) as client:
+            await client.use("mail")
+            for _ in range(3):
+                await client.put(b"letter")
+            await client.watch("mail")
+            await client.reserve()
+            screen = Screen(system)
+            found = {row["Tube"]: row for row in rows((await screen.look(tab="tubes"))["part"])}
+            assert set(found) == {"default", "mail"}
+            assert (found["mail"]["Ready"], found["mail"]["Reserved"], found["mail"]["Put"]) == (2, 1, 3)
+        system.stop()
+
+
+class LocalTubes(TubeServer):
+    """At any port that is free."""
+
+    def __init__(self) -> None:
+        super().__init__(listen=[("127.0.0.1", 0)])
+
+
+async def test_nodes_with_their_links(actor_system: System) -> None:
+    async with open_pair() as pair:
+        screen = Screen(pair.here)
+        (row,) = rows((await screen.look(tab="nodes"))["part"])
+        assert (row["Other node"], row["Link"], row["Asked, unanswered"]) == ("b", "up", 0)
+        assert row["Sent"] > 0
+        pair.cable.cut()
+        await settled(1)
+        assert rows((await screen.look(tab="nodes"))["part"]) == []

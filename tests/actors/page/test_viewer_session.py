@@ -1,0 +1,130 @@
+"""The conversation with a viewer: nobody is sent more than it takes, and nobody who looks keeps anything up."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncGenerator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+import trio
+
+from actors import Child, one_for_one
+from actors.page import LivePage, PageSettings
+from actors.page import _viewer_session as talk
+from actors.testing import eventually
+from tests.transport.http._websocket import Closed, Websocket, websocket
+
+from .._systems import Doer
+from .._trees import deaf
+from ._served import Served, served
+
+
+@asynccontextmanager
+async def viewer(page: Served, **wish: Any) -> AsyncGenerator[Websocket]:
+    """A browser that looks."""
+    async with websocket(page, "/live", "tenure.ui.v1") as socket:
+        await socket.say(json.dumps({"wish": wish}))
+        yield socket
+
+
+async def hear(socket: Websocket) -> dict[str, Any]:
+    """The next message, which has been seen then."""
+    message: dict[str, Any] = json.loads(await socket.hear())
+    await socket.say(json.dumps({"seen": message["seq"]}))
+    return message
+
+
+async def test_a_viewer_gets_what_it_wishes_at_once_and_then_what_is_new_each_second() -> None:
+    async with served() as page, viewer(page, first=0) as socket:
+        with trio.fail_after(20):
+            while not (await hear(socket)).get("total"):
+                pass
+            await socket.say(json.dumps({"wish": {"filter": "page"}}))
+            while (await hear(socket))["total"] != 1:
+                pass
+            await page.system.spawn(Doer, name="page-2")
+            while (await hear(socket))["total"] != 2:
+                pass
+
+
+async def test_who_does_not_say_that_it_has_seen_a_message_gets_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(talk, "PATIENCE", 1.5)
+    async with served() as page, viewer(page) as socket:
+        assert json.loads(await socket.hear())["seq"] == 1
+        with pytest.raises(Closed) as raised:
+            await socket.hear()
+        assert raised.value.said == (1008, "nobody looks")
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"wish": 1}', '{"wish": {"sort": "size"}}', '{"other": 1}', "{" * 1000])
+async def test_a_message_that_is_none_ends_the_conversation(text: str) -> None:
+    async with served() as page, viewer(page) as socket:
+        await socket.say(text)
+        with pytest.raises(Closed) as raised:
+            while True:
+                await socket.hear()
+        assert raised.value.said[0] == 1008
+        assert (await page.get("/")).status == 200
+
+
+async def test_viewers_are_bounded_and_the_next_one_is_told() -> None:
+    async with served(PageSettings(viewers=1)) as page:
+        async with viewer(page) as first:
+            await hear(first)
+            async with viewer(page) as second:
+                with pytest.raises(Closed) as raised:
+                    await second.hear()
+                assert raised.value.said[0] == 1013
+
+        async def is_free() -> bool:
+            async with viewer(page) as third:
+                try:
+                    return bool(await hear(third))
+                except Closed:
+                    return False
+
+        await eventually(is_free)
+
+
+async def test_a_viewer_sees_the_shutdown_and_does_not_hold_it_up() -> None:
+    async with served() as page:
+        slow = await page.system.spawn(Doer, name="slow")
+        slow.tell(deaf(0.5))
+        async with viewer(page) as socket:
+            await hear(socket)
+            page.system.stop()
+            left: list[float | None] = []
+            began = trio.current_time()
+            with pytest.raises(Closed) as raised:
+                while True:
+                    left.append((await hear(socket))["head"]["left"])
+            assert raised.value.said == (1001, "the server ends")
+            assert trio.current_time() - began < 4
+        assert slow.box_.cell.exit is not None
+    assert page.system.report is not None
+    assert page.system.report.is_healthy()
+
+
+async def test_a_page_with_siblings_ends_in_its_turn() -> None:
+    """Its supervisor tells them only then."""
+    async with served() as page:
+        supervision = await page.system.supervise(one_for_one(), Child(Doer, name="db"), Child(LivePage, name="second"))
+        other = Served(page.system, await page.system.find("/second", LivePage).ask(_address()))
+        slow = await page.system.spawn(Doer, name="slow")
+        slow.tell(deaf(1))
+        async with viewer(other) as socket:
+            await hear(socket)
+            page.system.stop()
+            with pytest.raises(Closed):
+                while True:
+                    await hear(socket)
+            assert slow.box_.cell.exit is None
+        assert supervision.ref
+
+
+def _address() -> Any:
+    from actors.page import GetAddress
+
+    return GetAddress()

@@ -1,0 +1,1 @@
+"""Tests of groups, routers, pools and topics."""

@@ -1,0 +1,1 @@
+"""Tests of actor metrics, logging, tracing and tree dumps."""

@@ -1,0 +1,111 @@
+"""Logs of actors: an event says of which actor it is, in which life, and in which trace."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import structlog
+import trio
+from opentelemetry.sdk.trace import TracerProvider
+
+from actors import Child, Inbox, log_fields, one_for_one
+from actors.tracing import OpenTelemetryTracer
+from tests.actors._systems import Ask, Do, Doer, DoNow, outcome_of
+from tests.actors._trees import raises, settled, small_system, virtual
+from tests.lifecycle.test_logs import configured
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+
+@pytest.fixture
+def seen() -> Iterator[list[dict[str, object]]]:
+    """The events that structlog gets."""
+    with configured() as events:
+        yield events
+
+
+def says(event: str) -> DoNow:
+    return DoNow(lambda actor: actor.context.log.info(event, files=3))
+
+
+@virtual
+async def test_an_event_says_of_which_actor_it_is_and_in_which_life(seen: list[dict[str, Any]]) -> None:
+    async with small_system() as system:
+        await system.supervise(one_for_one(), Child(Doer, name="doer"), name="family")
+        doer = system.find("/family/doer", Doer)
+        await doer.ask(says("first"))
+        await outcome_of(doer.ask, raises())
+        await settled()
+        await doer.ask(says("second"))
+    assert [event for event in seen if "files" in event] == [
+        {
+            "event": event, "files": 3, "component": "/", "path": "/family/doer", "generation": generation,
+            "trace_id": None, "level": "info",
+        }
+        for event, generation in (("first", 1), ("second", 2))
+    ]  # fmt: skip
+
+
+@pytest.mark.parametrize("caught", ["asked", "told"])
+@virtual
+async def test_it_says_in_which_trace_it_happened(seen: list[dict[str, Any]], caught: str) -> None:
+    provider = TracerProvider()
+    async with small_system(tracer=OpenTelemetryTracer(provider)) as system:
+        doer = await system.spawn(Doer, name="doer")
+        with provider.get_tracer("test").start_as_current_span("request") as span:
+            if caught == "asked":
+                await doer.ask(says("done"))
+            else:
+                doer.tell(says("done"))
+        await settled()
+    (event,) = seen
+    assert event["trace_id"] == f"{span.get_span_context().trace_id:032x}"
+
+
+@virtual
+async def test_without_structlog_it_is_a_record_with_attributes(caplog: pytest.LogCaptureFixture) -> None:
+    async def clerk(inbox: Inbox[Ask]) -> None:
+        async for msg in inbox:
+            inbox.context.log.warning("asked", n=msg.n)
+            inbox.reply(msg, msg.n)
+
+    assert not structlog.is_configured()
+    async with small_system() as system:
+        await (await system.spawn(clerk, name="clerk")).ask(Ask(5))
+    (record,) = [record for record in caplog.records if record.name == "tenure.events"]
+    assert record.getMessage() == "/clerk: asked n=5"
+    found = vars(record)
+    assert (found["component"], found["path"], found["generation"], found["trace_id"]) == ("/", "/clerk", 1, None)
+    assert (found["event"], found["fields"], record.filename) == ("asked", {"n": 5}, "test_logs.py")
+
+
+@virtual
+async def test_loggers_of_the_program_can_say_the_same(caplog: pytest.LogCaptureFixture) -> None:
+    class Where(logging.Filter):
+        def filter(self, record: logging.LogRecord) -> bool:
+            vars(record).update(log_fields())
+            return True
+
+    log = logging.getLogger("program")
+    log.addFilter(where := Where())
+    try:
+        async with small_system() as system:
+            doer = await system.spawn(Doer, name="doer")
+
+            async def helps(actor: Doer) -> None:
+                async def helper() -> None:
+                    log.warning("helper")
+
+                await actor.context.start_soon(helper).wait()
+                await trio.to_thread.run_sync(log.warning, "thread")
+
+            log.warning("outside")
+            await doer.ask(DoNow(lambda _: log.warning("inside")))
+            await doer.ask(Do(helps))
+    finally:
+        log.removeFilter(where)
+    found = {record.getMessage(): vars(record).get("path") for record in caplog.records if record.name == "program"}
+    assert found == {"outside": None, "inside": "/doer", "helper": "/doer", "thread": "/doer"}

@@ -1,0 +1,243 @@
+"""`explore` and `@explored`: many orders of a test, a failure that is narrowed down, and the same order again."""
+
+from __future__ import annotations
+
+import gc
+import inspect
+import itertools
+import re
+import threading
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import trio
+import trio._core._run as trio_run
+
+from actors import System
+from actors.testing import Deadlocked, Endless, NotReplayed, explore, explored
+from lifecycle import leaves
+
+from ._planted import PLANTED, CarefulDirectory, be_busy, lost_update, old_end
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+def failure_of(run: Callable[[], object]) -> tuple[BaseException, dict[str, Any], str]:
+    """What is raised, the options that its note gives to see it again, and the explanation."""
+    with pytest.raises((Exception, BaseExceptionGroup)) as caught:
+        run()
+    first, explanation = caught.value.__notes__
+    options = re.fullmatch(r".*; to see it again: @explored\((.*)\)", first)
+    assert options is not None, first
+    return caught.value, eval(f"dict({options[1]})"), explanation
+
+
+# ---------------------------------------------------------------- planted bugs
+
+
+@pytest.mark.parametrize("name", PLANTED)
+def test_a_planted_bug_is_found_narrowed_down_and_seen_again(name: str) -> None:
+    program = PLANTED[name]
+    error, again, explanation = failure_of(lambda: explore(program, schedules=1000, unhealthy=True))
+    assert 1 <= len(again["replay"]) <= 3, explanation
+    assert all(f"{task} is held back from its turn {turn} on" in explanation for task, turn, _ in again["replay"])
+    with pytest.raises(type(error)) as caught:
+        explore(program, unhealthy=True, **again)
+    assert [repr(leaf) for leaf in leaves(caught.value)] == [repr(leaf) for leaf in leaves(error)]
+
+
+def test_a_failure_says_where_the_task_stood() -> None:
+    _, _, explanation = failure_of(lambda: explore(lost_update))
+    assert re.search(r"at Adder\.add \(.*_planted\.py:\d+\), until ", explanation)
+
+
+def test_what_is_right_in_every_order_passes_in_very_many() -> None:
+    async def test(system: System) -> None:
+        await old_end(system, CarefulDirectory)
+
+    assert explore(test) > 150
+
+
+# ---------------------------------------------------------------- repeating
+
+
+def orders(seed: int) -> list[tuple[str, ...]]:
+    found: list[tuple[str, ...]] = []
+
+    @explored(schedules=6, seed=seed)
+    async def test(system: System) -> None:
+        log: list[str] = []
+
+        async def note(name: str) -> None:
+            for _ in range(3):
+                await trio.lowlevel.checkpoint()
+                log.append(name)
+
+        async with trio.open_nursery() as nursery:
+            for name in "abcd":
+                nursery.start_soon(note, name)
+        found.append((*log, str(system.random.random())))
+
+    test()
+    return found
+
+
+def test_schedules_follow_from_the_seed() -> None:
+    assert orders(1) == orders(1)
+    assert orders(1)[0][:4] == ("a", "b", "c", "d")
+    assert len({order[:-1] for order in orders(1)}) == 5  # two are first come, first served
+    assert not set(orders(1)) & set(orders(7))
+
+
+def test_a_test_that_does_not_repeat_is_told_so() -> None:
+    calls = itertools.count()
+
+    @explored()
+    async def test(_: System) -> None:
+        if next(calls) == 3:
+            raise ZeroDivisionError
+
+    with pytest.raises(ZeroDivisionError) as caught:
+        test()
+    (note,) = caught.value.__notes__
+    assert "in schedule 3 of" in note
+    assert "does not go the same way again" in note
+
+
+def test_the_first_step_that_differs_is_named() -> None:
+    calls = itertools.count()
+
+    @explored(schedules=1)
+    async def test(system: System) -> None:
+        await be_busy(system, next(calls))
+        raise ZeroDivisionError
+
+    with pytest.raises(ZeroDivisionError) as caught:
+        test()
+    assert re.search(r"at step \d+, \S+ ran the first time and \S+ the second", caught.value.__notes__[0])
+
+
+def test_a_replay_that_has_nothing_to_say_any_more_fails() -> None:
+    with pytest.raises(NotReplayed, match="turn 900 of /one"):
+        explore(lost_update, replay=[("/one", 900, -1)])
+    explore(lost_update, replay=[])  # first come, first served
+
+
+# ---------------------------------------------------------------- what does not end
+
+
+def test_a_wake_up_that_is_lost_is_a_deadlock() -> None:
+    async def test(_: System) -> None:
+        lot = trio.lowlevel.ParkingLot()
+
+        async def wake() -> None:
+            lot.unpark()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(wake)
+            nursery.start_soon(lot.park)
+
+    error, again, _ = failure_of(lambda: explore(test))
+    assert isinstance(error, Deadlocked)
+    assert again["replay"] == []
+
+
+def test_a_schedule_that_does_not_end_is_ended() -> None:
+    async def test(_: System) -> None:
+        while True:  # noqa: ASYNC110 (nothing will ever come)
+            await trio.sleep(1)
+
+    error, again, _ = failure_of(lambda: explore(test, longest=500))
+    assert isinstance(error, Endless)
+    assert error.turns == again["longest"] == 500
+    assert any("test_explorer.py" in task for task in error.tasks)
+
+
+def test_who_spins_does_not_keep_others_from_running() -> None:
+    async def test(_: System) -> None:
+        done = False
+
+        async def finish() -> None:
+            nonlocal done
+            await trio.lowlevel.checkpoint()
+            done = True
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(finish)
+            while not done:  # noqa: ASYNC110 (that is the point)
+                await trio.lowlevel.checkpoint()
+
+    assert explore(test, schedules=50) > 1
+
+
+# ---------------------------------------------------------------- the surface
+
+
+@pytest.mark.parametrize("amount", [1, 2])
+@explored(schedules=2)
+async def test_other_parameters_are_passed_on(system: System, amount: int, tmp_path: object) -> None:
+    assert trio.current_time() == 0
+    assert amount in (1, 2)
+    assert tmp_path is not None
+
+
+def test_what_is_left_of_the_signature_is_for_pytest() -> None:
+    @explored()
+    async def test(system: System, one: int) -> None:
+        """Says what it does."""
+
+    assert list(inspect.signature(test).parameters) == ["one"]
+    assert test.__doc__ == "Says what it does."
+    assert not inspect.iscoroutinefunction(test)
+
+
+def test_both_ways_of_dispatch_are_run_by_turns() -> None:
+    ways: list[bool] = []
+
+    async def test(system: System) -> None:
+        ways.append(system.inline)
+
+    explore(test, schedules=3)
+    explore(test, schedules=2, inline=False)
+    assert ways == [True, False, True, False, False]
+
+
+def test_what_cannot_be_explored_is_refused() -> None:
+    def test(system: System) -> None: ...
+
+    with pytest.raises(TypeError, match="takes an `async def"):
+        explored()(test)  # type: ignore[arg-type]
+    for options in ({"schedules": 0}, {"patience": 0}, {"longest": 0}):
+        with pytest.raises(ValueError, match="at least 1"):
+            explore(old_end, **options)
+
+
+def test_trio_has_its_generator_back() -> None:
+    before = trio_run._r
+    failure_of(lambda: explore(lost_update))
+    assert trio_run._r is before
+    assert gc.isenabled()
+
+
+def test_a_trio_without_such_a_list_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(trio_run, "_r")
+    with pytest.raises(RuntimeError, match="leaves nothing to explore"):
+        explore(old_end)
+
+
+def test_another_thread_may_run_trio_meanwhile() -> None:
+    async def elsewhere() -> int:
+        async with trio.open_nursery() as nursery:
+            for _ in range(5):
+                nursery.start_soon(trio.lowlevel.checkpoint)
+        return 5
+
+    async def test(_: System) -> None:
+        results: list[int] = []
+        thread = threading.Thread(target=lambda: results.append(trio.run(elsewhere)))
+        thread.start()
+        thread.join()
+        assert results == [5]
+
+    explore(test, schedules=3)

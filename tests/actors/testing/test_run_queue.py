@@ -1,0 +1,105 @@
+"""The ready list of the explorer: who runs next, without Trio."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from actors.testing._explore._run_queue import Order, Planned
+from actors.testing._explore._strategies import RANKS, Priorities, Shuffled, strategy_for
+
+
+def opened(*moves: tuple[str, int, int], patience: int = 50) -> Order:
+    order = Order(Planned(moves), patience)
+    order.is_open = True
+    return order
+
+
+def run(order: Order, *tasks: str) -> str:
+    """Wake the tasks, and let all run that are ready."""
+    for task in tasks:
+        order.wake(task, None)
+    done = len(order.steps)
+    while len(order.steps) < done + len(tasks):
+        order.next()
+    return "".join(step.task for step in order.steps[done:])
+
+
+def test_without_moves_it_is_first_come_first_served() -> None:
+    order = opened()
+    assert [run(order, *tasks) for tasks in ("abc", "cab")] == ["abc", "cab"]
+
+
+def test_a_rank_holds_from_its_turn_on() -> None:
+    order = opened(("a", 2, -1))
+    assert [run(order, *tasks) for tasks in ("abc", "abc", "abc")] == ["abc", "bca", "bca"]
+    assert order.moves == [("a", 2, -1)]
+
+
+def test_the_lower_rank_waits_longer() -> None:
+    assert run(opened(("a", 1, -2), ("b", 1, -1)), *"abc") == "cba"
+    assert run(opened(("c", 1, 1)), *"abc") == "cab"
+
+
+def test_while_one_waits_no_other_has_more_turns_than_patience_allows() -> None:
+    order = opened(("slow", 1, -1), patience=3)
+    order.wake("slow", None)
+    for _ in range(6):
+        order.wake("busy", "busy")
+        order.next()
+    assert [step.task for step in order.steps] == ["busy", "busy", "busy", "slow", "busy", "busy"]
+
+
+def test_nobody_is_asked_before_it_is_open() -> None:
+    order = Order(Planned([("a", 1, -1), ("b", 2, -1)]), 50)
+    assert run(order, "a", "b") == "ab"
+    order.is_open = True
+    assert run(order, "b", "a") == "ab"
+    assert order.moves == [("b", 2, -1)]
+
+
+def test_moves_that_have_not_come_are_known() -> None:
+    plan = Planned([("a", 1, -1), ("a", 3, -1)])
+    order = Order(plan, 50)
+    order.is_open = True
+    run(order, "a")
+    assert plan.missed == (("a", 3),)
+
+
+@given(st.integers(0, 1000), st.integers(0, 20), st.integers(1, 4))
+def test_the_moves_of_any_schedule_make_it_again(seed: int, number: int, patience: int) -> None:
+    def steps(order: Order) -> list[object]:
+        """Tasks that wake each other at random: by what has run, so that another order is another story."""
+        order.is_open = True
+        story = Random(seed)
+        asleep = set("abcdef")
+        for _ in range(60):
+            for task in sorted(asleep):
+                if story.random() < 0.4 or len(asleep) == 6:
+                    asleep.remove(task)
+                    order.wake(task, None)
+            asleep.add(order.next())
+        return list(order.steps)
+
+    first = Order(strategy_for(number, seed, dict.fromkeys("abcdef", 8)), patience)
+    assert steps(first) == steps(Order(Planned(first.moves), patience))
+
+
+def test_priorities_change_as_often_as_told() -> None:
+    strategy = Priorities(Random(1), 2, {"a": 5, "b": 5})
+    ranks = [strategy.rank(task, turn) or 0 for turn in range(1, 6) for task in "ab"]
+    assert len([rank for rank in ranks if rank < -RANKS]) == 2
+    assert len([rank for rank in ranks if rank]) in (2, 3, 4)  # the first rank of a task may be a change already
+
+
+@pytest.mark.parametrize("turns", [{}, {"a": 3}])
+def test_priorities_do_with_what_they_know(turns: dict[str, int]) -> None:
+    assert Priorities(Random(1), 3, turns).rank("new", 1) is not None
+
+
+def test_shuffled_ranks_every_turn() -> None:
+    strategy = Shuffled(Random(1))
+    assert len({strategy.rank("a", turn) for turn in range(100)}) > 90

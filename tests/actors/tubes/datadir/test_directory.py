@@ -1,0 +1,453 @@
+"""A data directory: made ready once, refused when anything of it is not as it was, and for one server at a time."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from actors.testing import CutState, FailingFiles, PowerCut, PowerCutFailed
+from actors.tubes import (
+    DirectoryDamaged,
+    DirectoryFailed,
+    DirectoryOfBeanstalkd,
+    DirectoryRefused,
+    DirectoryTaken,
+    TopologyDamaged,
+    TopologyDiffers,
+    TopologyMissing,
+    TubesError,
+)
+from actors.tubes._datadir._directory import DataDirectory, claim_slot, look, open_directory
+from actors.tubes._datadir._topology import Topology, new_topology
+from actors.tubes._datadir._topology_file import encode_topology
+from lifecycle import FileLayer, LocalFiles
+from tools.conformance import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+FILES = LocalFiles()
+DATA = Path("/data")
+
+
+@pytest.fixture
+def full(tmp_path: Path) -> Path:
+    """A data directory with two slots, and a log in one of them."""
+    path = tmp_path / "full"
+    path.mkdir()
+    open_directory(FILES, path, 2).close()
+    (path / "slots" / "1" / "log.1").write_bytes(b"jobs")
+    return path
+
+
+def everything(path: Path) -> dict[str, object]:
+    """All that is in a directory, byte for byte."""
+    found: dict[str, object] = {}
+    for place in path.rglob("*"):
+        status = place.lstat()
+        found[str(place.relative_to(path))] = status.st_mode, status.st_mtime_ns, place.is_file() and place.read_bytes()
+    return found
+
+
+def refused(path: Path, error: type[TubesError], wanted: int | Topology | None = None) -> Any:
+    before = everything(path)
+    with pytest.raises(error) as caught:
+        open_directory(FILES, path, wanted)
+    assert everything(path) == before
+    return caught.value
+
+
+# ---------------------------------------------------------------- taking one into use
+
+
+@pytest.mark.row("tubes:C7")
+def test_an_empty_directory_takes_the_topology_that_is_given_and_keeps_it(tmp_path: Path) -> None:
+    (tmp_path / "lost+found").mkdir()
+    wanted = new_topology(2, partitions=8, map=[0, 0, 0, 1, 1, 1, 0, 0])
+    with open_directory(FILES, tmp_path, wanted) as first:
+        assert first.topology == wanted
+        assert first.slot(1) == tmp_path / "slots" / "1"
+        assert first.ids.end == 1
+    before = (tmp_path / "topology.json").stat()
+    for again in (None, 2, wanted, new_topology(2, partitions=8, map=wanted.map)):
+        with open_directory(FILES, tmp_path, again) as second:
+            assert second.topology == wanted
+    after = (tmp_path / "topology.json").stat()
+    assert (after.st_mtime_ns, after.st_ino) == (before.st_mtime_ns, before.st_ino)  # it was never written again
+
+
+@pytest.mark.row("tubes:C7")
+def test_two_directories_are_two_clusters(tmp_path: Path) -> None:
+    found = set()
+    for name in ("one", "other"):
+        (tmp_path / name).mkdir()
+        with open_directory(FILES, tmp_path / name) as directory:
+            found.add(directory.topology.cluster)
+            assert directory.topology.slots == 1
+    assert len(found) == 2
+
+
+def test_a_directory_can_be_named_by_a_link(full: Path, tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to(full)
+    with open_directory(FILES, tmp_path / "link", 2) as directory:
+        assert directory.path == full
+
+
+# ---------------------------------------------------------------- refusals
+
+
+@pytest.mark.row("tubes:C5")
+@pytest.mark.row("tubes:C6")
+@pytest.mark.row("tubes:A8")
+def test_stored_jobs_are_not_served_by_another_topology(full: Path) -> None:
+    file = full / "topology.json"
+    places = [partition % 2 for partition in range(4096)]
+    places[9] = 0
+    for wanted, what, found, other in (
+        (3, "slots", 2, 3),
+        (new_topology(4), "slots", 2, 4),
+        (new_topology(2, partitions=1024), "partitions", 4096, 1024),
+        (new_topology(2, map=places), "for partition 9 the slot", 1, 0),
+    ):
+        error = refused(full, TopologyDiffers, wanted)
+        assert (error.file, error.what, error.found, error.wanted) == (file, what, found, other)
+        assert str(error).startswith(f"{str(file)!r} has {what} {found} (expected {other})")
+
+
+def without_topology(path: Path) -> None:
+    (path / "topology.json").unlink()
+
+
+def cut_topology(path: Path) -> None:
+    os.truncate(path / "topology.json", 4000)
+
+
+def flipped_bit(path: Path) -> None:
+    data = bytearray((path / "topology.json").read_bytes())
+    data[200] ^= 1
+    (path / "topology.json").write_bytes(data)
+
+
+def other_count(path: Path) -> None:
+    text = (path / "topology.json").read_text()
+    (path / "topology.json").write_text(text.replace('"partitions": 4096', '"partitions": 1024'))
+
+
+def other_hash(path: Path) -> None:
+    text = (path / "topology.json").read_text()
+    (path / "topology.json").write_text(text.replace("xxh3_64", "xxh64"))
+
+
+def new_over_old(path: Path) -> None:
+    """The topology of a new server, with all that is right about it."""
+    (path / "topology.json").write_bytes(encode_topology(new_topology(2)))
+
+
+def edited_map(path: Path) -> None:
+    """Somebody has moved a partition, and knows how to make a fingerprint."""
+    text = (path / "topology.json").read_text()
+    cluster = text.partition('"cluster": "')[2][:32]
+    (path / "topology.json").write_bytes(encode_topology(Topology(cluster, 2, (1, *new_topology(2).map[1:]))))
+
+
+def swapped_slots(path: Path) -> None:
+    slots = path / "slots"
+    (slots / "0").rename(slots / "x")
+    (slots / "1").rename(slots / "0")
+    (slots / "x").rename(slots / "1")
+
+
+def slot_from_elsewhere(path: Path) -> None:
+    other = path.parent / "staging"
+    other.mkdir()
+    open_directory(FILES, other, 2).close()
+    shutil.rmtree(path / "slots" / "1")
+    shutil.copytree(other / "slots" / "1", path / "slots" / "1")
+
+
+def ids_from_elsewhere(path: Path) -> None:
+    other = path.parent / "staging"
+    other.mkdir()
+    open_directory(FILES, other, 2).close()
+    shutil.copy(other / "ids", path / "ids")
+
+
+def without_slot(path: Path) -> None:
+    shutil.rmtree(path / "slots" / "0")
+
+
+def without_slots(path: Path) -> None:
+    shutil.rmtree(path / "slots")
+
+
+def without_label(path: Path) -> None:
+    (path / "slots" / "0" / "label").unlink()
+
+
+def slot_too_many(path: Path) -> None:
+    shutil.copytree(path / "slots" / "1", path / "slots" / "2")
+
+
+def slot_with_another_name(path: Path) -> None:
+    shutil.copytree(path / "slots" / "1", path / "slots" / "01")
+
+
+def without_ids(path: Path) -> None:
+    (path / "ids").unlink()
+
+
+def damaged_ids(path: Path) -> None:
+    (path / "ids").write_bytes(b"")
+
+
+def file_for_slot(path: Path) -> None:
+    shutil.rmtree(path / "slots" / "0")
+    (path / "slots" / "0").write_bytes(b"")
+
+
+def file_for_slots(path: Path) -> None:
+    shutil.rmtree(path / "slots")
+    (path / "slots").write_bytes(b"")
+
+
+def directory_for_ids(path: Path) -> None:
+    (path / "ids").unlink()
+    (path / "ids").mkdir()
+
+
+def directory_for_topology(path: Path) -> None:
+    (path / "topology.json").unlink()
+    (path / "topology.json").mkdir()
+
+
+@pytest.mark.row("tubes:C6")
+@pytest.mark.row("tubes:A8")
+@pytest.mark.row("tubes:T7")
+@pytest.mark.parametrize(
+    ("harm", "error", "place"),
+    [
+        (without_topology, TopologyMissing, "topology.json"),
+        (cut_topology, TopologyDamaged, "topology.json"),
+        (flipped_bit, TopologyDamaged, "topology.json"),
+        (other_count, TopologyDamaged, "topology.json"),
+        (other_hash, TopologyDiffers, "topology.json"),
+        (new_over_old, TopologyDiffers, "slots/0/label"),
+        (edited_map, TopologyDiffers, "slots/0/label"),
+        (swapped_slots, TopologyDiffers, "slots/0/label"),
+        (slot_from_elsewhere, TopologyDiffers, "slots/1/label"),
+        (ids_from_elsewhere, TopologyDiffers, "ids"),
+        (without_slot, DirectoryDamaged, "slots/0"),
+        (without_slots, DirectoryDamaged, "slots"),
+        (without_label, DirectoryDamaged, "slots/0/label"),
+        (slot_too_many, DirectoryDamaged, "slots/2"),
+        (slot_with_another_name, DirectoryDamaged, "slots/01"),
+        (without_ids, DirectoryDamaged, "ids"),
+        (damaged_ids, DirectoryDamaged, "ids"),
+        (file_for_slot, DirectoryDamaged, "slots/0"),
+        (file_for_slots, DirectoryDamaged, "slots"),
+        (directory_for_ids, DirectoryDamaged, "ids"),
+        (directory_for_topology, DirectoryDamaged, "topology.json"),
+    ],
+)
+def test_a_directory_that_is_not_as_it_was_is_refused_and_stays_as_it_is(
+    full: Path, harm: Callable[[Path], None], error: type[TubesError], place: str
+) -> None:
+    copy = full.parent / "copy"
+    shutil.copytree(full, copy)
+    harm(full)
+    found = refused(full, error, 2)
+    assert found.file == full / place
+    assert repr(str(full / place)) in str(found)
+    # The files put back, all is there again.
+    shutil.rmtree(full)
+    copy.rename(full)
+    with open_directory(FILES, full, 2) as directory:
+        assert (directory.slot(1) / "log.1").read_bytes() == b"jobs"
+
+
+def test_the_directory_of_a_real_beanstalkd_is_not_taken_for_an_empty_one(tmp_path: Path, full: Path) -> None:
+    old = tmp_path / "old"
+    old.mkdir()
+    for path in (old, full):
+        (path / "binlog.12").write_bytes(b"\7\0\0\0")
+        error = refused(path, DirectoryOfBeanstalkd)
+        assert error.file == path / "binlog.12"
+        assert f"`tenure tubes import {path} -b NEW`" in str(error)
+
+
+def test_what_is_no_data_directory_is_refused(tmp_path: Path) -> None:
+    assert "make it first" in refused(tmp_path / "new", DirectoryRefused).problem
+    (tmp_path / "file").write_bytes(b"")
+    assert refused(tmp_path / "file", DirectoryRefused).problem == "it is no directory"
+    assert "it has 'file' in it" in refused(tmp_path, DirectoryRefused).problem
+
+
+def test_what_cannot_be_read_is_said_with_the_cause(tmp_path: Path) -> None:
+    with pytest.raises(DirectoryFailed) as caught:
+        open_directory(FailingFiles(at=1, only={"names"}), tmp_path)
+    assert isinstance(caught.value.__cause__, OSError)
+    assert str(tmp_path) in str(caught.value)
+
+
+# ---------------------------------------------------------------- one server, one owner
+
+HOLDER = """
+import sys, time
+from pathlib import Path
+from actors.tubes._datadir._directory import claim_slot, open_directory
+from lifecycle import LocalFiles
+path = Path(sys.argv[1])
+held = open_directory(LocalFiles(), path) if sys.argv[2] == "all" else claim_slot(LocalFiles(), path, int(sys.argv[2]))
+print("held", flush=True)
+time.sleep(600)
+"""
+
+
+@pytest.mark.row("tubes:S2")
+@pytest.mark.parametrize("what", ["all", "1"])
+def test_what_another_process_has_is_free_when_it_is_killed(full: Path, what: str) -> None:
+    def take() -> object:
+        return open_directory(FILES, full) if what == "all" else claim_slot(FILES, full, 1)
+
+    with subprocess.Popen([sys.executable, "-c", HOLDER, str(full), what], cwd=ROOT, stdout=subprocess.PIPE) as holder:
+        try:
+            assert holder.stdout is not None
+            assert holder.stdout.readline() == b"held\n"
+            with pytest.raises(DirectoryTaken) as caught:
+                take()
+            assert caught.value.holder == holder.pid
+            assert caught.value.slot == (None if what == "all" else 1)
+            claim_slot(FILES, full, 0).release()  # another slot is free
+        finally:
+            holder.send_signal(signal.SIGKILL)
+    taken: Any = take()
+    taken.close() if what == "all" else taken.release()
+
+
+@pytest.mark.row("tubes:S2")
+def test_a_slot_has_one_owner_in_one_process_too(full: Path) -> None:
+    with open_directory(FILES, full) as directory:
+        with directory.claim(0):
+            with pytest.raises(DirectoryTaken, match="owner slot 0"):
+                directory.claim(0)
+            directory.claim(1).release()
+        directory.claim(0).release()
+        with pytest.raises(DirectoryTaken, match="the data directory"):
+            open_directory(FILES, full)
+    open_directory(FILES, full).close()
+
+
+# ---------------------------------------------------------------- a power cut, a full disk
+
+
+def start(files: FileLayer, wanted: int | Topology = 2) -> bytes:
+    """A server starts, and puts something into its log."""
+    with open_directory(files, DATA, wanted) as directory:
+        fill(files, directory)
+        return directory.topology.fingerprint
+
+
+def start_small(files: FileLayer) -> bytes:
+    """The same with few partitions, which are faster to read, in a cluster of its own."""
+    return start(files, new_topology(2, partitions=8))
+
+
+def keeps_its_cluster(state: CutState, found: object) -> bool:
+    """Before anything was served another cluster may begin, and none after that."""
+    return not state.acknowledged or found in state.acknowledged
+
+
+def fill(files: FileLayer, directory: DataDirectory) -> None:
+    for slot in (0, 1):
+        path = directory.slot(slot) / "log.1"
+        if files.status(path) is None:
+            with files.create(path) as log:
+                log.write(b"jobs", 0)
+                log.sync()
+            files.sync_directory(path.parent)
+
+
+@pytest.mark.row("tubes:C6")
+def test_a_power_cut_at_any_moment_of_the_first_start_leaves_what_can_be_started() -> None:
+    cut = PowerCut(block=4096)
+    cut.acknowledge(start_small(cut.layer()))
+    report = cut.check(start_small, keeps_its_cluster)
+    assert report.exhaustive
+    assert report.states > 100
+
+
+@pytest.mark.row("tubes:C6")
+def test_so_does_a_power_cut_in_the_start_after_a_power_cut() -> None:
+    wanted = new_topology(2, partitions=8)
+    cut = PowerCut(block=4096)
+    start(cut.layer(), wanted)
+    cut.check(lambda files: start(files, wanted), lambda state, found: found == wanted.fingerprint, limit=120, again=4)
+
+
+@pytest.mark.row("tubes:C6")
+def test_what_a_killed_start_has_left_outlives_a_power_cut_once_it_is_used() -> None:
+    class Killed(Exception):
+        pass
+
+    def die(_: object) -> None:
+        raise Killed
+
+    for number in range(1, 100, 2):
+        cut = PowerCut(block=4096)
+        try:
+            start_small(FailingFiles(cut.layer(), number, times=None, action=die))
+        except Killed:
+            cut.kill()
+        else:
+            break
+        cut.acknowledge(start_small(cut.layer()))
+        cut.check(start_small, keeps_its_cluster, limit=10)
+    assert number > 20
+
+
+@pytest.mark.row("tubes:C6")
+@pytest.mark.parametrize("mistake", ["sync", "sync_directory"])
+def test_a_first_start_that_does_not_sync_is_found(mistake: str) -> None:
+    cut = PowerCut()
+    layer = cut.layer()
+
+    class Lazy:
+        def __getattr__(self, name: str) -> Any:
+            return (lambda path: None) if name == mistake else getattr(layer, name)
+
+        def create(self, path: Path, mode: int = 0o666) -> Any:
+            file = layer.create(path, mode)
+            if mistake == "sync":
+                file.sync = lambda data_only=False: None  # type: ignore[method-assign]
+            return file
+
+    cut.acknowledge(start_small(Lazy()))  # type: ignore[arg-type]
+    with pytest.raises(PowerCutFailed):
+        cut.check(start_small, keeps_its_cluster)
+
+
+@pytest.mark.parametrize("when", ["before", "torn", "after"])
+def test_a_first_start_that_fails_anywhere_can_be_repeated(tmp_path: Path, when: Any) -> None:
+    number = 0
+    while True:
+        number += 1
+        path = tmp_path / f"{when}-{number}"
+        path.mkdir()
+        failing = FailingFiles(at=number, when=when)
+        try:
+            open_directory(failing, path, 2).close()
+        except TubesError:
+            pass
+        if len(failing.calls) < number:
+            break
+        with open_directory(FILES, path, 2) as directory:
+            assert directory.topology.slots == 2
+        assert look(FILES, path) is not None
+    assert number > 20

@@ -1,0 +1,240 @@
+"""Job ids are dense, grow over the whole server, and are never given twice: not after a crash, nor a power cut."""
+
+from __future__ import annotations
+
+import errno
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import trio
+
+from actors.testing import FailingFiles, PowerCut, PowerCutFailed
+from actors.tubes._datadir import _ids, _ids_file
+from actors.tubes._datadir._directory import open_directory
+from actors.tubes._datadir._ids import AHEAD, RETRY, Numbers
+from actors.tubes._datadir._ids_file import IdsFile
+from actors.tubes._datadir._topology import new_topology
+from actors.tubes._errors import NumbersExhausted
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from lifecycle import FileLayer
+
+DATA = Path("/data")
+TOPOLOGY = new_topology(1, partitions=1)
+FEW = 10
+BLOCK = 256
+"""Bytes: a page is written into one block, and that can be torn in the middle of what it says."""
+
+
+async def at_once(fn: Callable[..., Any], /, *args: Any) -> Any:
+    await trio.lowlevel.checkpoint()
+    return fn(*args)
+
+
+def ids(files: FileLayer) -> IdsFile:
+    return open_directory(files, DATA, TOPOLOGY).ids
+
+
+@pytest.mark.row("tubes:H1")
+async def test_without_a_directory_ids_are_dense_from_1() -> None:
+    numbers = Numbers()
+    assert numbers.has(10**9)
+    assert await numbers.make(10**9)
+    assert [numbers.job() for _ in range(3)] == [1, 2, 3]
+    assert [numbers.tube() for _ in range(3)] == [1, 2, 3]
+    with trio.move_on_after(0):
+        await numbers.run(at_once)
+    await numbers.close(at_once)
+
+
+@pytest.mark.row("tubes:H1")
+async def test_a_clean_stop_leaves_no_gap(autojump_clock: object) -> None:
+    cut = PowerCut()
+    expected = 1
+    for count in (0, 3, 2600, 0, 1):
+        directory = open_directory(cut.layer(), DATA, TOPOLOGY)
+        numbers = Numbers(directory.ids)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(numbers.run, at_once)
+            for _ in range(count):
+                assert await numbers.make(1)
+                assert numbers.job() == expected
+                expected += 1
+            nursery.cancel_scope.cancel()
+        await numbers.close(at_once)
+        assert not numbers.has(1)
+        directory.close()
+
+
+@pytest.mark.row("tubes:H1")
+async def test_ids_never_repeat_after_a_crash_and_leave_out_at_most_a_thousand(autojump_clock: object) -> None:
+    cut = PowerCut()
+    last = 0
+    for count in (1, 499, 500, 501, 1000, 2345, 1):
+        numbers = Numbers(ids(cut.layer()))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(numbers.run, at_once)
+            assert await numbers.make(1)
+            first = numbers.job()
+            assert last < first <= last + 1 + AHEAD
+            last = first
+            for _ in range(count - 1):
+                assert await numbers.make(1)
+                assert numbers.job() == last + 1
+                last += 1
+            nursery.cancel_scope.cancel()
+        cut.kill()  # every job may have been deleted: nothing but the mark knows of them
+
+
+async def give(cut: PowerCut, numbers: Numbers, count: int) -> None:
+    for _ in range(count):
+        await numbers.make(1)
+        cut.acknowledge(numbers.job())
+
+
+def next_id(files: FileLayer) -> int:
+    """What a server that starts now would give first."""
+    with open_directory(files, DATA, TOPOLOGY) as directory:
+        return directory.ids.end
+
+
+def is_new(state: Any, found: int) -> bool:
+    last = max(state.acknowledged, default=0)
+    return last < found <= last + 1 + _ids.AHEAD
+
+
+@pytest.fixture
+def few(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Ten ids are reserved at a time, so that there are fewer moments to look at."""
+    monkeypatch.setattr(_ids, "AHEAD", FEW)
+
+
+async def live(cut: PowerCut) -> None:
+    """Two servers, one after the other."""
+    for count in (17, 9):
+        directory = open_directory(cut.layer(), DATA, TOPOLOGY)
+        numbers = Numbers(directory.ids)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(numbers.run, at_once)
+            await give(cut, numbers, count)
+            nursery.cancel_scope.cancel()
+        await numbers.close(at_once)
+        directory.close()
+
+
+@pytest.mark.row("tubes:H1")
+async def test_ids_never_repeat_after_a_power_cut_at_any_moment(few: None) -> None:
+    cut = PowerCut(block=BLOCK)
+    await live(cut)
+    assert cut.check(next_id, is_new).states > 500
+
+
+@pytest.mark.parametrize("mistake", ["no sync", "one page", "early"])
+async def test_a_mark_that_is_not_durable_in_time_is_found(
+    monkeypatch: pytest.MonkeyPatch, few: None, mistake: str
+) -> None:
+    cut = PowerCut(block=BLOCK)
+    if mistake == "early":
+
+        async def later(fn: Callable[..., Any], /, *args: Any) -> Any:
+            waiting.append((fn, args))
+
+        waiting: list[Any] = []
+        numbers = Numbers(ids(cut.layer()))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(numbers.run, later)
+            await give(cut, numbers, 3)
+            nursery.cancel_scope.cancel()
+    else:
+        if mistake == "one page":
+            write = _ids_file._pages
+            monkeypatch.setattr(_ids_file, "_pages", lambda end, label: write(end, label)[: _ids_file.PAGE])
+        else:
+
+            def careless(self: Any, end: int) -> None:
+                self._file.write(_ids_file._pages(end, self._label), 0)
+                self.end = end
+
+            monkeypatch.setattr(IdsFile, "_write", careless)
+        await live(cut)
+    with pytest.raises(PowerCutFailed):
+        cut.check(next_id, is_new)
+
+
+async def test_an_owner_can_wait_for_more_than_are_reserved(autojump_clock: object) -> None:
+    numbers = Numbers(ids(PowerCut().layer()))
+    assert not numbers.has(1)
+    with pytest.raises(NumbersExhausted):
+        numbers.job()
+    given: list[int] = []
+
+    async def owner(count: int) -> None:
+        while not numbers.has(count):
+            assert await numbers.make(count)
+        given.extend(numbers.job() for _ in range(count))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(numbers.run, at_once)
+        async with trio.open_nursery() as owners:
+            for count in (700, 700, 5000, 1, 700, 3000):
+                owners.start_soon(owner, count)
+        nursery.cancel_scope.cancel()
+    assert given == list(range(1, 10102))
+
+
+async def test_ids_are_refused_while_the_disk_takes_none_and_go_on_after_that(
+    autojump_clock: object, caplog: pytest.LogCaptureFixture
+) -> None:
+    layer = PowerCut().layer()
+    ids(layer).release()
+    failing = FailingFiles(layer, 1, times=6, only={"write"}, errno=errno.ENOSPC)
+    numbers = Numbers(IdsFile(failing, DATA / "ids", TOPOLOGY))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(numbers.run, at_once)
+        assert not await numbers.make(1)
+        with pytest.raises(NumbersExhausted):
+            numbers.job()
+        assert not await numbers.make(1)
+        await trio.sleep(4 * RETRY)
+        assert await numbers.make(1)
+        assert numbers.job() == 1
+        nursery.cancel_scope.cancel()
+    assert len([record for record in caplog.records if "no more job ids" in record.message]) == 1
+
+
+@pytest.mark.parametrize("when", ["before", "torn", "after"])
+@pytest.mark.parametrize("operation", ["write", "sync"])
+async def test_after_a_failure_the_mark_is_kept_in_another_file(operation: Any, when: Any) -> None:
+    """What an `fsync` that has failed once says later proves nothing."""
+    cut = PowerCut(block=4096)
+    open_directory(cut.layer(), DATA, TOPOLOGY).close()
+    before = cut.layer().status(DATA / "ids")
+    failing = FailingFiles(cut.layer(), 1, only={operation}, when=when, errno=errno.EIO)
+    mark = IdsFile(failing, DATA / "ids", TOPOLOGY)
+    for last, end in ((0, 1001), (700, 1701), (1000, 2001)):
+        if last:
+            cut.acknowledge(last)
+        mark.reserve(end)
+    after = cut.layer().status(DATA / "ids")
+    assert before is not None
+    assert after is not None
+    assert after.identity != before.identity
+    mark.release()
+    cut.check(next_id, is_new, limit=500)
+
+
+def test_a_reservation_that_comes_after_the_last_word_is_not_written() -> None:
+    """The thread of a lane goes on when nobody waits for it any more."""
+    layer = PowerCut().layer()
+    with open_directory(layer, DATA, TOPOLOGY) as directory:
+        mark = directory.ids
+        mark.reserve(1001)
+        mark.settle(4)
+        mark.reserve(1004)
+        assert mark.end == 4
+    mark.reserve(9001)
+    mark.settle(2)
+    assert next_id(layer) == 4

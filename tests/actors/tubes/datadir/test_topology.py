@@ -1,0 +1,157 @@
+"""Which slot has a name: the same everywhere and always, for any name, and without keeping anything."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tracemalloc
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from actors.tubes._datadir import _topology
+from actors.tubes._datadir._topology import Topology, check_hash, difference, new_topology
+from actors.tubes._errors import HashBroken, TopologyRefused
+from tools.conformance import ROOT
+
+from ._vectors import VECTORS, names
+
+PROGRAM = """
+import sys
+from actors.tubes._datadir._topology import new_topology
+from tests.actors.tubes.datadir._vectors import VECTORS, names
+topology = new_topology(4)
+assert all(topology.partition_of(name) == partition for name, _, partition in VECTORS)
+sys.stdout.write("".join(str(topology.slot_of(name)) for name in names(100_000)))
+"""
+
+
+@pytest.mark.row("tubes:C1")
+@pytest.mark.row("tubes:A1")
+@pytest.mark.parametrize(("name", "digest", "partition"), VECTORS)
+def test_a_name_is_in_the_partition_that_its_hash_gives(name: bytes, digest: int, partition: int) -> None:
+    assert digest % 4096 == partition
+    for slots in (1, 3, 4, 4096):
+        topology = new_topology(slots)
+        assert topology.partition_of(name) == partition
+        assert topology.slot_of(name) == topology.map[partition] == partition % slots
+
+
+@pytest.mark.row("tubes:C1")
+def test_the_map_decides_and_nothing_else() -> None:
+    places = [0] * 4096
+    places[686] = 2
+    places[0] = 1
+    topology = new_topology(3, map=places)
+    assert [topology.slot_of(name) for name in (b"emails", b"Emails", b"default")] == [2, 0, 0]
+
+
+@pytest.mark.row("tubes:G")
+@pytest.mark.row("tubes:C2")
+@pytest.mark.row("tubes:A1")
+def test_processes_of_any_locale_agree_on_every_name() -> None:
+    found: set[str] = set()
+    for seed, locale, options in (("0", "C", []), ("1", "C.UTF-8", ["-O"]), ("random", "tr_TR.UTF-8", [])):
+        run = subprocess.run(
+            [sys.executable, *options, "-c", PROGRAM],
+            env={**os.environ, "PYTHONHASHSEED": seed, "LC_ALL": locale},
+            cwd=ROOT, capture_output=True, text=True, timeout=60, check=True,
+        )  # fmt: skip
+        found.add(run.stdout)
+    topology = new_topology(4)
+    assert found == {"".join(str(topology.slot_of(name)) for name in names(100_000))}
+    assert set(found.pop()) == set("0123")
+
+
+@pytest.mark.row("tubes:G")
+@pytest.mark.row("tubes:N1")
+def test_names_that_were_looked_up_leave_nothing_behind() -> None:
+    topology = new_topology(4)
+    several = names(20_000)
+    tracemalloc.start()
+    try:
+        before = tracemalloc.get_traced_memory()[0]
+        for name in several:
+            topology.slot_of(name)
+        assert tracemalloc.get_traced_memory()[0] - before < 10_000
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.row("tubes:H17")
+@pytest.mark.parametrize("slots", [2, 3, 4])
+@pytest.mark.parametrize("form", [b"tube-%d", b"%d", b"app.user.%06d"])
+def test_many_tubes_are_spread_evenly(slots: int, form: bytes) -> None:
+    topology = new_topology(slots)
+    tubes = [0] * slots
+    for number in range(1000):
+        tubes[topology.slot_of(form % number)] += 1
+    assert max(tubes) < 1.1 * 1000 / slots
+
+
+def test_every_slot_has_as_many_partitions_as_any_other() -> None:
+    for slots in (1, 2, 3, 7, 100, 4096):
+        places = new_topology(slots).map
+        sizes = {places.count(slot) for slot in range(slots)}
+        assert max(sizes) - min(sizes) <= 1
+
+
+@pytest.mark.row("tubes:C5")
+def test_topologies_are_equal_when_their_fingerprints_are() -> None:
+    one = new_topology(4)
+    places = list(one.map)
+    places[17], places[18] = places[18], places[17]
+    others = [
+        new_topology(4),  # of another cluster
+        Topology(one.cluster, 4, tuple(places)),
+        Topology(one.cluster, 4, one.map[:4000]),
+        Topology(one.cluster, 3, new_topology(3).map),
+    ]
+    assert Topology(one.cluster, 4, one.map) == one
+    assert Topology(one.cluster, 4, one.map).fingerprint == one.fingerprint
+    assert len({one.fingerprint, *(other.fingerprint for other in others)}) == 5
+    assert all(other != one for other in others)
+    assert difference(one, others[0]) is None
+    assert difference(one, others[1]) == ("for partition 17 the slot", 1, 2)
+    assert difference(one, others[2]) == ("partitions", 4096, 4000)
+    assert difference(one, others[3]) == ("slots", 4, 3)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "problem"),
+    [
+        ({"slots": 0}, "it has 0 slots for 4096 partitions, and must have 1 to 4096"),
+        ({"slots": 4097}, "it has 4097 slots for 4096 partitions, and must have 1 to 4096"),
+        ({"partitions": 0}, "it has 0 partitions, and must have 1 to 65536"),
+        ({"partitions": 65537}, "it has 65537 partitions, and must have 1 to 65536"),
+        ({"map": [0] * 3}, "its map has 3 entries for 4096 partitions"),
+        ({"map": [], "partitions": 0}, "its map has 0 entries, and must have 1 to 65536"),
+        ({"map": [0, -1], "partitions": 2}, "its map has the negative slot -1 for partition 1"),
+        ({"map": [0, 1], "partitions": 2}, "its map has slot 1 for partition 1, and the slots are 0 to 0"),
+        ({"map": [0, 0], "partitions": 2, "slots": 2}, "its map has no partition for slot 1"),
+    ],
+)
+def test_what_can_be_no_topology_is_refused(arguments: dict[str, Any], problem: str) -> None:
+    with pytest.raises(TopologyRefused) as caught:
+        new_topology(**arguments)
+    assert caught.value.problem == problem
+
+
+@given(st.binary(min_size=1, max_size=200), st.integers(1, 9))
+def test_any_bytes_have_one_slot(name: bytes, slots: int) -> None:
+    topology = new_topology(slots, partitions=64)
+    assert topology.slot_of(name) == topology.partition_of(name) % slots < slots
+
+
+@pytest.mark.row("tubes:T1")
+def test_another_hash_function_is_noticed_before_anything_is_placed(monkeypatch: pytest.MonkeyPatch) -> None:
+    import xxhash
+
+    check_hash()
+    monkeypatch.setattr(_topology, "xxh3_64_intdigest", xxhash.xxh64_intdigest)
+    with pytest.raises(HashBroken) as caught:
+        new_topology()
+    assert str(caught.value).startswith("the hash of b'default' is cb14bd8a5c561c96 and must be 6c5b964d9473ac1a")

@@ -1,0 +1,177 @@
+"""The file of a topology: what the first version has written is read, and nothing is read that is not whole."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from actors.tubes import DirectoryDamaged, TopologyDamaged, TopologyDiffers, TopologyTooNew, TubesError
+from actors.tubes._datadir._file_header import check_label, label_of
+from actors.tubes._datadir._ids_file import IdsFile, create_ids, read_ids
+from actors.tubes._datadir._topology import Topology, new_topology
+from actors.tubes._datadir._topology_file import LARGEST, decode_topology, encode_topology
+from lifecycle import LocalFiles
+from tools.conformance import ROOT
+
+FORMATS = ROOT / "tests" / "formats" / "tubes-topology-1"
+FILE = Path("/data/topology.json")
+TOPOLOGY = Topology("0123456789abcdef" * 2, 3, (0, 1, 2, 0, 1, 2, 0, 1))
+TEXT = encode_topology(TOPOLOGY)
+
+
+def test_the_files_of_the_first_format_are_read_and_written(tmp_path: Path) -> None:
+    assert (FORMATS / "topology.json").read_bytes() == TEXT
+    assert decode_topology(FILE, TEXT) == TOPOLOGY
+    label = (FORMATS / "label").read_bytes()
+    assert label_of(TOPOLOGY, 2) == label
+    check_label(FILE, label, TOPOLOGY, 2)
+    assert read_ids(LocalFiles(), FORMATS / "ids", TOPOLOGY) == 1001
+    create_ids(LocalFiles(), tmp_path / "ids", TOPOLOGY, 1001)
+    assert (tmp_path / "ids").read_bytes() == (FORMATS / "ids").read_bytes()
+
+
+def changed(**values: Any) -> bytes:
+    """The file with other values, as somebody would write them who does not care for the fingerprint."""
+    return json.dumps({key: value for key, value in {**json.loads(TEXT), **values}.items() if value != "gone"}).encode()
+
+
+MISTAKES: dict[str, tuple[bytes, str]] = {
+    "empty": (b"", "it is empty"),
+    "blank": (b" \n", "it is empty"),
+    "cut": (TEXT[:-3], "it is no whole JSON: Expecting ',' delimiter at offset 251"),
+    "long": (b" " * LARGEST + b"{}", f"it has {LARGEST + 2} bytes, and no topology has more than {LARGEST}"),
+    "trailing data": (TEXT[:-1] + b"{}", "it goes on after its end, with '{}'"),
+    "a sign that is none": (TEXT.replace(b"xxh3", b"xxh\xb3"), "it has the byte 0xb3 at offset 31"),
+    "a list": (b"[1]", "it is [1] and must be an object"),
+    "lists without an end": (b"[" * 100_000, "it is no JSON that could be a topology"),
+    "a key twice": (TEXT.replace(b'"seed": 0', b'"seed": 0, "seed": 0'), "it has the key 'seed' twice"),
+    "an unknown key": (changed(owner=1), "it has the unknown key 'owner'"),
+    "no map": (changed(map="gone"), "it has no 'map'"),
+    "NaN": (changed(slots=float("nan")), "it has NaN, which is no number"),
+    "infinity": (changed(map=[0, float("inf")]), "it has Infinity, which is no number"),
+    "a fraction": (changed(slots=3.0), "its 'slots' is 3.0 and must be a whole number"),
+    "a truth": (changed(seed=False), "its 'seed' is False and must be a whole number"),
+    "no format": (changed(format=0), "its format is 0, which there has never been"),
+    "no cluster": (changed(cluster="main"), "its 'cluster' is 'main' and must be 32 hexadecimal digits"),
+    "a map that is none": (changed(map="0123"), "its 'map' is '0123' and must be a list"),
+    "a slot that is no number": (
+        changed(map=[0, 1, "2", 0, 1, 2, 0, 1]),
+        "its map has '2' for partition 2, which is no whole number",
+    ),
+    "a short map": (changed(map=[0, 1, 2]), "its map has 3 entries for 8 partitions"),
+    "no partitions": (changed(map=[], partitions=0), "its map has 0 entries, and must have 1 to 65536"),
+    "a negative slot": (changed(map=[0, 1, 2, -1, 1, 2, 0, 1]), "its map has the negative slot -1 for partition 3"),
+    "a slot too many": (
+        changed(map=[0, 1, 2, 0, 1, 2, 0, 3]),
+        "its map has slot 3 for partition 7, and the slots are 0 to 2",
+    ),
+    "an idle slot": (changed(map=[0, 1] * 4), "its map has no partition for slot 2"),
+    "a changed map": (
+        changed(map=[0, 1, 2, 0, 1, 2, 1, 0]),
+        f"its fingerprint is '{TOPOLOGY.fingerprint.hex()}', and that of its content is "
+        + Topology(TOPOLOGY.cluster, 3, (0, 1, 2, 0, 1, 2, 1, 0)).fingerprint.hex(),
+    ),
+}
+
+
+@pytest.mark.row("tubes:T1")
+@pytest.mark.parametrize("name", MISTAKES)
+def test_each_mistake_has_its_own_message_with_the_file(name: str) -> None:
+    data, problem = MISTAKES[name]
+    with pytest.raises(TopologyDamaged) as caught:
+        decode_topology(FILE, data)
+    assert caught.value.problem == problem
+    assert str(caught.value).startswith("'/data/topology.json' is damaged, it")
+    assert len({problem for _, problem in MISTAKES.values()}) >= len(MISTAKES) - 1  # empty and blank are one
+
+
+@pytest.mark.row("tubes:T1")
+@pytest.mark.row("tubes:C5")
+@pytest.mark.parametrize(("key", "found", "wanted"), [("hash", "xxh64", "xxh3_64"), ("seed", 1, 0)])
+def test_another_hash_function_is_refused_with_both(key: str, found: object, wanted: object) -> None:
+    with pytest.raises(TopologyDiffers) as caught:
+        decode_topology(FILE, changed(**{key: found}))
+    error = caught.value
+    assert (error.file, error.what, error.found, error.wanted) == (FILE, key, found, wanted)
+    assert str(error).startswith(f"'/data/topology.json' has {key} {found} (expected {wanted})")
+
+
+@pytest.mark.row("tubes:C5")
+def test_a_later_format_is_refused_with_both_numbers() -> None:
+    with pytest.raises(TopologyTooNew) as caught:
+        decode_topology(FILE, changed(format=2, regions=["eu"]))
+    assert (caught.value.found, caught.value.supported) == (2, 1)
+
+
+@pytest.mark.row("tubes:C6")
+def test_no_changed_bit_goes_unnoticed() -> None:
+    for place in range(len(TEXT)):
+        for bit in range(8):
+            data = bytearray(TEXT)
+            data[place] ^= 1 << bit
+            with pytest.raises(TubesError):
+                decode_topology(FILE, bytes(data))
+
+
+@pytest.mark.row("tubes:C6")
+def test_no_shorter_file_is_taken_for_a_whole_one() -> None:
+    for size in range(len(TEXT) - 1):  # the last byte is the end of the line
+        with pytest.raises(TopologyDamaged):
+            decode_topology(FILE, TEXT[:size])
+
+
+@given(st.binary(max_size=300) | st.recursive(st.none() | st.integers() | st.text(), st.lists).map(str).map(str.encode))
+def test_any_bytes_are_refused_as_damaged(data: bytes) -> None:
+    with pytest.raises(TopologyDamaged):
+        decode_topology(FILE, data)
+
+
+@given(st.lists(st.integers(0, 5), min_size=1, max_size=50))
+def test_what_is_written_is_read(places: list[int]) -> None:
+    numbers = {slot: number for number, slot in enumerate(sorted(set(places)))}
+    topology = new_topology(len(numbers), partitions=len(places), map=[numbers[slot] for slot in places])
+    assert decode_topology(FILE, encode_topology(topology)) == topology
+
+
+def test_the_largest_topology_fits() -> None:
+    topology = new_topology(65536, partitions=65536)
+    assert decode_topology(FILE, encode_topology(topology)) == topology
+
+
+def test_a_label_says_whose_a_file_is() -> None:
+    other = Topology("f" * 32, 3, TOPOLOGY.map)
+    edited = Topology(TOPOLOGY.cluster, 3, (0, 0, *TOPOLOGY.map[2:]))
+    for topology, slot, what, found, wanted in (
+        (other, 1, "cluster", TOPOLOGY.cluster, other.cluster),
+        (edited, 1, "fingerprint", TOPOLOGY.fingerprint.hex(), edited.fingerprint.hex()),
+        (TOPOLOGY, 2, "slot", 1, 2),
+    ):
+        with pytest.raises(TopologyDiffers) as caught:
+            check_label(FILE, label_of(TOPOLOGY, 1), topology, slot)
+        assert (caught.value.what, caught.value.found, caught.value.wanted) == (what, found, wanted)
+    for label in (b"", b"cluster", label_of(TOPOLOGY), label_of(TOPOLOGY, 1)[:-1]):
+        with pytest.raises(DirectoryDamaged):
+            check_label(FILE, label, TOPOLOGY, 1)
+
+
+@pytest.mark.parametrize("page", [0, 1])
+def test_one_good_page_of_ids_is_enough(tmp_path: Path, page: int) -> None:
+    files, path = LocalFiles(), tmp_path / "ids"
+    create_ids(files, path, TOPOLOGY, 7)
+    data = bytearray(path.read_bytes())
+    data[page * 4096 + 9] ^= 1
+    path.write_bytes(data)
+    ids = IdsFile(files, path, TOPOLOGY)
+    assert ids.end == 7
+    data[(1 - page) * 4096 + 9] ^= 1
+    path.write_bytes(data)
+    with pytest.raises(DirectoryDamaged, match="checksum"):
+        read_ids(files, path, TOPOLOGY)
+    ids.reserve(1007)
+    ids.release()
+    assert read_ids(files, path, TOPOLOGY) == 1007

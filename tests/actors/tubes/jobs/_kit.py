@@ -1,0 +1,126 @@
+"""A store for one test: numbers from 1, a journal that keeps what it is told, and commands as clients send them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import attrs
+
+from actors.tubes._jobs._executor import Desk
+from actors.tubes._jobs._saved_job import SavedJob, in_order, save
+from actors.tubes._jobs._store import TubeStore
+from actors.tubes._jobs._tube import Guest
+from tests.actors.tubes._invariants import check
+from transport.beanstalk import CommandParser
+
+if TYPE_CHECKING:
+    from actors.tubes._jobs._job import Job
+
+
+class Numbers:
+    """The numbers of jobs and tubes, each from 1 without a gap."""
+
+    def __init__(self) -> None:
+        self.jobs = 0
+        self.tubes = 0
+
+    def job(self) -> int:
+        self.jobs += 1
+        return self.jobs
+
+    def tube(self) -> int:
+        self.tubes += 1
+        return self.tubes
+
+    def has(self, number: int) -> bool:
+        return True
+
+
+@attrs.define(eq=False)
+class Shelf:
+    """A journal that keeps each job as it was noted last."""
+
+    is_full: bool = False
+    jobs: dict[int, SavedJob] = attrs.Factory(dict)
+
+    def admits(self, size: int) -> bool:
+        return not self.is_full
+
+    def put(self, job: Job) -> None:
+        assert not self.is_full
+        assert job.id not in self.jobs
+        self.jobs[job.id] = save(job)
+
+    def change(self, job: Job) -> None:
+        assert not self.is_full
+        assert job.id in self.jobs
+        self.jobs[job.id] = save(job)
+
+    def delete(self, job: Job) -> None:
+        del self.jobs[job.id]
+
+
+class Room:
+    """A store with `default`, its desk, and guests who talk to it as clients do. It is checked after every step."""
+
+    def __init__(self, shelf: Shelf | None = None) -> None:
+        self.numbers = Numbers()
+        self.shelf = shelf
+        self.guests: dict[str, Guest] = {}
+        self.open(0.0)
+
+    def open(self, now: float) -> None:
+        """A new store, with what the journal has."""
+        self.store = TubeStore(self.numbers, self.shelf, now=now)
+        self.store.make(b"default").is_permanent = True
+        self.desk = Desk(self.store)
+        self.guests.clear()
+        if self.shelf is not None:
+            self.store.restore(in_order(self.shelf.jobs.values()))
+        self.check()
+
+    def check(self) -> None:
+        check(self.store, self.guests.values())
+
+    def arrive(self, *names: str) -> None:
+        for name in names:
+            guest = self.guests[name] = Guest(name)
+            self.store.use(guest, b"default")
+            self.store.watch(guest, b"default")
+        self.check()
+
+    def leave(self, name: str) -> None:
+        self.store.leave(self.guests.pop(name))
+        self.check()
+
+    def say(self, name: str, line: bytes, body: bytes | None = None) -> bytes | None:
+        """One command; its reply, or None if the guest waits now."""
+        data = line + b"\r\n" if body is None else b"%b %d\r\n%b\r\n" % (line, len(body), body)
+        (command,) = CommandParser().receive(data)
+        guest = self.guests[name]
+        replies = self.desk.answer(guest, [command])
+        self.check()
+        assert len(replies) == (0 if guest.is_waiting else 1)
+        return replies[0] if replies else None
+
+    def pass_time(self, seconds: float) -> None:
+        """Do what is due, at the moment at which it is."""
+        store = self.store
+        end = store.now + seconds
+        while store.agenda.next <= end:
+            store.advance(max(store.now, store.agenda.next))
+            self.check()
+        store.advance(end)
+        self.check()
+
+    def told(self) -> list[tuple[str, int | None]]:
+        """Who has been served since the last call, and with which job; None where a job of its own is nearly over."""
+        told = [(guest.key, None if job is None else job.id) for guest, job in self.store.served]
+        self.store.served.clear()
+        return told
+
+    def offered(self) -> list[str]:
+        """Who has been offered something since the last call."""
+        offered = [guest.key for guest in self.store.offered]
+        self.store.offered.clear()
+        return offered

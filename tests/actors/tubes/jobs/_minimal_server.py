@@ -1,0 +1,75 @@
+"""The smallest server around one store: a parser and a guest for each connection. Nobody can wait for a job in it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import trio
+import trio.testing
+
+from actors.tubes._jobs._tube import Guest
+from tests.actors.tubes._invariants import check
+from transport.beanstalk import (
+    Command,
+    CommandParser,
+    Ignore,
+    ListTubes,
+    ListTubesWatched,
+    ListTubeUsed,
+    Quit,
+)
+from transport.beanstalk import _replies as say
+
+from ._kit import Room
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+
+class DeskServer:
+    """Serves streams in memory, in a nursery of the test."""
+
+    def __init__(self, nursery: trio.Nursery) -> None:
+        self._nursery = nursery
+        self._room = Room()
+        self._guests: set[Guest] = set()
+
+    async def connect(self) -> trio.StapledStream[trio.abc.SendStream, trio.abc.ReceiveStream]:
+        """The client's end of a new connection."""
+        near, far = trio.testing.memory_stream_pair()
+        self._nursery.start_soon(self._serve, far)
+        return near
+
+    async def _serve(self, stream: trio.abc.Stream) -> None:
+        store, guest, parser = self._room.store, Guest(stream), CommandParser()
+        self._guests.add(guest)
+        store.use(guest, b"default")
+        store.watch(guest, b"default")
+        async with stream:
+            while data := await stream.receive_some(65536):
+                replies = b"".join(self._replies(guest, parser.receive(data)))
+                if replies:
+                    await stream.send_all(replies)
+        self._guests.discard(guest)
+        store.leave(guest)
+        check(store, self._guests)
+
+    def _replies(self, guest: Guest, commands: list[Command]) -> Iterator[bytes]:
+        store = self._room.store
+        for command in commands:
+            match command:
+                case Quit():
+                    raise AssertionError("nobody says that here")
+                case ListTubes():
+                    yield say.listing(store.tubes)
+                case ListTubeUsed():
+                    assert guest.used is not None
+                    yield say.USING % guest.used.name
+                case ListTubesWatched():
+                    yield say.listing(tube.name for tube in guest.watched)
+                case Ignore(name) if [tube.name for tube in guest.watched] == [name]:
+                    yield say.NOT_IGNORED
+                case _:
+                    yield from self._room.desk.answer(guest, [command])
+            assert not guest.is_waiting
+            check(store, self._guests)

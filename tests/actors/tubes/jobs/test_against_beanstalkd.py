@@ -1,0 +1,43 @@
+"""Parser, desk and store against the reference server: the same bytes, the same replies."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from hypothesis import given, settings
+
+from tests.actors.tubes._oracle import Beanstalkd, require_beanstalkd
+from tests.actors.tubes.differential._compare import converse
+from tests.actors.tubes.differential._conversations import Say, listen_to_all
+from tests.actors.tubes.differential._scripts import scripts, streams
+
+from ._minimal_server import DeskServer
+
+
+@pytest.fixture(autouse=True, scope="module")
+def program() -> None:
+    """Once, and not for each example."""
+    require_beanstalkd()
+
+
+@given(scripts(clients=3))
+@settings(max_examples=40)
+def test_conversations(script: list[Say]) -> None:
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            await converse(oracle.connect, [DeskServer(nursery).connect], script, figures=False)
+
+    with Beanstalkd() as oracle:
+        trio.run(main)
+
+
+@given(streams)
+@settings(max_examples=40)
+def test_any_bytes(pieces: tuple[bytes, ...]) -> None:
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            expected = await listen_to_all(oracle.connect, pieces)
+            assert await listen_to_all(DeskServer(nursery).connect, pieces) == expected
+
+    with Beanstalkd() as oracle:
+        trio.run(main)

@@ -1,0 +1,315 @@
+"""The store and its desk against the plain model, reply for reply, over any number of guests and any time."""
+
+from __future__ import annotations
+
+from inspect import signature
+from random import Random
+from typing import TYPE_CHECKING
+
+import pytest
+from hypothesis import settings
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
+
+from actors.tubes._jobs._job import ID_BITS, ID_MASK
+
+from ._kit import Room, Shelf
+from ._model import Model
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+GUESTS = ("ann", "bob", "cyd", "dan")
+MOMENT = 2.0**-12
+"""Passes before each step, so that no two of them come due at once."""
+
+guests = st.sampled_from(GUESTS)
+tubes = st.sampled_from([b"default", b"a", b"b"])
+priorities = st.sampled_from([0, 1, 1, 1023, 1024, 2**32 - 1])
+delays = st.sampled_from([0, 0, 0, 1, 2, 5])
+which = st.integers(0, 11)
+
+
+class Machine(RuleBasedStateMachine):
+    def __init__(self) -> None:
+        super().__init__()
+        self.shelf = Shelf()
+        self.room = Room(self.shelf)
+        self.model = Model()
+
+    @initialize(jobs=st.lists(st.tuples(tubes, priorities, delays, st.booleans()), min_size=4, max_size=12))
+    def begin(self, jobs: list[tuple[bytes, int, int, bool]]) -> None:
+        """Some jobs, of which some are buried, and guests that watch all tubes."""
+        self.everybody_comes()
+        for tube, priority, delay, is_buried in jobs:
+            self.use("ann", tube)
+            self.put("ann", priority, delay, 1, b"")
+            if is_buried:
+                line = b"reserve-job %d" % self.model.last_id
+                self.do("ann", line, lambda: self.model.reserve_job("ann", self.model.last_id))
+                line = b"bury %d %d" % (self.model.last_id, priority)
+                self.do("ann", line, lambda priority=priority: self.model.bury("ann", self.model.last_id, priority))
+
+    def everybody_comes(self) -> None:
+        for name in GUESTS:
+            self.room.arrive(name)
+            self.model.arrive(name)
+            if name != "dan":
+                self.watch(name, b"b")
+                self.watch(name, b"a")
+
+    # ---------------------------------------------------------------- the two side by side
+
+    def tick(self) -> None:
+        self.room.pass_time(MOMENT)
+        self.model.pass_time(self.room.store.now)
+        self.compare()
+
+    def compare(self) -> None:
+        """Who was told what; and, by `check` in the room, that all is where it should be."""
+        told = self.room.told()
+        assert told == self.model.told
+        assert self.room.offered() == self.model.offered
+        self.model.told.clear()
+        self.model.offered.clear()
+        for guest, _ in told:
+            if self.model.guests[guest].is_elsewhere:  # it looks at all owners again
+                self.room.store.withdraw(self.room.guests[guest])
+                self.model.withdraw(guest)
+        assert set(self.room.store.tubes) == set(self.model.tubes)
+        assert {job.id: job.state for job in self.model.jobs} == {
+            number: job.state for number, job in self.room.store.jobs.items()
+        }
+
+    def do(self, guest: str, line: bytes, expected: Callable[[], bytes | None], body: bytes | None = None) -> None:
+        """One command on both sides. Who waits, or has an offer, sends none."""
+        self.tick()
+        if guest in self.model.waiting or self.model.offer(guest):
+            return
+        assert self.room.say(guest, line, body) == expected()
+        self.compare()
+
+    def number(self, which: int, *states: str, guest: str = "") -> int:
+        """The id of some job: most often one that fits, sometimes another, or none that there is."""
+        if which == 0:
+            return self.model.last_id + 1
+        fitting = [job.id for job in self.model.jobs if job.state in states and (not guest or job.guest == guest)]
+        known = fitting if which > 2 and fitting else [job.id for job in self.model.jobs]
+        return known[which % len(known)] if known else which
+
+    # ---------------------------------------------------------------- commands
+
+    @rule(guest=guests, priority=priorities, delay=delays, ttr=st.integers(0, 5), body=st.binary(max_size=3))
+    def put(self, guest: str, priority: int, delay: int, ttr: int, body: bytes) -> None:
+        line = b"put %d %d %d" % (priority, delay, ttr)
+        self.do(guest, line, lambda: self.model.put(guest, priority, delay, ttr, body), body)
+
+    @rule(guest=guests, timeout=st.sampled_from([None, 0, 0, 5]))
+    def reserve(self, guest: str, timeout: int | None) -> None:
+        line = b"reserve" if timeout is None else b"reserve-with-timeout %d" % timeout
+        self.do(guest, line, lambda: self.model.reserve(guest, timeout))
+
+    @rule(guest=guests, which=which)
+    def reserve_job(self, guest: str, which: int) -> None:
+        number = self.number(which, "ready", "offered", "delayed", "buried")
+        self.do(guest, b"reserve-job %d" % number, lambda: self.model.reserve_job(guest, number))
+
+    @rule(guest=guests, which=which)
+    def delete(self, guest: str, which: int) -> None:
+        number = self.number(which, "ready", "offered", "delayed", "buried", "reserved")
+        self.do(guest, b"delete %d" % number, lambda: self.model.delete(guest, number))
+
+    @rule(guest=guests)
+    def finish_what_is_ready(self, guest: str) -> None:
+        """So that there is something to wait for."""
+        for number in [job.id for job in self.model.jobs if job.state == "ready"]:
+            self.do(guest, b"delete %d" % number, lambda number=number: self.model.delete(guest, number))
+
+    @rule(guest=guests, which=which, priority=priorities, delay=delays)
+    def release(self, guest: str, which: int, priority: int, delay: int) -> None:
+        number = self.number(which, "reserved", guest=guest)
+        line = b"release %d %d %d" % (number, priority, delay)
+        self.do(guest, line, lambda: self.model.release(guest, number, priority, delay))
+
+    @rule(guest=guests, which=which, priority=priorities)
+    def bury(self, guest: str, which: int, priority: int) -> None:
+        number = self.number(which, "reserved", guest=guest)
+        self.do(guest, b"bury %d %d" % (number, priority), lambda: self.model.bury(guest, number, priority))
+
+    @rule(guest=guests, which=which)
+    def touch(self, guest: str, which: int) -> None:
+        number = self.number(which, "reserved", guest=guest)
+        self.do(guest, b"touch %d" % number, lambda: self.model.touch(guest, number))
+
+    @rule(guest=guests, bound=st.sampled_from([0, 1, 2, 100]))
+    def kick(self, guest: str, bound: int) -> None:
+        self.do(guest, b"kick %d" % bound, lambda: self.model.kick(guest, bound))
+
+    @rule(guest=guests, which=which)
+    def kick_job(self, guest: str, which: int) -> None:
+        number = self.number(which, "buried", "delayed")
+        self.do(guest, b"kick-job %d" % number, lambda: self.model.kick_job(guest, number))
+
+    @rule(guest=guests, which=which)
+    def look_at_a_job(self, guest: str, which: int) -> None:
+        number = self.number(which, "ready", "offered", "delayed", "buried", "reserved")
+        self.do(guest, b"peek %d" % number, lambda: self.model.peek(guest, number))
+        self.do(guest, b"stats-job %d" % number, lambda: self.model.stats_job(guest, number))
+
+    @rule(guest=guests, tube=tubes)
+    def look_at_tubes(self, guest: str, tube: bytes) -> None:
+        for state in ("ready", "delayed", "buried"):
+            self.do(guest, f"peek-{state}".encode(), lambda state=state: self.model.peek_first(guest, state))
+        self.do(guest, b"stats-tube " + tube, lambda: self.model.stats_tube(guest, tube))
+
+    @rule(guest=guests, tube=tubes)
+    def use(self, guest: str, tube: bytes) -> None:
+        self.do(guest, b"use " + tube, lambda: self.model.use(guest, tube))
+
+    @rule(guest=guests, tube=tubes)
+    def watch(self, guest: str, tube: bytes) -> None:
+        self.do(guest, b"watch " + tube, lambda: self.model.watch(guest, tube))
+
+    @rule(guest=guests, tube=tubes)
+    def ignore(self, guest: str, tube: bytes) -> None:
+        self.do(guest, b"ignore " + tube, lambda: self.model.ignore(guest, tube))
+
+    @rule(guest=guests, tube=tubes, seconds=st.sampled_from([0, 0, 1, 3, 9]))
+    def pause(self, guest: str, tube: bytes, seconds: int) -> None:
+        self.do(guest, b"pause-tube %b %d" % (tube, seconds), lambda: self.model.pause(guest, tube, seconds))
+
+    # ---------------------------------------------------------------- what sessions do
+
+    @rule(guest=guests)
+    def leave_and_come_back(self, guest: str) -> None:
+        self.tick()
+        self.room.leave(guest)
+        self.model.leave(guest)
+        self.compare()
+        self.room.arrive(guest)
+        self.model.arrive(guest)
+        self.watch(guest, b"a")
+
+    @rule(guest=guests)
+    def give_up(self, guest: str) -> None:
+        """Its time-out is over, or another owner has served it."""
+        self.tick()
+        waits = guest in self.model.waiting or self.model.offer(guest) is not None
+        assert self.room.store.withdraw(self.room.guests[guest]) == waits
+        self.model.withdraw(guest)
+        self.room.check()
+        self.compare()
+
+    @rule(guest=guests)
+    def stand(self, guest: str) -> None:
+        self.give_up(guest)
+        if self.model.soonest(guest) - 1 > self.model.now:  # else a session is told at once, and does not wait
+            self.room.store.stand(self.room.guests[guest], 1)
+            self.model.stand(guest)
+            self.room.check()
+            self.compare()
+
+    @rule(guest=guests, wants_offer=st.booleans(), is_late=st.booleans())
+    def claim(self, guest: str, wants_offer: bool, is_late: bool) -> None:
+        """What was offered, or the best that there is; or something that is gone."""
+        self.tick()
+        best = self.room.store.best(self.room.guests[guest])
+        expected = self.model.best(guest)
+        assert best == (None if expected is None else expected.priority << ID_BITS | expected.id)
+        offer = self.model.offer(guest)
+        if offer is not None and wants_offer:
+            best = offer.priority << ID_BITS | offer.id
+        if best is None:
+            return
+        if is_late:
+            best += 1
+        job = self.room.store.claim(self.room.guests[guest], best)
+        claimed = self.model.claim(guest, (best >> ID_BITS, best & ID_MASK))
+        assert (job and job.id) == (claimed and claimed.id)
+        if job is not None:
+            self.room.store.withdraw(self.room.guests[guest])
+        self.room.check()
+        self.compare()
+
+    # ---------------------------------------------------------------- time, and the journal
+
+    @rule(seconds=st.sampled_from([0.5, 1, 2, 10]))
+    def sleep(self, seconds: float) -> None:
+        """Where several things come due at one moment, who waits might get either: nobody does, then."""
+        dues = [when for when, _, _ in self.model.events() if when <= self.model.now + seconds]
+        if len(set(dues)) < len(dues):
+            self.nobody_waits()
+        self.room.pass_time(seconds)
+        self.model.pass_time(self.room.store.now)
+        self.compare()
+
+    @rule(seconds=st.sampled_from([1.5, 4, 60]))
+    def oversleep(self, seconds: float) -> None:
+        """Everything that was due meanwhile is done at once, late."""
+        self.nobody_waits()
+        now = self.room.store.now + seconds
+        self.room.store.advance(now)
+        self.room.check()
+        self.model.pass_time(now)
+        self.compare()
+
+    def nobody_waits(self) -> None:
+        for guest in list(self.model.waiting):
+            self.give_up(guest)
+
+    @rule(is_full=st.booleans())
+    def fill(self, is_full: bool) -> None:
+        self.shelf.is_full = self.model.is_full = is_full
+
+    @precondition(lambda self: self.model.jobs)
+    @rule()
+    def restart(self) -> None:
+        """What the journal has is what there is; nobody is there any more."""
+        self.model.restart(self.room.store.now + MOMENT)
+        self.room.open(self.model.now)
+        for job in self.model.jobs:
+            kept = self.room.store.jobs[job.id]
+            assert (job.priority, job.delay, job.ttr, job.body) == (kept.priority, kept.delay, kept.ttr, kept.body)
+            assert (job.buries, job.releases, job.kicks, job.created) == (
+                kept.buries, kept.releases, kept.kicks, kept.created,
+            )  # fmt: skip
+            # These are noted with the next change only.
+            assert job.reserves >= kept.reserves
+            assert job.timeouts >= kept.timeouts
+            job.reserves, job.timeouts = kept.reserves, kept.timeouts
+        self.compare()
+        self.everybody_comes()
+
+
+TestAgainstModel = Machine.TestCase
+TestAgainstModel.settings = settings(stateful_step_count=40, max_examples=25)
+
+
+# ---------------------------------------------------------------- long stories
+
+# Hypothesis finds short ones, and shows the shortest. What takes many workers and much time comes up in long ones.
+OFTEN = {
+    "put": 6, "reserve": 12, "delete": 5, "release": 3, "bury": 2, "touch": 4, "kick": 2, "look_at_a_job": 1,
+    "look_at_tubes": 1, "use": 1, "watch": 1, "ignore": 1, "pause": 2, "finish_what_is_ready": 2, "give_up": 1,
+    "stand": 3, "claim": 3, "sleep": 5, "oversleep": 0.2, "leave_and_come_back": 0.5, "reserve_job": 1, "kick_job": 1,
+    "restart": 0.2, "fill": 0.3,
+}  # fmt: skip
+CHOICES: dict[str, Sequence[object]] = {
+    "guest": GUESTS, "tube": (b"default", b"a", b"b"), "priority": (0, 1, 1, 1023, 1024), "delay": (0, 0, 0, 1, 2, 5),
+    "ttr": range(6), "body": (b"", b"x"), "timeout": (None, None, 0, 5), "which": range(12), "bound": (0, 1, 2, 100),
+    "seconds": (0, 0.5, 1, 2, 3), "wants_offer": (True, False), "is_late": (True, False, False),
+    "is_full": (True, False, False, False),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_long_stories(seed: int) -> None:
+    random = Random(seed)
+    machine = Machine()
+    machine.begin([])
+    for name in random.choices(list(OFTEN), list(OFTEN.values()), k=500):
+        step = getattr(machine, name)
+        chosen = {parameter: random.choice(CHOICES[parameter]) for parameter in signature(step).parameters}
+        if name == "pause":
+            chosen["seconds"] = int(chosen["seconds"])
+        step(**chosen)

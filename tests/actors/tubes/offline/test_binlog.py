@@ -1,0 +1,200 @@
+"""The directory of a real beanstalkd is read with all that it holds, also where the server itself would lose jobs."""
+
+from __future__ import annotations
+
+import struct
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from actors.testing import PowerCut
+from actors.tubes import TubeClient
+from actors.tubes._errors import ImportRefused
+from actors.tubes._jobs._saved_job import in_order
+from actors.tubes._offline._binlog import read_beanstalkd
+from lifecycle import LocalFiles
+from tests.actors.tubes._oracle import Beanstalkd
+
+if TYPE_CHECKING:
+    from actors.tubes._jobs._saved_job import SavedJob
+
+FILES = LocalFiles()
+
+
+def summary(job: SavedJob) -> tuple[Any, ...]:
+    return (job.id, job.tube, job.priority, job.delay, job.ttr, job.body, job.state)
+
+
+def everything(path: Path) -> dict[str, bytes]:
+    return {one.name: one.read_bytes() for one in path.iterdir()}
+
+
+async def fill(client: TubeClient) -> None:
+    await client.use("emails")
+    await client.watch("emails")
+    await client.put(b"ready\r\n\0", priority=5, ttr=10)  # 1
+    await client.put(b"x" * 65535, priority=2**32 - 1, ttr=2**32 - 1)  # 2
+    await client.put(b"", delay=1000)  # 3
+    for number in (4, 5):
+        await client.put(b"b%d" % number, priority=1)
+    await client.reserve()
+    await client.reserve()
+    await client.bury(5, priority=7)
+    await client.bury(4, priority=8)
+    await client.put(b"gone", priority=0)  # 6
+    await client.delete(6)
+    await client.put(b"back", priority=0)  # 7
+    await client.reserve()
+    await client.release(7, priority=9, delay=500)
+    await client.use("other")
+    await client.put(b"held", priority=0)  # 8
+    await client.reserve_job(8)
+
+
+async def test_a_real_directory_is_read_whole(tmp_path: Path) -> None:
+    before = time.time()
+    with Beanstalkd("-b", str(tmp_path), "-f0") as server:
+        async with TubeClient(await server.connect()) as client:
+            await fill(client)
+        after = time.time()
+    with Beanstalkd("-b", str(tmp_path), "-f0") as server:  # it begins another file
+        async with TubeClient(await server.connect()) as client:
+            assert await client.put(b"later") == 2  # it has stopped to read at the largest job
+    files = everything(tmp_path)
+    found = read_beanstalkd(FILES, tmp_path)
+    assert [summary(found.jobs[number]) for number in sorted(found.jobs)] == [
+        (1, b"emails", 5, 0, 10, b"ready\r\n\0", "ready"),
+        (2, b"default", 1024, 0, 60, b"later", "ready"),
+        (3, b"emails", 1024, 1000, 60, b"", "delayed"),
+        (4, b"emails", 8, 0, 60, b"b4", "buried"),
+        (5, b"emails", 7, 0, 60, b"b5", "buried"),
+        (7, b"emails", 9, 500, 60, b"back", "delayed"),
+        (8, b"other", 0, 0, 60, b"held", "ready"),
+        (9, b"emails", 2**32 - 1, 0, 2**32 - 1, b"x" * 65535, "ready"),
+    ]
+    assert (found.highest, found.damage) == (9, [])
+    assert [job.id for job in in_order(found.jobs.values()) if job.state == "buried"] == [5, 4]
+    assert before - 1 < found.jobs[1].created < after + 1
+    assert before + 499 < found.jobs[7].due < after + 501
+    assert (found.jobs[7].reserves, found.jobs[7].releases) == (1, 1)
+    assert everything(tmp_path) == files
+
+
+async def test_jobs_that_the_server_has_moved_to_newer_files_are_found_once(tmp_path: Path) -> None:
+    with Beanstalkd("-b", str(tmp_path), "-F", "-s", "32768") as server:
+        async with TubeClient(await server.connect()) as client:
+            await client.put(b"old", priority=7)
+            kept = [await client.put(b"k%d" % number) for number in range(10)]
+            await client.watch("default")
+            await client.reserve()
+            await client.bury(1, priority=3)
+            for _ in range(600):
+                await client.delete(await client.put(b"x" * 1000))
+            last = await client.put(b"last")
+            stats = await client.stats()
+            assert int(stats["binlog-records-migrated"]) > 0
+            assert int(stats["binlog-oldest-index"]) > 1
+    found = read_beanstalkd(FILES, tmp_path)
+    assert found.damage == []
+    assert sorted(found.jobs) == [1, *kept, last]
+    assert summary(found.jobs[1]) == (1, b"default", 3, 0, 60, b"old", "buried")
+
+
+async def test_a_torn_end_costs_one_job_and_the_next_file_is_read(tmp_path: Path) -> None:
+    with Beanstalkd("-b", str(tmp_path), "-f0") as server:
+        async with TubeClient(await server.connect()) as client:
+            for body in (b"one", b"two", b"three"):
+                await client.put(body)
+    first = tmp_path / "binlog.1"
+    data = first.read_bytes()
+    end = data.index(b"three\r\n") + 2
+    first.write_bytes(data[:end])
+    with Beanstalkd("-b", str(tmp_path), "-f0") as server:
+        async with TubeClient(await server.connect()) as client:
+            await client.put(b"four")
+    found = read_beanstalkd(FILES, tmp_path)
+    assert sorted(job.body for job in found.jobs.values()) == [b"four", b"one", b"two"]
+    (damage,) = found.damage
+    assert (damage.file, damage.problem) == (first, "the body is cut off")
+    assert 0 < damage.offset < end
+
+
+# ---------------------------------------------------------------- made by hand
+
+
+def record(
+    number: int, body: bytes | None = b"x", *, name: bytes = b"default", state: int = 1, buries: int = 0
+) -> bytes:
+    size = 2 + len(body or b"")
+    job = struct.pack("<QI4xqqi4xqqIIIIIB3x", number, 5, 0, 10**9, size, 10**18, 0, 0, 0, 0, buries, 0, state)
+    if body is None:
+        return struct.pack("<i", 0) + job
+    return struct.pack("<i", len(name)) + name + job + body + b"\r\n"
+
+
+def write(path: Path, number: int, *records: bytes, version: int = 7) -> None:
+    (path / f"binlog.{number}").write_bytes(struct.pack("<i", version) + b"".join(records) + bytes(500))
+
+
+@pytest.mark.parametrize(
+    ("bad", "problem"),
+    [
+        (struct.pack("<i", 201) + bytes(100), "a name cannot have 201 bytes"),
+        (struct.pack("<i", -5) + bytes(100), "a name cannot have -5 bytes"),
+        (record(0), "a job cannot have the id 0 and the state 1"),
+        (record(3, state=9), "a job cannot have the id 3 and the state 9"),
+        (record(3, name=b"a b"), "b'a b' is no name of a tube"),
+        (record(3, b"long" * 500)[:1000], "the body is cut off"),
+        (record(3)[:-1] + b"\t", "the body does not end as it should"),
+    ],
+)
+def test_what_makes_no_sense_is_named_and_the_rest_is_read(tmp_path: Path, bad: bytes, problem: str) -> None:
+    write(tmp_path, 4, record(1), bad, record(2))
+    write(tmp_path, 6, record(5))
+    found = read_beanstalkd(FILES, tmp_path)
+    assert sorted(found.jobs) == [1, 5]
+    assert [(one.file.name, one.offset, one.problem) for one in found.damage] == [
+        ("binlog.4", 4 + len(record(1)), problem),
+        ("binlog.5", 0, "the file is missing"),
+    ]
+
+
+def test_a_job_that_is_written_again_is_buried_once(tmp_path: Path) -> None:
+    write(tmp_path, 1, record(1), record(2), record(1, None, state=3, buries=1), record(2, None, state=3, buries=1))
+    write(tmp_path, 2, record(1, state=3, buries=1), record(3, None, state=4))
+    found = read_beanstalkd(FILES, tmp_path)
+    assert [job.id for job in in_order(found.jobs.values())] == [1, 2]
+    assert found.highest == 3
+
+
+def test_another_format_is_refused(tmp_path: Path) -> None:
+    write(tmp_path, 1, record(1))
+    write(tmp_path, 2, record(2), version=5)
+    with pytest.raises(ImportRefused, match="format 5, and only 7"):
+        read_beanstalkd(FILES, tmp_path)
+    (tmp_path / "binlog.2").write_bytes(b"")  # killed while it was made
+    assert list(read_beanstalkd(FILES, tmp_path).jobs) == [1]
+    with pytest.raises(ImportRefused, match=r"no file binlog\.N"):
+        read_beanstalkd(FILES, tmp_path.parent)
+
+
+WHOLE = struct.pack("<i", 7) + record(1) + record(2, b"y" * 50) + record(1, None, state=0) + record(3)
+
+
+@given(st.integers(0, len(WHOLE)), st.lists(st.tuples(st.integers(4, len(WHOLE) - 1), st.integers(0, 255)), max_size=3))
+def test_no_damage_raises(size: int, changes: list[tuple[int, int]]) -> None:
+
+    data = bytearray(WHOLE)
+    for place, value in changes:
+        data[place] = value
+    layer = PowerCut().layer()
+    with layer.create(Path("/data/binlog.1")) as file:
+        file.write(bytes(data[:size]), 0)
+    if size >= 4 or not changes:
+        found = read_beanstalkd(layer, Path("/data"))
+        if not changes:
+            assert sorted(found.jobs) in ([], [1], [1, 2], [2], [2, 3])

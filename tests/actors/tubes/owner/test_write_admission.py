@@ -1,0 +1,76 @@
+"""Several commands that come at once, and need more room in the log than there is at that moment."""
+
+from __future__ import annotations
+
+import errno
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import pytest
+
+from actors.testing import FailingFiles, eventually, open_test_system
+from actors.tubes import TubeDisconnected
+from actors.tubes._datadir import _fence
+from tests.actors.tubes.server._servers import serving
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+FILE_SIZE = 65_536
+
+
+@pytest.mark.row("tubes:H13")
+@pytest.mark.parametrize("size", [10, 10_000, 60_000])
+async def test_large_jobs_that_come_at_once_are_not_refused_on_an_empty_disk(tmp_path: Path, size: int) -> None:
+    """Together they are larger than a log file."""
+    async with open_test_system() as system, serving(system, 1, directory=tmp_path, file_size=FILE_SIZE) as served:
+        client = await served.connect()
+        for turn in range(5):
+            replies = await client.exchange(b"put 0 0 9 %d\r\n%b\r\n" % (size, bytes(size)) * 40, 40)
+            assert replies == [b"INSERTED %d\r\n" % number for number in range(40 * turn + 1, 40 * turn + 41)]
+
+
+@pytest.mark.row("tubes:H13")
+async def test_changes_that_come_at_once_are_not_refused_on_an_empty_disk(tmp_path: Path) -> None:
+    async with open_test_system() as system, serving(system, 1, directory=tmp_path, file_size=FILE_SIZE) as served:
+        client = await served.connect()
+        for _ in range(200):
+            await client.put(b"")
+        for _ in range(30):
+            assert all(reply.startswith(b"RESERVED") for reply in await client.exchange(b"reserve\r\n" * 200, 200))
+            data = b"".join(b"release %d 0 0\r\n" % number for number in range(1, 201))
+            assert await client.exchange(data, 200) == [b"RELEASED\r\n"] * 200
+
+
+@pytest.mark.row("tubes:H13")
+async def test_all_buried_jobs_are_kicked_at_once_on_an_empty_disk(tmp_path: Path) -> None:
+    async with open_test_system() as system, serving(system, 1, directory=tmp_path, file_size=FILE_SIZE) as served:
+        client = await served.connect()
+        for _ in range(300):
+            await client.put(b"")
+        for _ in range(20):
+            data = b"".join(b"reserve-job %d\r\nbury %d 0\r\n" % (number, number) for number in range(1, 301))
+            assert (await client.exchange(data + b"kick 1000\r\n", 601))[-1] == b"KICKED 300\r\n"
+
+
+@pytest.mark.row("tubes:H13")
+@pytest.mark.parametrize("at", [2, 3, 4])
+async def test_nobody_is_told_that_the_disk_is_full_when_it_has_failed(
+    tmp_path: Path, at: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A file that was to be made cannot be; clients wait for the room in it."""
+    disk = FailingFiles(at=at, errno=errno.EIO, only={"preallocate"})
+    monkeypatch.setattr(_fence, "LocalFiles", lambda: disk)
+    async with (
+        open_test_system(unread_failures=True) as system,
+        serving(system, 1, directory=tmp_path, file_size=FILE_SIZE) as served,
+    ):
+        client = await served.connect()
+        replies: list[bytes] = []
+        with suppress(TubeDisconnected):
+            for _ in range(10):
+                replies += await client.exchange(b"put 0 0 9 9000\r\n%b\r\n" % bytes(9000) * 40, 40)
+        assert {reply.split()[0] for reply in replies} <= {b"INSERTED"}
+        assert len(disk.calls) >= at
+        await eventually(lambda: served.starts == [0, 0], within=30)
+        assert system.crashes == 1, "only the owner crashes, not the session that waited for it"

@@ -1,0 +1,304 @@
+"""What owners, frontends and the main process of a server have in common: letters, and the board."""
+
+from __future__ import annotations
+
+import socket
+import subprocess
+import sys
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager
+from itertools import chain
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import attrs
+import pytest
+import trio
+
+from actors import ActorCrashed
+from actors.testing import eventually
+from actors.tubes._datadir._topology import new_topology
+from actors.tubes._errors import NumbersExhausted
+from actors.tubes._multiprocess._ipc_codec import (
+    HEAD,
+    pack_answer,
+    pack_event,
+    pack_message,
+    unpack_answer,
+    unpack_event,
+    unpack_figures,
+    unpack_message,
+)
+from actors.tubes._multiprocess._ipc_connection import Line
+from actors.tubes._multiprocess._owner_proxy import Port
+from actors.tubes._multiprocess._shared_memory import (
+    END,
+    EVERY,
+    FAILING,
+    NEEDED,
+    NEXT,
+    Board,
+    SharedNumbers,
+    SharedTraffic,
+)
+from actors.tubes._owner._messages import (
+    Answer,
+    Claim,
+    FindBest,
+    GetFigures,
+    Offered,
+    Served,
+    Stand,
+    StopUsing,
+    TubeFigures,
+    Withdraw,
+    Work,
+)
+from tools.conformance import ROOT
+from transport.beanstalk import Delete, Peek, Put, RefusedPut, Reserve, ReserveWithTimeout, StatsTube, Use
+
+SESSION: Any = object()
+FAR = (2**32 - 1) << 64 | (2**64 - 1)
+"""The last place that a job can have."""
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        Work(SESSION, 3, [Put(1, 2, 3, b"\0\xff"), Use(b"a"), Reserve(), ReserveWithTimeout(5), RefusedPut(b"x")], 0.5),
+        Work(SESSION, 0, (), 0.0), StopUsing(SESSION, 1), FindBest(SESSION, 1, True), FindBest(SESSION, 1, False),
+        Claim(SESSION, 2**62, FAR), Claim(SESSION, 1, 0), Stand(SESSION, 1, 7), Withdraw(SESSION, 1), GetFigures(),
+    ],
+)  # fmt: skip
+def test_what_is_asked_is_the_same_on_the_other_side(message: Any) -> None:
+    found: Any = unpack_message(pack_message(message), SESSION)
+    assert type(found) is type(message)
+    if attrs.has(type(message)):
+        for field in attrs.fields(type(message)):
+            one, other = getattr(message, field.name), getattr(found, field.name)
+            assert (
+                (list(one), [type(each) for each in one]) == (other, [type(each) for each in other])
+                if (field.name == "commands")
+                else one == other
+            )
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        Answer(1, [b"FOUND 1\r\n", b""]),
+        Answer(2**60, [], True, FAR, True, True, "dismissed"),
+        Answer(1, [], place=0),
+    ],
+)
+def test_what_is_answered_is_the_same_on_the_other_side(answer: Answer) -> None:
+    assert unpack_answer(pack_answer(answer, holds=answer.holds)) == answer
+
+
+def test_so_are_figures() -> None:
+    figures = TubeFigures(((1, b"default"), (2, b"a")), ready=5, written=2**40)
+    assert unpack_figures(pack_answer(figures, holds=False)) == figures
+
+
+@pytest.fixture
+def board(tmp_path: Path) -> Iterator[Board]:
+    board = Board(tmp_path, 2, create=True)
+    board.numbers[NEXT], board.numbers[END] = 1, EVERY
+    yield board
+    board.close()
+
+
+TAKE = """
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from actors.tubes._multiprocess._shared_memory import Board, SharedNumbers
+numbers = SharedNumbers(Board(Path(sys.argv[1]), 2))
+print(*[numbers.job() for _ in range(3000)])
+"""
+
+
+def test_ids_are_given_once_and_without_gaps_to_all_processes(board: Board, tmp_path: Path) -> None:
+    command = [sys.executable, "-c", TAKE, str(tmp_path)]
+    takers = [subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) for _ in range(3)]
+    found = [[int(word) for word in taker.communicate()[0].split()] for taker in takers]
+    assert all(ids == sorted(ids) for ids in found)
+    assert sorted(chain.from_iterable(found)) == [*range(1, 9001)]
+
+
+def test_ids_that_no_job_has_come_for_are_given_back(board: Board) -> None:
+    one, other = SharedNumbers(board), SharedNumbers(board)
+    assert one.has(5)
+    assert (one.job(), other.job()) == (1, 6)
+    one.give_back()
+    assert [one.job(), one.job(), other.job()] == [2, 3, 7]
+    assert other.has(3)
+    other.give_back()
+    assert [one.job(), one.job(), one.job(), other.job()] == [4, 5, 8, 9]
+
+
+async def test_more_ids_are_asked_for_and_waited_for(board: Board) -> None:
+    numbers, shared = SharedNumbers(board), board.numbers
+    shared[END] = 3
+    assert [numbers.job(), numbers.job()] == [1, 2]
+    with pytest.raises(NumbersExhausted):
+        numbers.job()
+    results: list[bool] = []
+
+    async def make() -> None:
+        results.append(await numbers.make(5))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(make)
+        await eventually(lambda: shared[NEEDED] == 5)
+        await trio.lowlevel.wait_readable(board.bell)  # the main process is woken
+        shared[END] = 8
+    shared[FAILING] = 1
+    assert [*results, await numbers.make(50), numbers.job()] == [True, False, 3]
+
+
+def test_what_happens_at_all_frontends_is_added_up_and_outlives_them(board: Board) -> None:
+    one, two = SharedTraffic(board.frontend(0)), SharedTraffic(board.frontend(1))
+    one.count([Put(0, 0, 0, b""), RefusedPut(b""), Delete(1)])
+    two.count([Put(0, 0, 0, b"")])
+    one.connections += 3
+    two.connections += 2
+    one.total_connections += 3
+    again = SharedTraffic(board.frontend(0))
+    again.begin()
+    total = board.all_traffic()
+    assert dict(total.figures())["cmd-put"] == 3
+    assert (total.connections, total.total_connections) == (2, 3)
+
+
+@pytest.mark.parametrize("event", [Served(b"TIMED_OUT\r\n"), Offered(4095, 7, 2**32 - 1, 2**63), Offered(0, 1)])
+def test_what_a_session_is_told_is_the_same_on_the_other_side(event: Any) -> None:
+    found: Any = unpack_event(pack_event(event))
+    assert (type(found), attrs.asdict(found)) == (type(event), attrs.asdict(event))
+
+
+async def test_a_line_carries_letters_of_every_size_in_their_order() -> None:
+    """More than the system takes at once, while both sides write."""
+    here, there = map(Line, socket.socketpair())
+    letters = [bytes([number % 251]) * (number**7 % 5003) for number in range(2000)]
+    letters[100] = bytes(3_000_000)
+    answers: list[bytes] = []
+
+    def take(letter: bytes) -> None:
+        answers.append(letter)
+        if len(answers) == len(letters):
+            here.hang_up()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(here.run, take)
+        nursery.start_soon(there.run, lambda letter: there.post(letter[:1000], letter[1000:]) and None)
+        for letter in letters:
+            here.post(letter)
+            if not letter:
+                await trio.lowlevel.checkpoint()
+    assert answers == letters
+    assert here.left == here.posted == len(letters)
+
+
+async def test_a_line_says_what_cannot_have_come() -> None:
+    one, other = socket.socketpair()
+    line = Line(one)
+    line.post(b"gone")
+    other.close()
+    with trio.fail_after(10):
+        await line.run(lambda letter: None)
+    assert (line.posted, line.left) == (1, 0)
+
+
+@asynccontextmanager
+async def owner_port(place: Path) -> AsyncGenerator[tuple[Port, Callable[[], Awaitable[socket.socket]]]]:
+    """The way to an owner, and the next connection that comes by it."""
+    plan: Any = SimpleNamespace(place=place, read_topology=lambda: new_topology(1))
+    port = Port(plan, 0)
+    with socket.socket(socket.AF_UNIX) as door:
+        door.bind(str(place / "owner-0"))
+        door.listen(1)
+        listener = trio.socket.from_stdlib_socket(door)
+
+        async def accept() -> socket.socket:
+            return socket.socket(fileno=(await listener.accept())[0].detach())
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(port.keep)
+            with trio.fail_after(10):
+                yield port, accept
+            nursery.cancel_scope.cancel()
+
+
+async def owner(connection: socket.socket, answer: bytes | None) -> None:
+    """Greets, and gives every question the same answer; without one it ends at the first question."""
+    line = Line(connection)
+
+    def take(letter: bytes) -> None:
+        if not line.posted:
+            line.post(letter)
+        elif answer is None:
+            line.hang_up()
+        else:
+            serial, _ = HEAD.unpack_from(letter)
+            line.post(HEAD.pack(serial, 0), answer)
+
+    await line.run(take)
+
+
+async def test_who_asks_an_owner_waits_for_the_first_that_answers(tmp_path: Path) -> None:
+    """The one before it has ended without a word."""
+    figures = TubeFigures(((1, b"default"),))
+    async with owner_port(tmp_path) as (port, accept), trio.open_nursery() as nursery:
+        found: list[Any] = []
+
+        async def ask() -> None:
+            found.append(await port.ask(GetFigures()))
+
+        nursery.start_soon(ask)
+        (await accept()).close()
+        nursery.start_soon(owner, await accept(), pack_answer(figures, holds=False))
+        await eventually(lambda: found == [figures])
+        nursery.cancel_scope.cancel()
+
+
+class Session:
+    """Is told what becomes of its owner."""
+
+    def tell_quietly_(self, event: object) -> bool:
+        return True
+
+
+HERE: Any = Session()
+
+
+@pytest.mark.parametrize(
+    ("question", "is_repeated"),
+    [
+        (Work(HERE, 1, [Peek(1), StatsTube(b"default")]), True),
+        (Work(HERE, 1, [Peek(1), Delete(1)]), False),
+        (Work(HERE, 1, [Put(0, 0, 1, b"")]), False),
+        (StopUsing(HERE, 1), True),
+        (Claim(HERE, 1, 5), False),
+        (Withdraw(HERE, 1), False),  # the one that is gone may have served it
+    ],
+)
+async def test_only_what_changes_nothing_is_asked_of_the_next_owner(
+    tmp_path: Path, question: Any, is_repeated: bool
+) -> None:
+    """The first one ends with the question in hand."""
+    answer = Answer(1, [b"OK\r\n"])
+    async with owner_port(tmp_path) as (port, accept), trio.open_nursery() as nursery:
+
+        async def owners() -> None:
+            await owner(await accept(), None)
+            await owner(await accept(), pack_answer(answer, holds=False))
+
+        nursery.start_soon(owners)
+        if is_repeated:
+            assert (await port.ask(question)).replies == answer.replies
+        else:
+            with pytest.raises(ActorCrashed):
+                await port.ask(question)
+        nursery.cancel_scope.cancel()

@@ -1,0 +1,68 @@
+"""A process that keeps jobs in a log, and says on its output what it was promised, until it is killed."""
+
+from __future__ import annotations
+
+import sys
+import time
+from pathlib import Path
+
+import trio
+
+from actors.tubes._datadir._ids import Numbers
+from actors.tubes._jobs._store import TubeStore
+from actors.tubes._jobs._tube import Guest
+from actors.tubes._wal._open import open_log
+from actors.tubes._wal._settings import LogLabel, LogSettings
+from lifecycle import LocalFiles
+from lifecycle._metadata import _writer as threads
+
+LABEL = LogLabel(b"killed", 0)
+
+
+def say(word: str, number: int) -> None:
+    sys.stdout.write(f"{word} {number}\n")
+    sys.stdout.flush()
+
+
+async def main(directory: Path, policy: str) -> None:
+    settings = LogSettings("always" if policy == "always" else "never" if policy == "never" else 0.01, 65_536)
+    log, saved = open_log(LocalFiles(), directory, LABEL, settings, now=trio.current_time(), wall=time.time())
+    numbers = Numbers()
+    for _ in range(log.highest):
+        numbers.job()
+    store = TubeStore(numbers, log, now=trio.current_time())
+    store.restore(saved)
+    progress = trio.lowlevel.ParkingLot()
+    log.tell = progress.unpark_all
+
+    async def durable() -> None:
+        position = log.position
+        while log.durable < position:
+            await progress.park()
+
+    async def client(size: int) -> None:
+        guest = Guest(size)
+        store.watch(guest, b"a")
+        while True:
+            for _ in range(3):
+                assert await log.make_room(size + 1)
+                job = store.put(store.make(b"a"), 0, 0, 60, bytes(size))
+                assert job is not None
+                await durable()
+                say("put", job.id)
+            for _ in range(2):
+                job = store.reserve(guest)
+                if job is not None:
+                    say("deleting", job.id)
+                    store.delete(guest, job.id)
+                    await durable()
+                    say("deleted", job.id)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(log.run, threads.in_a_thread, store.jobs)
+        for number in range(8):
+            nursery.start_soon(client, 50 * number)
+
+
+if __name__ == "__main__":
+    trio.run(main, Path(sys.argv[1]), sys.argv[2])

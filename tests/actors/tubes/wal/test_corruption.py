@@ -1,0 +1,229 @@
+"""A log that cannot be trusted is refused, with the file and the place, and nothing is changed. A torn end is cut."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+
+from actors.tubes import LogDamaged, LogFailed, LogFileMissing, LogForeign, LogTooNew
+from actors.tubes._jobs._saved_job import SavedJob
+from actors.tubes._wal._records import END_SIZE, FLOOR_SIZE, HEADER_SIZE, LogHeader, read_header
+from actors.tubes._wal._settings import LogLabel, LogSettings
+from lifecycle import LocalFiles
+
+from ._logs import LABEL, Play, all_kept, open_at, playing
+
+SETTINGS = LogSettings("always", 4096)
+FILES = LocalFiles()
+
+
+def content(directory: Path) -> dict[str, tuple[bytes, int]]:
+    return {path.name: (path.read_bytes(), path.stat().st_mtime_ns) for path in directory.iterdir()}
+
+
+def found(directory: Path, **options: Any) -> list[SavedJob]:
+    log, saved = open_at(FILES, SETTINGS, directory, **options)
+    log._close_files()
+    return saved
+
+
+async def write(directory: Path, jobs: int = 75, *, close: bool = True) -> Play:
+    """A log of several files. Without a close it is left as a killed process leaves it."""
+    async with playing(FILES, SETTINGS, directory) as play:
+        for number in range(jobs):
+            await play.put(b"%d " % number * 40)
+            await play.settled()
+        if not close:
+            await play.log.give_up()
+    return play
+
+
+def log_files(directory: Path) -> list[Path]:
+    return sorted(directory.glob("log.*"), key=lambda path: int(path.suffix[1:]))
+
+
+def refused(directory: Path, error: type[Exception], **options: Any) -> Any:
+    before = content(directory)
+    with pytest.raises(error) as caught:
+        found(directory, **options)
+    assert content(directory) == before
+    return caught.value
+
+
+@pytest.mark.row("tubes:H13")
+@pytest.mark.parametrize("close", [True, False])
+async def test_any_byte_that_is_flipped_is_found(tmp_path: Path, close: bool) -> None:
+    play = await write(tmp_path, close=close)
+    dice = Random(1)
+    used = {log.number: log.used for log in play.log.used}
+    last = play.log.used[-1]
+    for path in log_files(tmp_path):
+        number = int(path.suffix[1:])
+        good = path.read_bytes()
+        # What was written last, and was not said to be on the disk by anything after it, may be half-written.
+        end = used.get(number, 0) - (250 if number == last.number and not close else 0)
+        places = [*range(0, min(end, HEADER_SIZE + 30), 3), *(dice.randrange(end) for _ in range(50 if end > 0 else 0))]
+        for place in places:
+            bad = bytearray(good)
+            bad[place] ^= 1 << dice.randrange(8)
+            path.write_bytes(bad)
+            error = refused(tmp_path, LogDamaged)
+            assert error.file == path
+            assert error.offset <= place
+        path.write_bytes(good)
+    assert all_kept(found(tmp_path)) == play.witness.history[-1]
+
+
+@pytest.mark.row("tubes:H13")
+async def test_zeros_in_place_of_records_are_damage(tmp_path: Path) -> None:
+    await write(tmp_path, close=False)
+    path = log_files(tmp_path)[0]
+    data = path.read_bytes()
+    path.write_bytes(data[:2048] + bytes(512) + data[2560:])
+    assert 0 < refused(tmp_path, LogDamaged).offset < 2560
+    path.write_bytes(data[:2048])
+    assert refused(tmp_path, LogDamaged).offset <= 2048
+
+
+@pytest.mark.row("tubes:H13")
+async def test_a_torn_end_is_cut_and_reported(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    play = await write(tmp_path, close=False)
+    last = play.log.used[-1]
+    path = tmp_path / f"log.{last.number}"
+    good = path.read_bytes()
+    group = len(play.witness.history)
+    for cut in range(1, 180, 7):  # into the last record, and away with all of it
+        torn = good[: last.used - cut] + bytes(len(good) - last.used + cut)
+        path.write_bytes(torn)
+        caplog.clear()
+        saved = found(tmp_path)
+        lost = play.witness.history[group - 2]
+        assert all_kept(saved) == lost
+        assert path.read_bytes() != torn
+        assert caplog.record_tuples[0][:2] == ("tenure.tubes", logging.WARNING)
+        assert path.name in caplog.text
+        caplog.clear()
+        assert all_kept(found(tmp_path)) == lost
+        assert not caplog.records  # once is enough
+    # And it goes on from there.
+    async with playing(FILES, SETTINGS, tmp_path) as after:
+        await after.put(b"new")
+    assert all_kept(found(tmp_path)) == after.witness.history[-1]
+
+
+@pytest.mark.row("tubes:H13")
+async def test_a_missing_file_is_noticed(tmp_path: Path) -> None:
+    play = await write(tmp_path)
+    files = log_files(tmp_path)
+    used = [tmp_path / f"log.{log.number}" for log in play.log.used]
+    assert len(used) > 4
+    for path in used:
+        data = path.read_bytes()
+        path.unlink()
+        error = refused(tmp_path, LogFileMissing if path != files[-1] else LogDamaged)
+        assert error.file == path
+        path.write_bytes(data)
+    assert all_kept(found(tmp_path)) == play.witness.history[-1]
+
+
+@pytest.mark.row("tubes:T7")
+async def test_a_file_of_somebody_else_is_refused(tmp_path: Path) -> None:
+    await write(tmp_path, 5)
+
+    def header(change: Callable[[LogHeader], bytes]) -> None:
+        path = log_files(tmp_path)[0]
+        data = path.read_bytes()
+        old = read_header(data)
+        assert isinstance(old, LogHeader)
+        path.write_bytes(change(old) + data[HEADER_SIZE:])
+
+    header(lambda old: LogHeader(LogLabel(b"other" * 5, 3), old.number, old.seed).pack())
+    error = refused(tmp_path, LogForeign)
+    assert (error.what, error.found, error.expected) == (
+        "the topology", (b"other" * 5).hex(), LABEL.fingerprint.hex()
+    )  # fmt: skip
+    header(lambda old: LogHeader(LogLabel(LABEL.fingerprint, 4), old.number, old.seed).pack())
+    error = refused(tmp_path, LogForeign)
+    assert (error.what, error.found, error.expected) == ("slot", 4, 3)
+    header(lambda old: LogHeader(LABEL, 7, old.seed).pack())
+    error = refused(tmp_path, LogForeign)
+    assert (error.what, error.found, error.expected) == ("file number", 7, 1)
+
+
+async def test_a_newer_format_is_refused_with_both_numbers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as newer:
+        newer.setattr("actors.tubes._wal._records.LOG_FORMAT", 2)
+        await write(tmp_path, 5)
+    error = refused(tmp_path, LogTooNew)
+    assert (error.found, error.supported) == (2, 1)
+    assert "format 2" in str(error)
+    assert "up to 1" in str(error)
+
+
+@pytest.mark.row("tubes:T7")
+async def test_a_job_whose_tube_belongs_elsewhere_is_refused(tmp_path: Path) -> None:
+    async with playing(FILES, SETTINGS, tmp_path) as play:
+        await play.put(b"here")
+        await play.put(b"there", tube=b"moved")
+    assert len(found(tmp_path, owns=lambda name: name in (b"a", b"moved"))) == 2
+    error = refused(tmp_path, LogForeign, owns=lambda name: name == b"a")
+    assert "tube moved at byte" in str(error)
+    assert "slot 3" in str(error)
+    assert error.offset > HEADER_SIZE + FLOOR_SIZE
+
+
+async def test_an_unknown_kind_of_record_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("actors.tubes._wal._buffer.DELETE", 99)
+    async with playing(FILES, SETTINGS, tmp_path) as play:
+        job = await play.put(b"here")
+        play.store.delete(play.guest, job.id)
+        await play.settled()
+        await play.log.give_up()
+    assert "99" in refused(tmp_path, LogDamaged).problem
+
+
+@pytest.mark.row("tubes:H13")
+@pytest.mark.parametrize("data", [b"", bytes(10), bytes(4096), b"tubeslog", b"tubeslog\1\0\0\0" + bytes(4000)])
+async def test_a_file_that_was_being_made_is_nothing(tmp_path: Path, data: bytes) -> None:
+    """A process was killed just then, with no log before it, or with one."""
+    (tmp_path / "log.1").write_bytes(data)
+    async with playing(FILES, SETTINGS, tmp_path) as play:
+        await play.put(b"first")
+    (tmp_path / f"log.{int(log_files(tmp_path)[-1].suffix[1:]) + 1}").write_bytes(data)
+    assert [job.body for job in found(tmp_path)] == [b"first"]
+    assert [job.body for job in found(tmp_path)] == [b"first"]
+
+
+async def test_other_files_are_left_alone(tmp_path: Path) -> None:
+    (tmp_path / "log.01").write_bytes(b"a")
+    (tmp_path / "log.txt").write_bytes(b"b")
+    await write(tmp_path, 30)
+    assert (tmp_path / "log.01").read_bytes() == b"a"
+    assert (tmp_path / "log.txt").read_bytes() == b"b"
+
+
+async def test_a_directory_that_is_not_there_is_an_error_of_the_disk(tmp_path: Path) -> None:
+    with pytest.raises(LogFailed) as caught:
+        found(tmp_path / "nowhere")
+    assert isinstance(caught.value.__cause__, FileNotFoundError)
+
+
+async def test_no_body_can_be_taken_for_the_log(tmp_path: Path) -> None:
+    """A client puts a copy of the log into a job; then the record of that job is torn."""
+    await write(tmp_path, 3, close=False)
+    copy = (tmp_path / "log.1").read_bytes()[HEADER_SIZE:900]
+    async with playing(FILES, SETTINGS, tmp_path) as play:
+        await play.put(copy)
+        await play.settled()
+        used = play.log.used[-1].used
+        await play.log.give_up()
+    path = tmp_path / "log.1"
+    data = bytearray(path.read_bytes())
+    data[used - END_SIZE - len(copy) - 60] ^= 1
+    path.write_bytes(data)
+    assert all_kept(found(tmp_path)) == play.witness.history[-2]

@@ -1,0 +1,143 @@
+"""A full disk refuses what is new, loses nothing that was accepted, and never keeps a job from being deleted."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from random import Random
+
+import pytest
+import trio
+
+from actors.testing import PowerCut
+from actors.tubes._wal._settings import LogSettings
+
+from ._logs import DIRECTORY, Play, all_kept, open_at, playing
+from ._small_disk import SmallDisk
+
+SETTINGS = LogSettings("always", 8192)
+
+
+async def fill(play: Play, size: int) -> int:
+    """Put jobs until one is refused, and return how many there were room for."""
+    number = 0
+    while await play.log.make_room(size + 1) or play.log.admits(size + 1):
+        job = play.store.put(play.store.make(b"a"), 5, 0, 60, b"x" * size)
+        assert job is not None
+        number += 1
+        if number % 7 == 0:
+            await trio.lowlevel.checkpoint()
+    assert play.store.put(play.store.make(b"a"), 5, 0, 60, b"x" * size) is None
+    return number
+
+
+def check(disk: SmallDisk, play: Play) -> None:
+    log, saved = open_at(disk.layer(), SETTINGS)
+    assert all_kept(saved) == play.witness.history[-1]
+    log._close_files()
+
+
+@pytest.mark.row("tubes:H13")
+@pytest.mark.parametrize("size", [0, 100, 1000, 3000, 7000, 30_000])
+async def test_a_full_disk(size: int, autojump_clock: trio.abc.Clock) -> None:
+    disk = SmallDisk(PowerCut().layer(), DIRECTORY, 200_000)
+    async with playing(disk.layer(), SETTINGS) as play:
+        first = await fill(play, size)
+        assert first * (size + 300) > 50_000  # most of it was of use
+        assert disk.refusals
+        # Whoever has a job can still do with it what he likes, once each.
+        for job in [play.store.reserve(play.guest) for _ in range(first)]:
+            assert job is not None
+            assert play.store.bury(play.guest, job.id, 7)
+        await play.settled()
+        # And each can be deleted.
+        for number in list(play.jobs):
+            assert play.store.delete(play.guest, number)
+            await play.settled()
+        await trio.sleep(2)
+        assert disk.used <= 3 * max(SETTINGS.file_size, size + 1000)
+        again = await fill(play, size)
+        assert abs(again - first) <= max(3, first // 10)
+    check(disk, play)
+
+
+@pytest.mark.row("tubes:H13")
+async def test_what_cannot_be_written_is_not_done(autojump_clock: trio.abc.Clock) -> None:
+    disk = SmallDisk(PowerCut().layer(), DIRECTORY, 60_000)
+    async with playing(disk.layer(), SETTINGS) as play:
+        store, guest = play.store, play.guest
+        await fill(play, 100)
+        done, number = 0, 0
+        while True:  # far more changes than there is room for
+            job = store.reserve(guest)
+            assert job is not None
+            number = job.id
+            if store.bury(guest, number, 1) is None:
+                break
+            assert store.kick_job(number) is not False
+            done += 1
+            if done % 5 == 0:
+                await play.settled()
+            assert done < 10_000
+        assert number in guest.reserved  # it is still his
+        assert store.release(guest, number, 1, 5) is None
+        assert store.touch(guest, number)
+        assert store.delete(guest, number)
+    check(disk, play)
+
+
+@pytest.mark.row("tubes:H13")
+@pytest.mark.parametrize("seed", range(6))
+async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.Clock) -> None:
+    dice = Random(seed)
+    disk = SmallDisk(PowerCut().layer(), DIRECTORY, 80_000)
+    refused = accepted = 0
+    for _ in range(4):
+        async with playing(disk.layer(), SETTINGS) as play:
+            store, guest = play.store, play.guest
+            for _ in range(3000):
+                held = next(iter(guest.reserved), None)
+                choice = dice.random()
+                if choice < 0.5:
+                    size = dice.choice((10, 100, 1500))
+                    await play.log.make_room(size + 1)
+                    job = store.put(store.make(b"a"), 1, 0, 60, bytes(size))
+                    refused += job is None
+                    accepted += job is not None
+                elif choice < 0.7:
+                    store.reserve(guest)
+                elif choice < 0.8 and held:
+                    store.release(guest, held, dice.randrange(9), 0)
+                elif choice < 0.9 and held:
+                    store.bury(guest, held, 1)
+                elif store.jobs:
+                    store.delete(guest, dice.choice(list(store.jobs)))
+                if dice.random() < 0.2:
+                    await play.settled()
+        check(disk, play)
+    assert refused > 100
+    assert accepted > 500
+
+
+async def test_what_is_deleted_makes_room_at_once(autojump_clock: trio.abc.Clock) -> None:
+    """The files that hold it hold other jobs too, which must move first."""
+    disk = SmallDisk(PowerCut().layer(), DIRECTORY, 200_000)
+    async with playing(disk.layer(), SETTINGS) as play:
+        first = await fill(play, 500)
+        for number in list(play.jobs)[::2]:
+            play.store.delete(play.guest, number)
+        await play.settled()
+        again = await fill(play, 500)
+        assert again > first // 4
+        assert play.log.figures.moved
+    check(disk, play)
+
+
+async def test_a_log_begins_on_a_full_disk_and_waits_for_room(tmp_path: Path, autojump_clock: trio.abc.Clock) -> None:
+    disk = SmallDisk(PowerCut().layer(), DIRECTORY, 100)
+    async with playing(disk.layer(), SETTINGS) as play:
+        assert not await play.log.make_room(10)
+        assert not play.log.admits(10)
+        disk.capacity = 100_000
+        await trio.sleep(1.5)
+        await play.put(b"now")
+    check(disk, play)

@@ -1,0 +1,45 @@
+"""A process that is killed while it writes, on a real file system, many times over."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from actors.tubes._wal._open import open_log
+from actors.tubes._wal._settings import LogSettings
+from lifecycle import LocalFiles
+from tools.conformance import ROOT
+
+from ._writer import LABEL
+
+
+@pytest.mark.row("tubes:H13")
+@pytest.mark.parametrize("policy", ["always", "seconds", "never"])
+def test_nothing_that_was_told_is_lost(tmp_path: Path, policy: str) -> None:
+    kept: set[int] = set()  # put, and never to be deleted
+    gone: set[int] = set()
+    for lines in (1, 40, 700, 3000):
+        command = [sys.executable, "-m", "tests.actors.tubes.wal._writer", str(tmp_path), policy]
+        with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as writer:
+            assert writer.stdout is not None
+            told = [writer.stdout.readline() for _ in range(lines)]
+            writer.kill()
+            told += writer.stdout.readlines()
+        for word, number in (line.split() for line in told if line.endswith("\n")):
+            if word == "put":
+                assert int(number) not in kept | gone  # no id is given twice
+                kept.add(int(number))
+            elif word == "deleting":
+                kept.discard(int(number))
+            else:
+                gone.add(int(number))
+        log, saved = open_log(LocalFiles(), tmp_path, LABEL, LogSettings(), now=0.0, wall=0.0)
+        log._close_files()
+        found = {job.id for job in saved}
+        assert kept <= found
+        assert not gone & found
+        assert log.highest >= max(kept | gone)
+    assert len(gone) > 500

@@ -1,0 +1,152 @@
+"""What the log has promised outlives a power cut at any moment, under every policy. And mistakes would be found."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+import trio
+
+from actors.testing import PowerCut, PowerCutFailed
+from actors.tubes._wal._log import SlotLog
+from actors.tubes._wal._settings import LogSettings
+from lifecycle import FileLayer
+from tests.lifecycle._layers import without
+
+from ._logs import Kept, Play, all_kept, open_at, playing
+
+SETTINGS = {
+    "always": LogSettings("always", 4096),
+    "seconds": LogSettings(0.5, 4096),
+    "never": LogSettings("never", 4096),
+}
+
+
+def recover(layer: FileLayer) -> frozenset[Kept]:
+    """What the next owner finds."""
+    log, saved = open_at(layer, SETTINGS["always"])
+    log._close_files()
+    return all_kept(saved)
+
+
+async def work(play: Play, steps: int, seed: int = 0) -> None:
+    """Random changes of few jobs, so that files come and go."""
+    dice = Random(seed)
+    store, guest = play.store, play.guest
+    for _ in range(steps):
+        held = list(guest.reserved)
+        match dice.randrange(7):
+            case 0 | 1:
+                await play.offer(dice.randbytes(dice.randrange(300)), tube=dice.choice((b"a", b"b")))
+            case 2:
+                await play.offer(b"later", delay=dice.randrange(10_000, 20_000))
+            case 3 if held:
+                store.release(guest, held[0], dice.randrange(9), dice.choice((0, 10_000)))
+            case 4 if held:
+                store.bury(guest, held[0], 5)
+            case 5 if len(store.jobs) > 5:
+                store.delete(guest, dice.choice(list(store.jobs)))
+            case _:
+                store.reserve(guest)
+        if dice.random() < 0.5:
+            await play.settled()
+
+
+async def run(
+    cut: PowerCut, policy: str, layer: FileLayer | None = None, steps: int = 120, *, close: bool = True
+) -> Play:
+    settings = SETTINGS[policy]
+    async with playing(cut.layer() if layer is None else layer, settings, cut=cut) as play:
+        if policy != "seconds":
+            await work(play, steps)
+        else:
+            for number in range(6):
+                await work(play, steps // 6, number)
+                await play.settled()
+                noted = play.log.position
+                await trio.sleep(0.6)  # nothing happens, and it must be on the disk all the same
+                play.witness.promise(noted)
+    return play
+
+
+@pytest.mark.row("tubes:H13")
+@pytest.mark.parametrize("policy", SETTINGS)
+async def test_a_power_cut_takes_nothing_that_was_promised(policy: str, autojump_clock: trio.abc.Clock) -> None:
+    cut = PowerCut()
+    play = await run(cut, policy)
+    assert recover(cut.layer()) == play.witness.history[-1]
+    assert play.log.figures.oldest > 1  # files have gone
+    report = cut.check(recover, play.witness.rule, limit=1200, again=1)
+    assert report.states > 800
+
+
+@pytest.mark.row("tubes:H13")
+async def test_what_was_written_outlives_the_process_without_any_sync(autojump_clock: trio.abc.Clock) -> None:
+    for policy in SETTINGS:
+        cut = PowerCut()
+        async with playing(cut.layer(), SETTINGS[policy]) as play:
+            await work(play, 150)
+            await play.settled()
+            expected = play.witness.history[-1]
+            cut.kill()
+            assert recover(cut.layer()) == expected
+            await play.log.give_up()
+
+
+# -- planted mistakes
+
+
+async def found_out(cut: PowerCut, play: Play) -> None:
+    assert recover(cut.layer()) == play.witness.history[-1]  # without a power cut all is well
+    with pytest.raises(PowerCutFailed):
+        cut.check(recover, play.witness.rule, limit=2000)
+
+
+@pytest.mark.parametrize("policy", SETTINGS)
+@pytest.mark.parametrize("forgotten", ["sync", "sync_directory"])
+async def test_a_log_that_forgets_to_sync_is_found_out(
+    policy: str, forgotten: str, autojump_clock: trio.abc.Clock
+) -> None:
+    cut = PowerCut()
+    await found_out(cut, await run(cut, policy, without(cut.layer(), forgotten)))
+
+
+async def test_a_log_that_tells_before_the_sync_is_found_out(autojump_clock: trio.abc.Clock) -> None:
+    cut = PowerCut()
+    async with playing(cut.layer(), SETTINGS["never"], cut=cut) as play:
+        play.log.tell = lambda: play.witness.promise(play.log.durable)
+        await work(play, 60)
+    await found_out(cut, play)
+
+
+async def test_a_log_that_syncs_only_with_the_next_write_is_found_out(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.abc.Clock
+) -> None:
+    async def do_nothing(*args: object) -> None:
+        pass
+
+    monkeypatch.setattr(SlotLog, "_sync_in_time", do_nothing)
+    cut = PowerCut()
+    await found_out(cut, await run(cut, "seconds"))
+
+
+@pytest.mark.parametrize("policy", ["seconds", "never"])
+async def test_a_log_that_removes_old_files_too_early_is_found_out(
+    policy: str, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.abc.Clock
+) -> None:
+    """Before what replaces them is on the disk."""
+    make_durable = SlotLog._make_durable
+
+    async def later(log: SlotLog, wanted: int) -> bool:
+        return bool(log._upkeep.doomed and not log._is_closing) or await make_durable(log, wanted)
+
+    monkeypatch.setattr(SlotLog, "_make_durable", later)
+    cut = PowerCut()
+    async with playing(cut.layer(), SETTINGS[policy], cut=cut) as play:
+        for number in range(12):
+            await play.put(b"precious", delay=10_000)
+            await play.settled()
+            await trio.sleep(0.6)
+            play.witness.promise(play.log.position)  # by a sync that has nothing to do with the removal
+            await work(play, 40, number)
+    await found_out(cut, play)

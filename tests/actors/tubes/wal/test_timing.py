@@ -1,0 +1,78 @@
+"""Times go on while nobody runs, and what is written is on the disk in time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+import trio
+
+from actors.testing import PowerCut
+from actors.tubes._wal._blocking import run_to_its_end
+from actors.tubes._wal._open import open_log
+from actors.tubes._wal._settings import LogSettings
+from lifecycle import LaneClosed, LaneFull, LaneQueueTimedOut, LaneTaskTimedOut
+
+from ._logs import DIRECTORY, LABEL, WALL, playing
+
+SETTINGS = LogSettings("always", 4096)
+
+
+@pytest.mark.row("tubes:H13")
+async def test_a_delay_goes_on_while_the_server_is_down(autojump_clock: trio.abc.Clock) -> None:
+    cut = PowerCut()
+    async with playing(cut.layer(), SETTINGS) as play:
+        await trio.sleep(100)
+        play.store.advance(100.0)
+        await play.put(b"short", delay=3)
+        await play.put(b"long", delay=60)
+    # The next process begins 3.2 seconds later, with a clock of its own.
+    log, saved = open_log(cut.layer(), DIRECTORY, LABEL, SETTINGS, now=5000.0, wall=WALL + 103.2)
+    assert [(job.body, round(job.due, 3), round(job.created, 3)) for job in saved] == [
+        (b"short", 4999.8, 4996.8),
+        (b"long", 5056.8, 4996.8),
+    ]
+    log._close_files()
+
+
+async def test_work_is_waited_for_whatever_the_lane_says(autojump_clock: trio.abc.Clock) -> None:
+    """A lane gives up the wait, and not the closure; one that is full takes it later."""
+    refusals = [LaneFull("storage_io", "work", 1), LaneQueueTimedOut("storage_io", "work", 1.0, False)]
+
+    async def finish(fn: Callable[..., Any]) -> None:
+        await trio.sleep(300)
+        fn()
+
+    async def impatient(fn: Callable[..., Any], *args: Any) -> Any:
+        if refusals:
+            raise refusals.pop()
+        nursery.start_soon(finish, fn)
+        await trio.sleep(30)
+        raise LaneTaskTimedOut("storage_io", "work", 30.0, False)
+
+    async with trio.open_nursery() as nursery:
+        with trio.move_on_after(5):  # not even a cancellation lets it go
+            assert await run_to_its_end(impatient, lambda: "result") == "result"
+            assert trio.current_time() >= 300
+    assert not refusals
+
+
+async def test_work_that_never_began_is_refused() -> None:
+    async def closed(fn: Callable[..., Any], *args: Any) -> Any:
+        raise LaneClosed("storage_io", "work", "owner")
+
+    with pytest.raises(LaneClosed):
+        await run_to_its_end(closed, lambda: None)
+
+
+async def test_work_that_fails_late_fails() -> None:
+    def fail() -> None:
+        raise OSError(5, "broken")
+
+    async def impatient(fn: Callable[..., Any], *args: Any) -> Any:
+        fn()
+        raise LaneTaskTimedOut("storage_io", "work", 30.0, False)
+
+    with pytest.raises(OSError, match="broken"):
+        await run_to_its_end(impatient, fail)

@@ -1,0 +1,47 @@
+"""Processes played by clients of one memory store, each with a hub that runs."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+from leases import WatchHub
+from leases.memory import MemoryClient, MemoryStore
+from lifecycle._util._background import running
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from leases import CoordinationStore, HubSettings
+
+
+@asynccontextmanager
+async def running_hub(
+    store: CoordinationStore, settings: HubSettings | None = None, *, seed: int = 1
+) -> AsyncGenerator[WatchHub, None]:
+    """A hub on a store, that runs."""
+    hub = WatchHub(store, settings=settings, seed=seed)
+    async with running(hub.run):
+        yield hub
+
+
+class Played:
+    """A store, and one process on it with a hub."""
+
+    def __init__(self, store: MemoryStore, client: MemoryClient, hub: WatchHub) -> None:
+        self.store = store
+        self.client = client
+        self.hub = hub
+
+    async def put(self, key: str, value: bytes = b"") -> int:
+        """By another process."""
+        return await self.store.put(key, value, lease=0)
+
+
+@asynccontextmanager
+async def played(settings: HubSettings | None = None, *, seed: int = 1) -> AsyncGenerator[Played, None]:
+    """A fresh store, and a process on it."""
+    store = MemoryStore(seed=seed)
+    client = store.client("one")
+    async with running_hub(client, settings, seed=seed) as hub:
+        yield Played(store, client, hub)

@@ -1,0 +1,1 @@
+"""Tests of distributed locks and leader election."""

@@ -1,0 +1,61 @@
+"""A process that holds a claim and does what it is told: `python -m tests.leases.claims._claim_child URL NAME TTL`.
+
+It says what happens on its output, an object of JSON a line, and reads its orders from its input, one a line: *check*,
+*write VALUE* (fenced), *leave*.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+
+import trio
+
+from leases import NO_LEASE, HeldClaim, Leases, LeasesError, Put, StoreLimits, open_leases
+
+OFFSET = "offset"
+
+
+def say(**what: object) -> None:
+    print(json.dumps(what), flush=True)
+
+
+async def obey(leases: Leases, held: HeldClaim, done: trio.Event) -> None:
+    """Runs outside the claim's block, as a request might that has got hold of the claim: its loss does not end it."""
+    rest = b""
+    async with trio.lowlevel.FdStream(os.dup(0)) as orders:
+        async for data in orders:
+            *lines, rest = (rest + data).split(b"\n")
+            for line in lines:
+                order, _, argument = line.partition(b" ")
+                outcome = "done"
+                try:
+                    if order == b"check":
+                        held.check()
+                    elif order == b"write":
+                        await leases.store.commit([held.compare()], [Put(OFFSET, argument, lease=NO_LEASE)])
+                    else:
+                        done.set()
+                except LeasesError as exc:
+                    outcome = type(exc).__name__
+                say(order=line.decode(), outcome=outcome)
+
+
+async def main(url: str, name: str, ttl: int) -> None:
+    async with open_leases(url, limits=StoreLimits(min_ttl=2)) as leases, trio.open_nursery() as nursery:
+        try:
+            done = trio.Event()
+            say(waits=name)
+            async with leases.claim(name, ttl=ttl) as held:
+                say(token=held.token, key=held.key)
+                nursery.start_soon(obey, leases, held, done)  # noqa: ASYNC111 (it is to outlive the block)
+                await done.wait()
+            say(left=held.token)
+        except LeasesError as exc:
+            say(error=type(exc).__name__, reason=getattr(exc, "reason", None))
+        await trio.sleep_forever()
+
+
+if __name__ == "__main__":
+    trio.run(main, sys.argv[1], sys.argv[2], int(sys.argv[3]))

@@ -1,0 +1,618 @@
+"""Claims: one holder, in order, known by a token; the loss of one, and its end."""
+
+from __future__ import annotations
+
+import itertools
+import logging
+import math
+from typing import Any
+
+import pytest
+import trio
+import trio.testing
+
+from actors.testing import eventually
+from leases import (
+    NO_LEASE,
+    Claim,
+    ClaimHolder,
+    ClaimLost,
+    ClaimRefused,
+    ClaimTaken,
+    CompareFailed,
+    HeldClaim,
+    LeaseLost,
+    LeaseReleased,
+    NotHolding,
+    Put,
+    StoreLimits,
+    StoreUnavailable,
+    TransactionResult,
+    TtlRefused,
+    ValueTooLarge,
+)
+from leases._claims._attempt import LEAVE_WITHIN
+from leases._claims._claim import CLAIM_TTL
+from leases._claims._wait_queue import key_of
+from leases.memory import MemoryClient, MemoryStore
+from tests.leases._claimants import TTL, Process, keys, process
+
+
+async def fenced(process: Process[MemoryClient], held: HeldClaim, value: bytes) -> None:
+    await process.client.commit([held.compare()], [Put("offset", value, lease=NO_LEASE)])
+
+
+# ---------------------------------------------------------------- holding
+
+
+async def test_a_free_claim_is_held_at_once_with_one_transaction(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        before = store.state().revision
+        async with a.claim() as held:
+            assert trio.current_time() == pytest.approx(0.0, abs=1e-3)
+            (item,) = (await store.range("claims/orders/")).items
+            assert item.create_revision == held.token == before + 1
+            assert item.key == held.key == key_of("orders", item.lease)
+            assert (await store.time_to_live(item.lease)).ttl == TTL
+            held.check()
+            assert not held.lost.is_set()
+            await fenced(a, held, b"1")
+        assert (await store.range("claims/")).items == ()
+        assert store.state().leases == ()
+        assert a.contributions() == 0
+
+
+async def test_the_next_gets_it_when_the_holder_leaves_in_the_order_of_arrival(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    store = MemoryStore()
+    order: list[tuple[int, int]] = []
+    holding = 0
+
+    async def contend(process: Process[MemoryClient], number: int) -> None:
+        nonlocal holding
+        await trio.sleep(number * 0.01)
+        async with process.claim() as held:
+            holding += 1
+            assert holding == 1
+            order.append((number, held.token))
+            await trio.sleep(1)
+            holding -= 1
+
+    async with process(store) as a, process(store, "b") as b, trio.open_nursery() as nursery:
+        for number in range(8):
+            nursery.start_soon(contend, (a, b)[number % 2], number)
+    assert [number for number, _ in order] == list(range(8))
+    assert [token for _, token in order] == sorted({token for _, token in order})
+    assert trio.current_time() == pytest.approx(8.0, abs=0.5)
+
+
+async def test_only_the_one_whose_turn_it_is_calls_the_store(autojump_clock: trio.testing.MockClock) -> None:
+    """No thundering herd: with twenty who wait, a hand-over costs one confirmation, one deletion, one revocation."""
+    store = MemoryStore()
+    calls: list[str] = []
+
+    async with process(store) as a, process(store, "b") as b:
+        transact, revoke = b.client.transact, b.client.revoke
+
+        async def counted(*arguments: Any) -> TransactionResult:
+            calls.append("transact")
+            return await transact(*arguments)
+
+        async def counted_revoke(lease_id: int) -> None:
+            calls.append("revoke")
+            await revoke(lease_id)
+
+        b.client.transact, b.client.revoke = counted, counted_revoke  # type: ignore[method-assign]
+
+        async def wait() -> None:
+            async with b.claim():
+                await trio.sleep(0.1)
+
+        async with trio.open_nursery() as nursery, a.claim():
+            for _ in range(20):
+                nursery.start_soon(wait)
+            await eventually(lambda: len(calls) == 20)  # their places
+            await trio.sleep(TTL * 0.9)
+            assert len(calls) == 20
+        assert calls[20:] == ["transact", "transact", "revoke"] * 20
+
+
+async def test_the_block_is_entered_only_when_the_store_has_confirmed_it(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b, trio.open_nursery() as nursery:
+        entered = trio.Event()
+
+        async def wait() -> None:
+            async with b.claim():
+                entered.set()
+
+        async with a.claim():
+            nursery.start_soon(wait)
+            await trio.testing.wait_all_tasks_blocked()
+            b.client.faults.next("transact", "slow", delay=3.0)
+        gone = trio.current_time()
+        await entered.wait()
+        assert trio.current_time() == pytest.approx(gone + 3.0, abs=0.1)
+
+
+async def test_one_claim_has_one_block_at_a_time_and_hold_gives_more(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        claim = a.claim()
+        async with claim as first:
+            with pytest.raises(ClaimRefused, match="in its block already"):
+                async with claim:
+                    pytest.fail("it was entered twice")
+            with trio.move_on_after(1.0) as scope:
+                async with claim.hold():
+                    pytest.fail("there are two holders")
+            assert scope.cancelled_caught
+            first.check()
+        async with claim as second:
+            assert second.token > first.token
+        with pytest.raises(NotHolding):
+            first.check()
+
+
+async def test_claims_of_other_names_are_other_claims(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a, a.claim("a") as one, a.claim("a/b") as two, a.claim("ab") as three:
+        assert len({one.key, two.key, three.key}) == 3
+        for name in ("a", "a/b", "ab"):
+            holder = await a.claim(name).holder()
+            assert holder is not None
+            assert holder.token in {one.token, two.token, three.token}
+
+
+# ---------------------------------------------------------------- try_hold, holder, value, unseat
+
+
+async def test_a_claim_that_is_taken_is_refused_without_waiting_and_without_a_trace(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b, a.claim() as held:
+        before = store.state()
+        with pytest.raises(ClaimTaken) as caught:
+            async with b.claim().try_hold():
+                pytest.fail("there are two holders")
+        error = caught.value
+        (lease,) = before.leases
+        assert (error.claim, error.token, error.lease_id, error.value) == ("orders", held.token, lease, b"a")
+        assert "b'a'" not in str(error) + repr(error)
+        assert store.state() == before  # nothing was even written
+    async with process(store, "b") as b, b.claim().try_hold() as now:
+        now.check()
+
+
+async def test_one_of_two_who_try_at_the_same_moment_gets_it(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    got: list[str] = []
+
+    async def attempt(process: Process[MemoryClient]) -> None:
+        try:
+            async with process.claim().try_hold():
+                got.append(process.name)
+                await trio.sleep(1)
+        except ClaimTaken as taken:
+            got.append(f"taken from {taken.value.decode()}")
+            assert process.contributions() == 0
+
+    async with process(store) as a, process(store, "b") as b:
+        for each in (a, b):
+            each.client.faults.next("range", "slow_reply", delay=0.1)  # both have read that nobody holds it
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(attempt, a)
+            nursery.start_soon(attempt, b)
+        assert sorted(got) in (["a", "taken from a"], ["b", "taken from b"])
+        assert await keys(store) == []
+
+
+async def test_others_see_the_holder_and_what_it_publishes(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b:
+        watching = b.claim()
+        assert await watching.holder() is None
+        claim = a.claim(value=b"\x00one")
+        async with claim as held:
+            lease = (await store.range("claims/")).items[0].lease
+            assert await watching.holder() == ClaimHolder(held.token, lease, b"\x00one")
+            await held.publish(b"two")
+            await held.publish(b"three")
+            assert await watching.holder() == ClaimHolder(held.token, lease, b"three")
+            await fenced(a, held, b"still mine")
+        with pytest.raises(NotHolding):
+            await held.publish(b"four")
+        assert await watching.holder() is None
+        claim.value = b"later"
+        async with claim:
+            holder = await watching.holder()
+            assert holder is not None
+            assert holder.value == b"later"
+
+
+async def test_an_unseated_holder_is_lost_and_the_next_has_a_higher_token(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    store = MemoryStore()
+    tokens: list[int] = []
+
+    async def stall(process: Process[MemoryClient]) -> None:
+        held: HeldClaim | None = None
+        with pytest.raises(ClaimLost) as caught:
+            async with process.claim() as held:
+                tokens.append(held.token)
+                await trio.sleep_forever()
+        assert held is not None
+        assert (caught.value.reason, caught.value.token) == ("unseated", held.token)
+        assert held.lost.is_set()
+        with pytest.raises(ClaimLost):
+            held.check()
+        with pytest.raises(CompareFailed):
+            await fenced(process, held, b"late")
+        assert process.contributions() == 0
+
+    async with process(store) as a, process(store, "b") as b:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(stall, a)
+            await eventually(lambda: tokens)
+            assert not await b.claim().unseat(tokens[0] + 1)
+            nursery.start_soon(stall, b)
+            await trio.sleep(1)
+            assert await b.claim().unseat(tokens[0])
+            await eventually(lambda: len(tokens) == 2)
+            assert trio.current_time() < 2
+            assert not await b.claim().unseat(tokens[0])
+            assert await b.claim().unseat(tokens[1])
+        assert tokens[1] > tokens[0]
+        assert await keys(store) == []
+
+
+async def test_a_waiter_may_be_unseated_too(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b, a.claim(), trio.open_nursery() as nursery:
+
+        async def wait() -> None:
+            with pytest.raises(ClaimLost) as caught:
+                async with b.claim():
+                    pytest.fail("it was unseated")
+            assert caught.value.reason == "unseated"
+
+        nursery.start_soon(wait)
+        await trio.sleep(1)
+        last = max(item.create_revision for item in (await store.range("claims/")).items)
+        assert await a.claim().unseat(last)
+
+
+# ---------------------------------------------------------------- loss
+
+
+@pytest.mark.row("channels:A95")
+async def test_it_is_exclusive_for_as_long_as_it_is_kept(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b:
+        async with a.claim() as held:
+            with trio.move_on_after(3 * TTL) as scope:
+                async with b.claim():
+                    pytest.fail("there are two holders")
+            assert scope.cancelled_caught
+            held.check()
+            await fenced(a, held, b"mine")
+        async with b.claim() as later:
+            assert later.token > held.token
+
+
+async def test_a_holder_that_is_cut_off_gives_up_before_the_next_can_have_it(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    store = MemoryStore()
+    given_up, taken = math.inf, 0.0
+
+    async def wait(process: Process[MemoryClient]) -> None:
+        nonlocal taken
+        async with process.claim():
+            taken = trio.current_time()
+
+    async with process(store) as a, process(store, "b") as b, trio.open_nursery() as nursery:
+        held: HeldClaim | None = None
+        with pytest.raises(ClaimLost) as caught:
+            async with a.claim() as held:
+                nursery.start_soon(wait, b)
+                await trio.sleep(1)
+                a.client.partition()
+                try:
+                    await trio.sleep_forever()
+                finally:
+                    given_up = trio.current_time()
+        assert caught.value.reason == "lease"
+        assert isinstance(caught.value.__cause__, LeaseLost)
+        assert caught.value.__cause__.reason == "expired"
+        assert trio.current_time() == given_up  # the end of the block asks nobody who cannot be reached
+        a.client.heal()
+        await eventually(lambda: taken > 0.0, within=TTL)
+        assert held is not None
+        with pytest.raises(CompareFailed):
+            await fenced(a, held, b"late")
+    assert given_up < taken < given_up + TTL / 2
+
+
+@pytest.mark.row("channels:A95")
+async def test_a_holder_that_slept_past_its_ttl_is_told_and_its_write_is_refused(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b:
+        with pytest.raises(ClaimLost):
+            async with a.claim() as held:
+                await store.revoke((await store.range("claims/")).items[0].lease)  # what the store did meanwhile
+                a.asleep = 2.0 * TTL
+                assert not held.lost.is_set()  # nothing could be announced
+                with pytest.raises(ClaimLost) as caught:
+                    held.check()
+                assert held.lost.is_set()
+                assert isinstance(caught.value.__cause__, LeaseLost)
+                async with b.claim().try_hold() as later:
+                    assert later.token > held.token
+                    with trio.CancelScope(shield=True), pytest.raises(CompareFailed):
+                        await fenced(a, held, b"late")
+                    with trio.CancelScope(shield=True):
+                        await fenced(b, later, b"in time")
+
+
+async def test_a_body_that_ends_after_a_silent_loss_is_not_taken_for_done(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        with pytest.raises(ClaimLost):
+            async with a.claim():
+                a.asleep = 2.0 * TTL
+
+
+async def test_what_the_body_raises_leaves_as_it_is(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        error = KeyError("its own")
+        with pytest.raises(KeyError) as caught:
+            async with a.claim():
+                raise error
+        assert caught.value is error
+        assert await keys(store) == []
+        with pytest.raises(KeyError):
+            async with a.claim():
+                a.asleep += 2.0 * TTL
+                raise error
+        with trio.move_on_after(1.0) as scope:
+            async with a.claim():
+                await trio.sleep_forever()
+        assert scope.cancelled_caught
+
+
+async def test_a_key_that_is_written_by_somebody_else_is_lost_and_does_not_stay(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    """A put without a lease unbinds a key: it would outlive its lease, and block the claim for ever."""
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b:
+        with pytest.raises(ClaimLost) as caught:
+            async with a.claim() as held:
+                await b.client.put(held.key, b"by hand", lease=NO_LEASE)
+                await trio.sleep_forever()
+        assert caught.value.reason == "rebound"
+        assert await keys(store) == []
+
+
+async def test_publishing_fails_once_the_claim_is_lost(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        a.client.faults.rate("receive", "slow", 1.0, delay=(5.0, 5.0))
+        with pytest.raises(ClaimLost) as caught:
+            async with a.claim() as held:
+                await store.delete(held.key)
+                await held.publish(b"mine?")
+        assert caught.value.reason == "unseated"
+        assert await keys(store) == []
+
+
+async def test_a_waiter_that_loses_its_lease_is_told(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b, a.claim(), trio.open_nursery() as nursery:
+
+        async def wait() -> None:
+            with pytest.raises(ClaimLost) as caught:
+                async with b.claim():
+                    pytest.fail("it is held by another")
+            assert caught.value.reason == "lease"
+            assert trio.current_time() < 1 + TTL
+
+        nursery.start_soon(wait)
+        await trio.sleep(1)
+        b.client.partition()
+
+
+# ---------------------------------------------------------------- the caller's lease
+
+
+async def test_under_the_callers_lease_the_lease_and_its_handle_stay(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        lease = await a.manager.grant(a.client, TTL)
+        await a.client.put("other", b"", lease=lease.lease_id)
+        async with a.claim(lease=lease) as first:
+            assert first.key == key_of("orders", lease.lease_id)
+        assert await keys(store) == []
+        async with a.claim(lease=lease) as second:
+            assert second.key == first.key
+            assert second.token > first.token
+            with pytest.raises(CompareFailed):  # the same key, and not the same claim
+                await fenced(a, first, b"late")
+            await fenced(a, second, b"mine")
+        lease.check()
+        assert a.contributions() == 1
+        await trio.sleep(2 * TTL)
+        assert await store.get("other") is not None
+
+
+async def test_a_claim_keeps_the_callers_lease_while_it_is_held(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        lease = await a.manager.grant(a.client, TTL)
+        async with a.claim(lease=lease) as held:
+            lease.release()
+            await trio.sleep(3 * TTL)
+            held.check()
+            await fenced(a, held, b"mine")
+        await trio.sleep(TTL + 1)
+        assert store.state().leases == ()
+        with pytest.raises(ClaimLost) as caught:
+            async with a.claim(lease=lease):
+                pytest.fail("there is no lease to claim under")
+        assert isinstance(caught.value.__cause__, LeaseReleased)
+
+
+async def test_one_lease_has_one_place_in_a_queue(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b:
+        lease = await a.manager.grant(a.client, TTL)
+        same = await b.manager.register(lease.lease_id, TTL, b.client)
+        async with a.claim(lease=lease) as held:
+            for other in (a.claim(lease=lease), b.claim(lease=same)):
+                with pytest.raises(ClaimRefused, match="in its queue already"):
+                    async with other:
+                        pytest.fail("it is the same place")
+            held.check()
+            assert await keys(store) == [held.key]
+
+
+# ---------------------------------------------------------------- the end of a block
+
+
+async def test_a_release_lets_the_next_in_and_the_body_goes_on(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a, process(store, "b") as b, a.claim() as held:
+        await held.release()
+        await held.release()
+        with pytest.raises(NotHolding):
+            held.check()
+        with pytest.raises(CompareFailed):
+            await fenced(a, held, b"late")
+        async with b.claim().try_hold():
+            await trio.sleep(3 * TTL)
+        assert not held.lost.is_set()
+        assert a.contributions() == 0
+
+
+@pytest.mark.parametrize("fault", ["error", "lost_request", "lost_reply"])
+async def test_an_end_that_fails_once_is_made_up_by_the_end_of_the_lease(
+    fault: str, autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        async with a.claim():
+            a.client.faults.next("transact", fault)  # type: ignore[arg-type]
+        assert await keys(store) == []
+    assert caplog.records == []
+
+
+async def test_what_cannot_be_deleted_is_named_in_one_warning_and_goes_with_its_lease(
+    autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        async with a.claim() as held:
+            a.client.partition(patience=60)
+            ended = trio.current_time()
+        assert trio.current_time() == pytest.approx(ended + LEAVE_WITHIN)
+        (record,) = caplog.records
+        assert record.levelno == logging.WARNING
+        assert held.key in record.getMessage()
+        assert await keys(store) == [held.key]
+        await trio.sleep(TTL)
+        assert await keys(store) == []
+        assert store.state().leases == ()
+        assert a.contributions() == 0
+
+
+async def test_a_cause_is_warned_of_once_in_half_a_minute(
+    autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        claim = a.claim()
+        warned: list[float] = []
+        for _ in range(45):
+            async with claim:
+                a.client.faults.next("transact", "error")
+                a.client.faults.next("revoke", "error")
+            warned += [trio.current_time()] * len(caplog.records)
+            caplog.clear()
+            await trio.sleep(TTL)
+        assert len(warned) == 45 * TTL // 30
+        assert all(later - sooner >= 30 for sooner, later in itertools.pairwise(warned))
+
+
+async def test_a_cancelled_block_still_deletes_its_key(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        a.client.faults.next("transact", "slow_reply", delay=0.3)
+        with trio.move_on_after(0.5) as scope:
+            async with a.claim():
+                a.client.faults.next("transact", "slow", delay=0.3)
+                await trio.sleep_forever()
+        assert scope.cancelled_caught
+        assert trio.current_time() == pytest.approx(0.8)
+        assert await keys(store) == []
+        assert store.state().leases == ()
+
+
+# ---------------------------------------------------------------- what cannot be
+
+
+@pytest.mark.parametrize("name", ["", "/a", "a/", "a//b", "/", 7, None, b"a"])
+async def test_a_name_that_cannot_be_is_refused(name: str, autojump_clock: trio.testing.MockClock) -> None:
+    async with process(MemoryStore()) as a:
+        with pytest.raises(ClaimRefused, match="name"):
+            a.claim(name)
+
+
+async def test_a_claim_that_cannot_be_is_refused_when_it_is_made(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore(limits=StoreLimits(min_ttl=5, max_value=100))
+    async with process(store) as a, process(MemoryStore(), "b") as b:
+        lease = await a.manager.grant(a.client, TTL)
+        foreign = await b.manager.grant(b.client, TTL)
+
+        def claim(ttl: int | None = None, value: bytes = b"") -> Claim:
+            return Claim(a.client, a.manager, a.hub, "orders", ttl=ttl, value=value)
+
+        with pytest.raises(TtlRefused):
+            claim(4)
+        with pytest.raises(ValueTooLarge):
+            claim(value=bytes(101))
+        with pytest.raises(ValueTooLarge):
+            claim().value = bytes(101)
+        with pytest.raises(ClaimRefused, match="its lease is one of"):
+            a.claim(lease=foreign)
+        with pytest.raises(ClaimRefused, match="a lease and a TTL"):
+            Claim(a.client, a.manager, a.hub, "orders", ttl=TTL, lease=lease)
+        async with claim():
+            (granted,) = set(store.state().leases) - {lease.lease_id}
+            assert (await store.time_to_live(granted)).ttl == CLAIM_TTL
+
+
+async def test_a_store_that_cannot_be_reached_is_said_at_once(autojump_clock: trio.testing.MockClock) -> None:
+    store = MemoryStore()
+    async with process(store) as a:
+        a.client.faults.next("transact", "error")
+        with pytest.raises(StoreUnavailable):
+            async with a.claim():
+                pytest.fail("there is no store")
+        a.client.faults.next("range", "error")
+        with pytest.raises(StoreUnavailable):
+            async with a.claim().try_hold():
+                pytest.fail("there is no store")
+        assert store.state().leases == ()
+        assert a.contributions() == 0

@@ -1,0 +1,167 @@
+"""Claims of real processes on a real etcd: stopped, killed, and leaving in peace."""
+
+from __future__ import annotations
+
+import json
+import signal
+import sys
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import trio
+
+from actors.testing import eventually
+from leases import LeaseNotFound, StoreLimits
+from tests._subprocess import running
+
+from ._claim_child import OFFSET
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from leases import CoordinationStore
+    from tests.leases._etcd import EtcdServer
+
+pytest.importorskip("leases.etcd")
+
+TTL = 2
+START = 20.0
+"""Seconds for a process to start, on a machine that has much to do."""
+
+
+class Child:
+    """A process with a claim. What it says is kept: `said`, from the first line."""
+
+    def __init__(self, running: trio.Process, name: str) -> None:
+        self._running = running
+        self.name = name
+        self.said: list[dict[str, Any]] = []
+
+    async def listen(self) -> None:
+        assert self._running.stdout is not None
+        rest = b""
+        async for data in self._running.stdout:
+            *whole, rest = (rest + data).split(b"\n")
+            self.said += [json.loads(line) for line in whole]
+
+    async def order(self, text: str) -> None:
+        assert self._running.stdin is not None
+        await self._running.stdin.send_all(text.encode() + b"\n")
+
+    def signal(self, number: signal.Signals) -> None:
+        self._running.send_signal(number)
+
+    def heard(self, key: str) -> Any:
+        """What it said first of this, or None."""
+        return next((line[key] for line in self.said if key in line), None)
+
+    def outcome(self, order: str) -> str | None:
+        """How the last order of these words went."""
+        return next((line["outcome"] for line in reversed(self.said) if line.get("order") == order), None)
+
+    async def token(self, within: float = START) -> int:
+        """Wait until it holds the claim."""
+        token: int = await eventually(lambda: self.heard("token"), within)
+        return token
+
+    async def done(self, order: str) -> str:
+        """Give an order, and wait for its outcome."""
+        said = len(self.said)
+        await self.order(order)
+        await eventually(lambda: any(line.get("order") == order for line in self.said[said:]), within=10)
+        outcome = self.outcome(order)
+        assert outcome is not None
+        return outcome
+
+
+@asynccontextmanager
+async def child(url: str, name: str) -> AsyncGenerator[Child, None]:
+    """Ended at the end, whatever it does."""
+    command = [sys.executable, "-m", "tests.leases.claims._claim_child", url, "orders", str(TTL)]
+    async with running(command) as process:
+        made = Child(process, name)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(made.listen)
+            yield made
+            nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def two(server: EtcdServer, name: str) -> AsyncGenerator[tuple[CoordinationStore, Child, Child], None]:
+    """A store, a process that holds the claim, and one that waits for it."""
+    from leases.etcd import EtcdStore
+
+    url = server.url(name)
+    async with EtcdStore(url, limits=StoreLimits(min_ttl=2)) as store, child(url, "first") as first:
+        await first.token()
+        async with child(url, "second") as second:
+            await eventually(lambda: second.heard("waits"), within=START)
+            await eventually(lambda: queue(store, 2), within=START)
+            yield store, first, second
+
+
+async def queue(store: CoordinationStore, length: int) -> bool:
+    return await store.count("claims/orders/") == length
+
+
+async def stored(store: CoordinationStore) -> bytes | None:
+    item = await store.get(OFFSET)
+    return None if item is None else item.value
+
+
+@pytest.mark.row("channels:A95")
+async def test_it_is_exclusive_and_a_holder_that_was_stopped_cannot_write(etcd_debian: EtcdServer) -> None:
+    async with two(etcd_debian, "claim-stopped") as (store, first, second):
+        await trio.sleep(3 * TTL)  # the row's own time
+        assert second.heard("token") is None
+        assert await first.done("check") == "done"
+        assert await first.done("write first") == "done"
+
+        first.signal(signal.SIGSTOP)
+        assert await second.token(within=10 * TTL) > await first.token()
+        assert await second.done("write second") == "done"
+        await first.order("check")  # it is the first that it reads when it goes on
+        await first.order("write late")
+        first.signal(signal.SIGCONT)
+        await eventually(lambda: first.outcome("write late"))
+        assert first.outcome("check") == "ClaimLost"
+        assert first.outcome("write late") == "CompareFailed"
+        assert await eventually(lambda: first.heard("error")) == "ClaimLost"
+        assert first.heard("reason") == "lease"
+        assert await second.done("check") == "done"
+        assert await stored(store) == b"second"
+
+
+async def test_after_a_kill_the_next_has_it_when_the_ttl_is_over(etcd_debian: EtcdServer) -> None:
+    async with two(etcd_debian, "claim-killed") as (store, first, second):
+        key = first.heard("key")
+        first.signal(signal.SIGKILL)
+        token = await second.token(within=10 * TTL)
+        assert token > await first.token()
+        assert await store.get(key) is None
+        assert await second.done("write second") == "done"
+
+
+async def test_who_leaves_in_peace_lets_the_next_in_at_once(etcd_debian: EtcdServer) -> None:
+    async with two(etcd_debian, "claim-left") as (store, first, second):
+        lease = {item.key: item.lease for item in (await store.range("claims/")).items}[first.heard("key")]
+        assert await first.done("leave") == "done"
+        await second.token(within=TTL / 2)
+        assert await eventually(lambda: first.heard("left"), within=START) == await first.token()
+        assert await first.done("check") == "NotHolding"
+        assert await first.done("write late") == "CompareFailed"
+        with pytest.raises(LeaseNotFound):
+            await store.time_to_live(lease)
+
+
+async def test_who_is_unseated_is_told_and_the_next_has_it(etcd_debian: EtcdServer) -> None:
+    async with two(etcd_debian, "claim-unseated") as (store, first, second):
+        token = await first.token()
+        items = (await store.range("claims/orders/")).items
+        assert token == min(item.create_revision for item in items)
+        assert await store.delete(first.heard("key"), created_at=token)
+        assert await second.token(within=TTL) > token
+        assert await eventually(lambda: first.heard("reason")) == "unseated"
+        assert await first.done("write late") == "CompareFailed"
+        assert await second.done("write second") == "done"

@@ -1,0 +1,159 @@
+"""A peer in place of an etcd: it answers calls over loopback or in memory with what a test gives it, byte for byte."""
+
+from __future__ import annotations
+
+import base64
+import json
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import TYPE_CHECKING
+
+import attrs
+import trio
+from trio.testing import memory_stream_pair
+
+from leases._net._endpoint import Endpoint
+from leases.etcd import CallSettings
+from leases.etcd._gateway import Gateway
+from leases.etcd._protocol import HttpAnswer
+from leases.etcd._rpc_client import Calls
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable
+
+
+@attrs.frozen
+class Request:
+    """One call that came: on which connection (counted from 0), the path, its headers in lower case, and its body."""
+
+    connection: int
+    path: str
+    headers: dict[str, str]
+    body: bytes
+
+    @property
+    def json(self) -> dict[str, object]:
+        """The body, if it is one JSON object."""
+        found: dict[str, object] = json.loads(self.body)
+        return found
+
+
+def answer(body: bytes | dict[str, object], status: str = "200 OK", *headers: str) -> bytes:
+    """A whole HTTP answer."""
+    if isinstance(body, dict):
+        body = json.dumps(body).encode()
+    head = [f"HTTP/1.1 {status}", f"Content-Length: {len(body)}", *headers]
+    return "\r\n".join([*head, "", ""]).encode() + body
+
+
+def chunked(*pieces: bytes, end: bool = True) -> bytes:
+    """An answer in chunks."""
+    chunks = b"".join(b"%x\r\n%s\r\n" % (len(piece), piece) for piece in pieces)
+    return b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + chunks + (b"0\r\n\r\n" if end else b"")
+
+
+def refusal(status: int, code: int, message: str) -> HttpAnswer:
+    """An error as etcd 3.4 and 3.5 have it."""
+    return HttpAnswer(status, json.dumps({"error": message, "code": code, "message": message}).encode())
+
+
+def b64(data: bytes) -> str:
+    """Base64, as the gateway has it."""
+    return base64.b64encode(data).decode()
+
+
+def header(revision: int = 1, *, term: int = 2, cluster: int = 7) -> dict[str, str]:
+    """The header of an answer."""
+    return {"cluster_id": str(cluster), "member_id": "1", "revision": str(revision), "raft_term": str(term)}
+
+
+class Peer:
+    """What answers. `behave` is given each request and the stream that it came on, and writes the answer; the
+    connection stays unless it closes it. `requests` are all that came, `connections` how many connections were made,
+    and `open` how many of them are."""
+
+    def __init__(self, behave: Callable[[Request, trio.abc.Stream], Awaitable[None]]) -> None:
+        self.behave = behave
+        self.requests: list[Request] = []
+        self.connections = 0
+        self.open = 0
+
+    async def serve(self, stream: trio.abc.Stream) -> None:
+        """Answer on one connection until it ends."""
+        number, self.connections = self.connections, self.connections + 1
+        self.open += 1
+        buffer = bytearray()
+        try:
+            while (request := await self._request(stream, buffer, number)) is not None:
+                self.requests.append(request)
+                await self.behave(request, stream)
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            pass
+        finally:
+            self.open -= 1
+            await trio.aclose_forcefully(stream)
+
+    async def _request(self, stream: trio.abc.Stream, buffer: bytearray, number: int) -> Request | None:
+        length = -1
+        while True:
+            head, found, rest = bytes(buffer).partition(b"\r\n\r\n")
+            if found:
+                first, *lines = head.decode().split("\r\n")
+                headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
+                length = int(headers["content-length"])
+                if len(rest) >= length:
+                    del buffer[: len(head) + 4 + length]
+                    return Request(number, first.split(" ")[1], headers, rest[:length])
+            data = await stream.receive_some()
+            if not data:
+                return None
+            buffer += data
+
+    @asynccontextmanager
+    async def listening(self) -> AsyncGenerator[Endpoint, None]:
+        """Answer on a port of loopback."""
+        async with trio.open_nursery() as nursery:
+            listeners = await nursery.start(partial(trio.serve_tcp, self.serve, 0, host="127.0.0.1"))
+            yield Endpoint("127.0.0.1", listeners[0].socket.getsockname()[1])
+            nursery.cancel_scope.cancel()
+
+    def dial(self, nursery: trio.Nursery) -> Callable[[Endpoint], Awaitable[trio.abc.Stream]]:
+        """Makes connections in memory, for tests on the virtual clock."""
+
+        async def made(endpoint: Endpoint) -> trio.abc.Stream:
+            await trio.lowlevel.checkpoint()
+            ours, theirs = memory_stream_pair()
+            nursery.start_soon(self.serve, theirs)
+            return ours
+
+        return made
+
+
+@asynccontextmanager
+async def calls_to(*peers: Peer, **settings: float) -> AsyncGenerator[Calls, None]:
+    """Calls to a store whose endpoints are these, in memory: `a.test`, `b.test` and so on."""
+    ends = {Endpoint(f"{name}.test", 2379): peer for name, peer in zip("abcdef", peers, strict=False)}
+    async with trio.open_nursery() as nursery:
+
+        async def dial(endpoint: Endpoint) -> trio.abc.Stream:
+            return await ends[endpoint].dial(nursery)(endpoint)
+
+        calls = Calls(Gateway(dial=dial), list(ends), store="etcd", settings=CallSettings(**settings), seed=1)
+        yield calls
+        await calls.aclose()
+        nursery.cancel_scope.cancel()
+
+
+def sending(*answers: bytes | None, then: bytes | None = None) -> Callable[[Request, trio.abc.Stream], Awaitable[None]]:
+    """A behaviour: one of these for each request, and then always `then`. None is silence until the connection ends."""
+    left = list(answers)
+
+    async def behave(request: Request, stream: trio.abc.Stream) -> None:
+        data = left.pop(0) if left else then
+        if data is None:
+            while await stream.receive_some():
+                pass
+        else:
+            await stream.send_all(data)
+
+    return behave

@@ -1,0 +1,421 @@
+"""The login: one at a time, renewed when the store no longer takes the token, and never repeated in vain."""
+
+from __future__ import annotations
+
+import json
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+import trio
+import trio.testing
+
+from actors.testing import eventually
+from leases import _errors
+from leases._net._credentials import Credentials
+from leases._net._endpoint import Endpoint
+from leases._net._errors import NotSent
+from leases.etcd._auth import REFUSED_FOR
+from leases.etcd._gateway import Gateway
+from leases.etcd._protocol import HttpAnswer, SentUnanswered
+from leases.etcd._rpc_client import Calls
+from leases.etcd._watch import Clusters, Watched, open_watch
+from tests.leases._etcd import EtcdServer
+
+from ._fake_server import b64, refusal
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Iterator
+
+    from leases.etcd._protocol import CallKind
+
+A = Endpoint("a.test", 2379)
+SECRET = "correct horse"
+
+INVALID = refusal(401, 16, "etcdserver: invalid auth token")
+INVALID_36 = HttpAnswer(401, b'{"code":16,"message":"etcdserver: invalid auth token","details":[]}')
+OLD = refusal(400, 3, "etcdserver: revision of auth store is old")
+WRONG = refusal(400, 3, "etcdserver: authentication failed, invalid user ID or password")
+EMPTY = refusal(400, 3, "etcdserver: user name is empty")
+NOT_ENABLED = refusal(400, 9, "etcdserver: authentication is not enabled")
+
+
+class Guarded:
+    """A transport to a store that gives out tokens, and takes only the last one."""
+
+    def __init__(self, password: str = SECRET) -> None:
+        self.password = password
+        self.number = 0
+        self.attempts = 0
+        self.login_fails: Exception | None = None
+        self.refusal: HttpAnswer = INVALID
+        self.tokens: list[str | None] = []
+        self.enabled = True
+        self.closed = 0  # so many connections turn out to be closed
+
+    async def call(
+        self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, token: str | None, deadline: float
+    ) -> bytes:
+        await trio.sleep(0.1)
+        if path == "/v3/auth/authenticate":
+            assert token is None
+            self.attempts += 1
+            if self.login_fails is not None:
+                raise self.login_fails
+            if not self.enabled:
+                raise NOT_ENABLED
+            if json.loads(body) != {"name": "app", "password": self.password}:
+                raise WRONG
+            self.number += 1
+            return json.dumps({"header": {}, "token": f"token.{self.number}"}).encode()
+        if self.closed:
+            self.closed -= 1
+            raise SentUnanswered("closed", reused=True)
+        self.tokens.append(token)
+        if self.enabled and token != f"token.{self.number}":
+            raise EMPTY if token is None else self.refusal
+        return b"ok"
+
+    def stream(self, *args: object, **options: object) -> object:
+        raise AssertionError
+
+    async def reset(self, endpoint: Endpoint) -> None:
+        pass
+
+    async def aclose(self) -> None:
+        pass
+
+
+@pytest.fixture
+def variable(monkeypatch: pytest.MonkeyPatch) -> str:
+    """Where the password is. Not a file, which is read in a thread, for which the virtual clock would not wait."""
+    monkeypatch.setenv("TEST_ETCD_PASSWORD", SECRET)
+    return "TEST_ETCD_PASSWORD"
+
+
+def calls_over(transport: Guarded, variable: str | None) -> Calls:
+    credentials = None if variable is None else Credentials("app", password_env=variable)
+    return Calls(transport, [A], store="etcd", credentials=credentials, seed=1)  # type: ignore[arg-type]
+
+
+async def ask(calls: Calls, kind: str = "read") -> bytes:
+    return await calls.invoke("/v3/kv/x", b"{}", kind=kind, operation="get 'k'")  # type: ignore[arg-type]
+
+
+# ---------------------------------------------------------------- where the password comes from
+
+
+async def test_where_a_password_comes_from(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = tmp_path / "password"
+    for text in ("p\u00e4ss word", "p\u00e4ss word\n", "p\u00e4ss word\r\nmore\n"):
+        file.write_bytes(text.encode())
+        assert await Credentials("app", password_file=str(file)).read() == "p\u00e4ss word"
+    monkeypatch.setenv("ETCD_PASSWORD", "secret")
+    assert await Credentials("app", password_env="ETCD_PASSWORD").read() == "secret"
+    monkeypatch.delenv("ETCD_PASSWORD")
+    for nothing in (Credentials("app", password_env="ETCD_PASSWORD"), Credentials("app", password_file="/dev/null")):
+        with pytest.raises(ValueError):
+            await nothing.read()
+    for wrong in ({}, {"password_file": "a", "password_env": "b"}):
+        with pytest.raises(_errors.StoreUrlInvalid):
+            Credentials("app", **wrong)
+
+
+async def test_a_password_that_cannot_be_read(tmp_path: Path) -> None:
+    missing = str(tmp_path / "none")
+    for credentials, source in (
+        (Credentials("app", password_file=missing), missing),
+        (Credentials("app", password_env="NO_SUCH_VARIABLE"), "NO_SUCH_VARIABLE"),
+    ):
+        transport = Guarded()
+        calls = Calls(transport, [A], store="etcd", credentials=credentials)  # type: ignore[arg-type]
+        with pytest.raises(_errors.LoginRefused) as caught:
+            await ask(calls)
+        assert source in str(caught.value)
+        assert transport.attempts == 0
+
+
+# ---------------------------------------------------------------- tokens
+
+
+async def test_without_a_user_nobody_logs_in(autojump_clock: object) -> None:
+    transport = Guarded()
+    with pytest.raises(_errors.LoginRefused) as caught:
+        await ask(calls_over(transport, None))
+    assert caught.value.user is None
+    assert (transport.attempts, transport.tokens) == (0, [None])
+
+
+async def test_many_calls_share_one_login(variable: str, autojump_clock: object) -> None:
+    transport = Guarded()
+    calls = calls_over(transport, variable)
+    async with trio.open_nursery() as nursery:
+        for _ in range(12):
+            nursery.start_soon(ask, calls)
+    assert transport.attempts == 1
+    assert set(transport.tokens) == {"token.1"}
+
+
+@pytest.mark.parametrize("refusal", [INVALID, OLD, INVALID_36], ids=["invalid", "old", "3.6"])
+@pytest.mark.parametrize("kind", ["read", "write", "keepalive", "admin"])
+async def test_an_expired_token_is_renewed_once_and_the_calls_repeated(
+    kind: str, refusal: HttpAnswer, variable: str, autojump_clock: object
+) -> None:
+    transport = Guarded()
+    transport.refusal = refusal
+    calls = calls_over(transport, variable)
+    await ask(calls)
+    transport.number += 1  # no token is valid now
+    transport.tokens.clear()
+    async with trio.open_nursery() as nursery:
+        for _ in range(2):  # as many as there are admin calls at a time
+            nursery.start_soon(ask, calls, kind)
+    assert transport.attempts == 2
+    assert transport.tokens == ["token.1"] * 2 + ["token.3"] * 2
+
+
+async def test_a_late_word_about_an_old_token_does_no_harm_to_the_new_one(
+    variable: str, autojump_clock: object
+) -> None:
+    transport = Guarded()
+    calls = calls_over(transport, variable)
+    assert calls.login is not None
+    old = await calls.login.token()
+    calls.login.expired(old)
+    new = await calls.login.token()
+    calls.login.expired(old)
+    assert await calls.login.token() == new
+    assert (old, new, transport.attempts) == ("token.1", "token.2", 2)
+
+
+async def test_a_token_that_is_never_taken_ends_in_a_refusal(variable: str, autojump_clock: object) -> None:
+    class Never(Guarded):
+        async def call(self, endpoint: Endpoint, path: str, *args: object, **options: object) -> bytes:
+            answer = await super().call(endpoint, path, *args, **options)  # type: ignore[arg-type]
+            if path != "/v3/auth/authenticate":
+                raise INVALID
+            return answer
+
+    transport = Never()
+    with pytest.raises(_errors.LoginRefused):
+        await ask(calls_over(transport, variable))
+    assert transport.attempts == 4
+
+
+async def test_a_wrong_password_is_refused_and_not_tried_over_and_over(
+    variable: str, autojump_clock: trio.testing.MockClock
+) -> None:
+    transport = Guarded("another")
+    calls = calls_over(transport, variable)
+    refused = 0
+
+    async def one() -> None:
+        nonlocal refused
+        try:
+            await ask(calls)
+        except _errors.LoginRefused as error:
+            refused += 1
+            assert error.user == "app"
+            assert SECRET not in str(error)
+            assert SECRET not in repr(error)
+            assert SECRET not in repr(error.__cause__)
+
+    for _ in range(3):
+        async with trio.open_nursery() as nursery:
+            for _ in range(10):
+                nursery.start_soon(one)
+    assert (refused, transport.attempts, transport.tokens) == (30, 1, [])
+    transport.password = SECRET  # and when it is right again, that is noticed
+    await trio.sleep(REFUSED_FOR)
+    await one()
+    assert (refused, transport.attempts) == (30, 2)
+
+
+async def test_a_password_may_be_replaced_while_the_process_runs(
+    variable: str, monkeypatch: pytest.MonkeyPatch, autojump_clock: object
+) -> None:
+    transport = Guarded()
+    calls = calls_over(transport, variable)
+    await ask(calls)
+    transport.password = "battery staple"
+    transport.number += 1
+    monkeypatch.setenv(variable, "battery staple")
+    assert await ask(calls) == b"ok"
+
+
+async def test_a_store_that_wants_no_login_gets_no_token(variable: str, autojump_clock: object) -> None:
+    transport = Guarded()
+    transport.enabled = False
+    calls = calls_over(transport, variable)
+    for _ in range(3):
+        assert await ask(calls) == b"ok"
+    assert (transport.attempts, transport.tokens) == (1, [None] * 3)
+    transport.enabled = True  # an operator turned it on
+    assert await ask(calls) == b"ok"
+    assert transport.attempts == 2
+
+
+async def test_a_login_that_is_not_answered_is_no_refusal(
+    variable: str, autojump_clock: trio.testing.MockClock
+) -> None:
+    transport = Guarded()
+    transport.login_fails = NotSent("refused")
+    calls = calls_over(transport, variable)
+    for kind in ("read", "write"):
+        with pytest.raises(_errors.StoreUnavailable):
+            await ask(calls, kind)
+    assert transport.attempts == 2 * calls.settings.rounds  # not so many for each attempt of the call itself
+    transport.login_fails = None
+    assert await ask(calls) == b"ok"
+
+
+async def test_a_store_that_hangs_up_on_a_bad_token_gets_a_new_one(variable: str, autojump_clock: object) -> None:
+    class HangsUp(Guarded):
+        async def call(self, endpoint: Endpoint, path: str, *args: object, **options: object) -> bytes:
+            try:
+                return await super().call(endpoint, path, *args, **options)  # type: ignore[arg-type]
+            except HttpAnswer:
+                raise SentUnanswered("the connection was closed before the answer") from None
+
+    transport = HangsUp()
+    calls = calls_over(transport, variable)
+    await ask(calls)
+    transport.number += 1
+    with pytest.raises(_errors.StoreUnavailable):
+        await ask(calls)
+    assert await ask(calls) == b"ok"
+    assert transport.attempts == 2
+
+
+async def test_a_closed_connection_and_an_expired_token_at_once(variable: str, autojump_clock: object) -> None:
+    transport = Guarded()
+    calls = calls_over(transport, variable)
+    await ask(calls)
+    transport.number += 1
+    transport.closed = 1  # as after a restart of the server
+    assert await ask(calls) == b"ok"
+    assert transport.attempts == 2
+
+
+async def test_a_cancelled_login_is_done_by_the_next(variable: str, autojump_clock: trio.testing.MockClock) -> None:
+    transport = Guarded()
+    calls = calls_over(transport, variable)
+    answers: list[bytes] = []
+
+    async def impatient() -> None:
+        with trio.move_on_after(0.05):
+            answers.append(await ask(calls))
+
+    async def patient() -> None:
+        answers.append(await ask(calls))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(impatient)
+        await trio.sleep(0.01)
+        nursery.start_soon(patient)
+    assert answers == [b"ok"]
+    assert transport.number == 1
+
+
+def test_secrets_are_in_no_repr(variable: str) -> None:
+    calls = calls_over(Guarded(), variable)
+    calls.login._token = "token.17"  # type: ignore[union-attr]
+    assert "token.17" not in repr(calls.login)
+    assert SECRET not in repr(calls.login)
+
+
+@pytest.mark.parametrize(
+    "answer", [b"{}", b"nonsense", b'{"token":""}', b'{"token":"a\\r\\nb"}', b'{"token":"\\u00e4"}']
+)
+async def test_a_login_without_a_proper_token(answer: bytes, variable: str, autojump_clock: object) -> None:
+    class Odd(Guarded):
+        async def call(self, *args: object, **options: object) -> bytes:
+            await trio.lowlevel.checkpoint()
+            return answer
+
+    with pytest.raises(_errors.LoginRefused):
+        await ask(calls_over(Odd(), variable))
+
+
+# ---------------------------------------------------------------- real servers
+
+
+@pytest.fixture(params=["debian", "wheel"])
+def short_lived(request: pytest.FixtureRequest) -> Iterator[EtcdServer]:
+    """A server whose tokens live for two seconds after their last use."""
+    with EtcdServer(request.param, "--auth-token-ttl", "2") as server:
+        yield server
+
+
+@asynccontextmanager
+async def logged_in(
+    server: EtcdServer, password: str, tmp_path: Path, user: str = "app"
+) -> AsyncGenerator[Calls, None]:
+    file = tmp_path / f"password-{user}"
+    file.write_text(password)
+    credentials = Credentials(user, password_file=str(file))
+    calls = Calls(Gateway(), [Endpoint("127.0.0.1", server.port)], store="etcd", credentials=credentials)
+    try:
+        yield calls
+    finally:
+        await calls.aclose()
+
+
+async def put(calls: Calls, key: bytes) -> bytes:
+    body = f'{{"key":"{b64(key)}","value":"dg=="}}'.encode()
+    return await calls.invoke("/v3/kv/put", body, kind="write", operation=f"put {key.decode()!r}")
+
+
+async def test_tokens_of_a_real_server(short_lived: EtcdServer, tmp_path: Path) -> None:
+    server = short_lived
+    await server.enable_auth("root's")
+    root = await server.log_in("root", "root's")
+    await server.add_user("app", SECRET, b64(b"p/"), b64(b"p0"), token=root)
+    async with logged_in(server, SECRET, tmp_path) as calls:
+        assert calls.login is not None
+        await put(calls, b"p/a")
+        token = await calls.login.token()
+        with pytest.raises(_errors.PermissionRefused) as caught:
+            await put(calls, b"q/a")
+        assert caught.value.user == "app"
+        async with open_watch(calls, Watched(b"p/", b"p0", 2, "p/", 0), Clusters()) as watch:
+            await watch.receive()
+
+            async def expired() -> bool:
+                try:
+                    await server.call("/v3/kv/range", {"key": b64(b"p/a")}, token=str(token))
+                except Exception:
+                    return True
+                await trio.sleep(3)  # each use makes it live on
+                return False
+
+            await eventually(expired, within=30)
+            await put(calls, b"p/b")
+            assert calls.login.logins == 2
+            assert (await watch.receive()).changes[0].key == "b"  # an open watch goes on meanwhile
+        # A watch needs a valid token at its beginning, which the read before it sees to.
+        token = await calls.login.token()
+        await eventually(expired, within=30)
+        async with open_watch(calls, Watched(b"p/", b"p0", 2, "p/", 0), Clusters()) as watch:
+            await watch.receive()
+        assert calls.login.logins == 3
+        with pytest.raises(_errors.PermissionRefused):
+            async with open_watch(calls, Watched(b"q/", b"q0", 2, "q/", 0), Clusters()) as watch:
+                await watch.receive()
+        with pytest.raises(_errors.PermissionRefused):  # may read the key, and not all that is watched
+            async with open_watch(calls, Watched(b"p/", b"q0", 2, "p/", 0), Clusters()) as watch:
+                await watch.receive()
+        await server.restart()
+        await put(calls, b"p/c")
+        # The rights change while calls are under way: "the auth revision is old".
+        root = await server.log_in("root", "root's")
+        for number in range(5):
+            await server.call("/v3/auth/role/add", {"name": f"r{number}"}, token=root)
+            await put(calls, b"p/c")
+    async with logged_in(server, "wrong", tmp_path) as calls:
+        with pytest.raises(_errors.LoginRefused):
+            await put(calls, b"p/a")
+    async with logged_in(server, SECRET, tmp_path, user="nobody") as calls:
+        with pytest.raises(_errors.LoginRefused):
+            await put(calls, b"p/a")

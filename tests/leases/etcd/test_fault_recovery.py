@@ -1,0 +1,254 @@
+"""What happens to stores on etcd in the field, and was met once: each test is the shortest form of a fault that was."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import trio
+
+from leases import (
+    NO_LEASE,
+    EtcdStore,
+    HubSettings,
+    LeasesError,
+    MemberInfo,
+    MemoryStore,
+    Put,
+    ServerError,
+    StoreClosed,
+    StoreFull,
+    WatchHub,
+    open_leases,
+)
+from tests.leases._simulated_processes import running_hub
+
+from ._fake_server import Peer, Request, answer, header
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable
+
+    from tests.leases._etcd import EtcdServer
+
+RPC = pytest.mark.parametrize("rpc", ["gateway", "etcd3py", None])
+
+
+def options(rpc: str | None) -> dict[str, object]:
+    return {} if rpc is None else {"rpc": rpc}
+
+
+@asynccontextmanager
+async def serving(serve: Callable[[trio.SocketStream], Awaitable[None]]) -> AsyncGenerator[str, None]:
+    async with trio.open_nursery() as nursery:
+        (listener,) = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
+        yield f"127.0.0.1:{listener.socket.getsockname()[1]}"
+        nursery.cancel_scope.cancel()
+
+
+# ---------------------------------------------------------------- connections
+
+
+class Forgetful:
+    """What lies between, such as a NAT, has forgotten the connections that were there: nothing passes them."""
+
+    def __init__(self, port: int) -> None:
+        self.port = port
+        self.age = 0
+        self.open = 0
+
+    async def serve(self, client: trio.SocketStream) -> None:
+        age = self.age
+        server = await trio.open_tcp_stream("127.0.0.1", self.port)
+
+        async def pump(source: trio.SocketStream, sink: trio.SocketStream) -> None:
+            try:
+                async for piece in source:
+                    if age != self.age:
+                        await trio.sleep_forever()
+                    await sink.send_all(piece)
+                nursery.cancel_scope.cancel()
+            except (trio.BrokenResourceError, trio.ClosedResourceError):
+                nursery.cancel_scope.cancel()
+
+        self.open += 1
+        try:
+            async with server, trio.open_nursery() as nursery:
+                nursery.start_soon(pump, client, server)
+                nursery.start_soon(pump, server, client)
+        finally:
+            self.open -= 1
+
+
+@RPC
+async def test_connections_that_died_silently_cost_one_call(rpc: str | None, etcd_debian: EtcdServer) -> None:
+    between = Forgetful(etcd_debian.port)
+    async with serving(between.serve) as endpoint:
+        url = etcd_debian.url("dead", proxy=endpoint, timeout=1, **options(rpc))
+        async with EtcdStore(url) as store, trio.open_nursery() as calls:
+            for _ in range(8):
+                calls.start_soon(store.get, "a")
+        async with EtcdStore(url) as store:
+            async with trio.open_nursery() as calls:
+                for _ in range(8):  # so many connections are kept after it
+                    calls.start_soon(store.get, "a")
+            between.age += 1
+            failed = 0
+            for _ in range(8):
+                try:
+                    await store.get("a")
+                except LeasesError:
+                    failed += 1
+            assert failed <= 1
+
+
+@RPC
+async def test_a_store_that_is_left_by_a_cancellation_closes_all_connections(
+    rpc: str | None, etcd_debian: EtcdServer
+) -> None:
+    between = Forgetful(etcd_debian.port)
+    async with serving(between.serve) as endpoint:
+        with trio.CancelScope() as scope:
+            async with EtcdStore(etcd_debian.url("left", proxy=endpoint, **options(rpc))) as store:
+                async with trio.open_nursery() as calls:
+                    for _ in range(8):
+                        calls.start_soon(store.get, "a")
+                assert between.open > 1
+                scope.cancel()
+                await trio.sleep_forever()
+        with trio.fail_after(10):
+            while between.open:  # noqa: ASYNC110 (the other side hears of it in its own time)
+                await trio.sleep(0.01)
+
+
+async def test_a_store_that_is_closed_while_it_opens(etcd_debian: EtcdServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = EtcdStore(etcd_debian.url("closed", rpc="gateway"))
+    status = store.status
+
+    async def closed_then() -> None:
+        await status()
+        await store.aclose()
+
+    monkeypatch.setattr(store, "status", closed_then)
+    with pytest.raises(StoreClosed):
+        await store.__aenter__()
+
+
+# ---------------------------------------------------------------- endpoints and versions
+
+
+@pytest.mark.parametrize("call", ["get", "keep_alive", "watch"])
+async def test_an_endpoint_that_is_another_program_stops_nothing(call: str, etcd_debian: EtcdServer) -> None:
+    async def stranger(stream: trio.SocketStream) -> None:
+        while await stream.receive_some():
+            await stream.send_all(answer(b"not found", "404 Not Found"))
+
+    def url(other: str) -> str:
+        return etcd_debian.url("two", proxy=f"{etcd_debian.endpoint},{other}", rpc="gateway")
+
+    async with serving(stranger) as other, EtcdStore(url(other)) as store:
+        lease, revision = await store.grant(60), (await store.status()).revision
+        assert store._calls is not None
+        store._calls.failed(store.url.endpoints[0], "a hiccup")  # so that the other one is asked first
+        match call:
+            case "get":
+                assert await store.get("a") is None
+            case "keep_alive":
+                assert await store.keep_alive([lease.id]) == {lease.id: 60}
+            case _:
+                async with store.watch("", after=revision):
+                    pass
+
+
+async def test_a_user_who_may_not_ask_for_the_version_gets_in(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Since 3.6 only an administrator may."""
+
+    async def behave(request: Request, stream: trio.abc.Stream) -> None:
+        match request.path:
+            case "/v3/auth/authenticate":
+                await stream.send_all(answer({"header": header(), "token": "t"}))
+            case "/v3/maintenance/status":
+                refusal = {"code": 7, "message": "etcdserver: permission denied", "details": []}
+                await stream.send_all(answer(refusal, "403 Forbidden"))
+            case _:
+                await stream.send_all(answer({"header": header()}))
+
+    monkeypatch.setenv("ETCD_PASSWORD", "x")
+    query = "rpc=gateway&password-env=ETCD_PASSWORD"
+    async with Peer(behave).listening() as endpoint, EtcdStore(f"etcd://app@{endpoint}/app?{query}") as store:
+        assert (await store.status()).version == ""
+
+
+# ---------------------------------------------------------------- much, and too much
+
+
+async def test_more_views_than_there_are_connections_for_calls(etcd_wheel: EtcdServer) -> None:
+    async with open_leases(etcd_wheel.url("many", rpc="gateway")) as leases, trio.open_nursery() as nursery:
+        entered = 0
+
+        async def follow(number: int) -> None:
+            nonlocal entered
+            async with leases.hub.view(f"p{number:03}/"):
+                entered += 1
+                await trio.sleep_forever()
+
+        for number in range(70):
+            nursery.start_soon(follow, number)
+        with trio.fail_after(30):
+            while entered < 70:  # noqa: ASYNC110
+                await leases.store.commit([], [Put(f"p{n:03}/k", b"", lease=NO_LEASE) for n in range(70)])
+                await trio.sleep(0.5)
+        nursery.cancel_scope.cancel()
+
+
+class Full:
+    """A store that does the next creation, and says that it is full: as etcd does at its limit."""
+
+    def __init__(self, store: MemoryStore) -> None:
+        self.store = store
+        self.meets_limit = False
+
+    def __getattr__(self, name: str) -> Any:
+        call = getattr(self.store, name)
+        if name not in ("create", "transact"):
+            return call
+
+        async def done_and_refused(*args: Any, **options: Any) -> Any:
+            result = await call(*args, **options)
+            if self.meets_limit:
+                self.meets_limit = False
+                raise StoreFull(self.store.uid, name)
+            return result
+
+        return done_and_refused
+
+
+@pytest.mark.parametrize("kind", ["claim", "member"])
+async def test_what_was_refused_and_done_is_taken_back(
+    kind: str, autojump_clock: object, caplog: pytest.LogCaptureFixture
+) -> None:
+    store: Any = Full(MemoryStore())
+    async with open_leases(store) as leases, await leases.grant(60) as lease:
+        store.meets_limit = True
+        block: Any = leases.claim("c", lease=lease)
+        if kind == "member":
+            block = leases.join(MemberInfo("m", "here"), lease=lease)
+        with pytest.raises(StoreFull):
+            async with block:
+                raise AssertionError
+        assert (await store.range("")).items == ()
+        assert caplog.records == []
+
+
+async def test_a_view_of_more_than_one_answer_may_have(autojump_clock: object) -> None:
+    store = MemoryStore()
+    client = store.client("one")
+    for number in range(8):
+        await store.put(f"p/{number}", b"", lease=NO_LEASE)
+    # Pages of 8 and of 4 are over the limit; the code is None then.
+    client.faults.next("range", "error", error=ServerError(store.uid, "range", None, "over the limit"), times=2)
+    hub: WatchHub
+    async with running_hub(client, HubSettings(page=8)) as hub, hub.view("p/") as view:
+        assert len(view.items) == 8
+        assert hub.snapshot().counts.lost == 0

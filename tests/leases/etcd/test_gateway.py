@@ -1,0 +1,425 @@
+"""Connections that are kept: which are used again, which are not, how many there are, and TLS."""
+
+from __future__ import annotations
+
+import os
+import ssl
+import threading
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+import trio
+import trio.testing
+
+from actors.testing import eventually
+from leases import _errors
+from leases._net._endpoint import Endpoint, TlsFiles
+from leases._net._errors import NotSent
+from leases.etcd._gateway import Gateway
+from leases.etcd._protocol import HttpAnswer, SentUnanswered
+from tests.leases._certificates import Certificates
+from tests.leases._etcd import EtcdServer
+
+from ._fake_server import Peer, Request, answer, chunked, sending
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from tests.leases._etcd import Binary
+
+ENDPOINT = Endpoint("etcd.test", 2379)
+
+
+async def call(gateway: Gateway, endpoint: Endpoint = ENDPOINT, *, within: float = 5.0) -> bytes:
+    deadline = trio.current_time() + within
+    return await gateway.call(endpoint, "/v3/kv/range", b"{}", kind="read", token=None, deadline=deadline)
+
+
+@asynccontextmanager
+async def over_memory(peer: Peer, **options: int) -> AsyncGenerator[Gateway, None]:
+    async with trio.open_nursery() as nursery:
+        gateway = Gateway(dial=peer.dial(nursery), **options)
+        yield gateway
+        await gateway.aclose()
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_connection_is_used_again() -> None:
+    peer = Peer(sending(then=answer(b"ok")))
+    async with over_memory(peer) as gateway:
+        for _ in range(5):
+            assert await call(gateway) == b"ok"
+        assert peer.connections == 1
+
+
+async def test_connections_are_bounded_and_more_calls_wait(autojump_clock: trio.testing.MockClock) -> None:
+    async def slow(request: Request, stream: trio.abc.Stream) -> None:
+        await trio.sleep(1)
+        await stream.send_all(answer(b"ok"))
+
+    peer = Peer(slow)
+    async with over_memory(peer, connections=3) as gateway:
+        async with trio.open_nursery() as nursery:
+            for _ in range(9):
+                nursery.start_soon(call, gateway)
+        assert peer.connections == 3
+        assert trio.current_time() == pytest.approx(3, abs=0.1)
+
+
+async def test_a_call_that_gets_no_connection_in_time_was_not_sent(autojump_clock: trio.testing.MockClock) -> None:
+    async with over_memory(Peer(sending()), connections=1) as gateway, trio.open_nursery() as nursery:
+        nursery.start_soon(partial(_swallow, gateway, within=10))
+        await trio.testing.wait_all_tasks_blocked()
+        with pytest.raises(NotSent):
+            await call(gateway, within=2)
+        assert trio.current_time() == pytest.approx(2)
+
+
+async def _swallow(gateway: Gateway, within: float) -> None:
+    with pytest.raises(SentUnanswered):
+        await call(gateway, within=within)
+
+
+async def test_a_call_that_is_not_answered_in_time_was_sent(autojump_clock: trio.testing.MockClock) -> None:
+    peer = Peer(sending())
+    async with over_memory(peer) as gateway:
+        with pytest.raises(SentUnanswered) as caught:
+            await call(gateway, within=2)
+        assert trio.current_time() == pytest.approx(2)
+        assert not caught.value.reused
+        await eventually(lambda: peer.open == 0)  # its connection was closed
+
+
+async def test_a_cancelled_call_closes_its_connection_and_frees_its_place(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    peer = Peer(sending(None, then=answer(b"ok")))
+    async with over_memory(peer, connections=1) as gateway:
+        with trio.move_on_after(1) as scope:
+            await call(gateway)
+        assert scope.cancelled_caught
+        assert await call(gateway) == b"ok"
+        assert peer.connections == 2
+        await eventually(lambda: peer.open == 1)
+
+
+async def test_an_error_answer_keeps_the_connection_and_a_broken_one_does_not() -> None:
+    peer = Peer(
+        sending(answer(b"e", "400 Bad Request"), b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n", answer(b"ok"))
+    )
+    async with over_memory(peer) as gateway:
+        with pytest.raises(HttpAnswer):
+            await call(gateway)
+        with pytest.raises(SentUnanswered):
+            await call(gateway)
+        assert peer.connections == 1
+        assert await call(gateway) == b"ok"
+        assert peer.connections == 2
+
+
+async def test_a_reset_leaves_no_connection_to_be_used_again() -> None:
+    go = trio.Event()
+
+    async def behave(request: Request, stream: trio.abc.Stream) -> None:
+        if request.connection == 1:
+            await go.wait()
+        await stream.send_all(answer(b"ok"))
+
+    peer = Peer(behave)
+    async with over_memory(peer) as gateway:
+        async with trio.open_nursery() as nursery:
+            peer.connections = 1
+            nursery.start_soon(call, gateway)  # under way
+            await trio.testing.wait_all_tasks_blocked()
+            await call(gateway)  # idle
+            await gateway.reset(ENDPOINT)
+            go.set()  # what is under way goes on
+        await eventually(lambda: peer.open == 0)
+        await call(gateway)
+        assert peer.connections == 4
+
+
+async def test_a_connection_that_was_idle_for_long_is_not_used(autojump_clock: trio.testing.MockClock) -> None:
+    peer = Peer(sending(then=answer(b"ok")))
+    async with over_memory(peer, idle=30) as gateway:
+        await call(gateway)
+        await trio.sleep(29)
+        await call(gateway)
+        assert peer.connections == 1
+        await trio.sleep(31)
+        await call(gateway)
+        assert peer.connections == 2
+
+
+async def test_a_connection_that_the_server_closed_is_noticed_before_it_is_used() -> None:
+    async def behave(request: Request, stream: trio.abc.Stream) -> None:
+        await stream.send_all(answer(b"ok"))
+        await trio.sleep(0.01)
+        await stream.aclose()
+
+    peer = Peer(behave)
+    gateway = Gateway()
+    async with peer.listening() as endpoint:
+        for number in range(1, 4):
+            assert await call(gateway, endpoint) == b"ok"
+            assert peer.connections == number
+            await eventually(lambda: peer.open == 0)
+        await gateway.aclose()
+
+
+async def test_a_refused_connection_was_not_sent_and_costs_no_time() -> None:
+    async with Peer(sending()).listening() as endpoint:
+        pass
+    started = trio.current_time()
+    with pytest.raises(NotSent) as caught:
+        await call(Gateway(), endpoint)
+    assert caught.value.error is None
+    assert "refused" in caught.value.problem
+    assert trio.current_time() - started < 1
+
+
+async def test_a_connection_that_is_not_made_in_time(autojump_clock: trio.testing.MockClock) -> None:
+    async def never(endpoint: Endpoint) -> trio.abc.Stream:
+        await trio.sleep_forever()
+        raise AssertionError
+
+    with pytest.raises(NotSent):
+        await call(Gateway(dial=never), within=3)
+    assert trio.current_time() == pytest.approx(3)
+
+
+async def test_a_closed_gateway_ends_its_calls_and_takes_none() -> None:
+    peer = Peer(sending(chunked(b"first", end=False)))
+    async with over_memory(peer) as gateway:
+
+        async def streaming() -> None:
+            async with gateway.stream(
+                ENDPOINT, "/v3/watch", b"{}", token=None, deadline=trio.current_time() + 5
+            ) as chunks:
+                assert await chunks.receive() == b"first"
+                with pytest.raises(SentUnanswered):
+                    await chunks.receive()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(streaming)
+            await trio.testing.wait_all_tasks_blocked()
+            nursery.start_soon(partial(_swallow, gateway, within=5))
+            await trio.testing.wait_all_tasks_blocked()
+            await gateway.aclose()
+        with pytest.raises(NotSent):
+            await call(gateway)
+        with pytest.raises(NotSent):
+            async with gateway.stream(ENDPOINT, "/v3/watch", b"{}", token=None, deadline=trio.current_time() + 5):
+                raise AssertionError
+        await eventually(lambda: peer.open == 0)
+        await gateway.aclose()
+
+
+async def test_streams_have_connections_of_their_own_and_are_bounded(autojump_clock: trio.testing.MockClock) -> None:
+    peer = Peer(sending(then=chunked(b"first", end=False)))
+    async with over_memory(peer, streams=1, connections=1) as gateway:
+        soon = trio.current_time() + 1
+        async with gateway.stream(ENDPOINT, "/v3/watch", b"{}", token=None, deadline=soon) as chunks:
+            assert await chunks.receive() == b"first"
+            await trio.sleep(5)  # the limit was only that of opening it
+            peer.behave = sending(then=answer(b"ok"))
+            assert await call(gateway) == b"ok"
+            with pytest.raises(NotSent):
+                async with gateway.stream(ENDPOINT, "/v3/watch", b"{}", token=None, deadline=trio.current_time() + 1):
+                    raise AssertionError
+        await eventually(lambda: peer.open == 1)  # the stream is closed, the call's connection kept
+        peer.behave = sending()
+        with pytest.raises(SentUnanswered):
+            async with gateway.stream(ENDPOINT, "/v3/watch", b"{}", token=None, deadline=trio.current_time() + 1):
+                raise AssertionError
+        await eventually(lambda: peer.open == 1)
+
+
+async def test_opening_and_closing_leaves_nothing_behind() -> None:
+    peer = Peer(sending(then=answer(b"ok")))
+
+    async def once() -> None:
+        gateway = Gateway()
+        await call(gateway, endpoint)
+        peer.behave = sending(then=chunked(b"x", end=False))
+        async with gateway.stream(endpoint, "/v3/watch", b"{}", token=None, deadline=trio.current_time() + 5):
+            pass
+        peer.behave = sending(then=answer(b"ok"))
+        await gateway.aclose()
+        await eventually(lambda: peer.open == 0)
+
+    async with peer.listening() as endpoint:
+        await once()
+        files, threads = len(os.listdir("/proc/self/fd")), threading.active_count()
+        for _ in range(100):
+            await once()
+        assert len(os.listdir("/proc/self/fd")) <= files
+        assert threading.active_count() <= threads
+
+
+# ---------------------------------------------------------------- TLS
+
+
+@pytest.fixture(scope="module")
+def certificates() -> Certificates:
+    return Certificates()
+
+
+@asynccontextmanager
+async def over_tls(peer: Peer, context: ssl.SSLContext) -> AsyncGenerator[Endpoint, None]:
+    async with trio.open_nursery() as nursery:
+
+        async def serve(stream: trio.abc.Stream) -> None:
+            await peer.serve(trio.SSLStream(stream, context, server_side=True, https_compatible=True))
+
+        listeners = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
+        yield Endpoint("127.0.0.1", listeners[0].socket.getsockname()[1], tls=True)
+        nursery.cancel_scope.cancel()
+
+
+def server_side(certificates: Certificates, *names: str, clients: Certificates | None = None) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    pair = certificates.server(*names)
+    context.load_cert_chain(pair.cert, pair.key)
+    context.set_alpn_protocols(["h2", "http/1.1"])
+    if clients is not None:
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.load_verify_locations(clients.ca)
+    return context
+
+
+async def refused(endpoint: Endpoint, files: TlsFiles | None) -> _errors.CertificateRefused:
+    gateway = Gateway(tls=files)
+    with pytest.raises(NotSent) as caught:
+        await call(gateway, endpoint)
+    await gateway.aclose()
+    error = caught.value.error
+    assert isinstance(error, _errors.CertificateRefused)
+    assert error.endpoint == str(endpoint)
+    return error
+
+
+async def test_tls_with_the_right_authority(certificates: Certificates) -> None:
+    peer = Peer(sending(then=answer(b"ok")))
+    gateway = Gateway(tls=TlsFiles(ca=str(certificates.ca)))
+    async with over_tls(peer, server_side(certificates)) as endpoint:
+        for _ in range(3):
+            assert await call(gateway, endpoint) == b"ok"
+        assert peer.connections == 1
+        await gateway.aclose()
+
+
+async def test_a_certificate_that_does_not_verify_is_refused(certificates: Certificates) -> None:
+    peer = Peer(sending(then=answer(b"ok")))
+    async with over_tls(peer, server_side(certificates)) as endpoint:
+        assert "not accepted here" in (await refused(endpoint, None)).problem
+        await refused(endpoint, TlsFiles(ca=str(Certificates().ca)))
+    async with over_tls(peer, server_side(certificates, "other.test")) as endpoint:
+        assert "127.0.0.1" in (await refused(endpoint, TlsFiles(ca=str(certificates.ca)))).problem
+    assert peer.requests == []
+
+
+async def test_client_certificates(certificates: Certificates) -> None:
+    peer = Peer(sending(then=answer(b"ok")))
+    ca = str(certificates.ca)
+    pair, others = certificates.client(), Certificates()
+    wrong = others.client()
+    context = server_side(certificates, clients=certificates)
+    context.maximum_version = ssl.TLSVersion.TLSv1_2  # of 1.3 Trio's server side sends no alert; etcd does
+    async with over_tls(peer, context) as endpoint:
+        gateway = Gateway(tls=TlsFiles(ca, str(pair.cert), str(pair.key)))
+        assert await call(gateway, endpoint) == b"ok"
+        await gateway.aclose()
+        await refused(endpoint, TlsFiles(ca))
+        await refused(endpoint, TlsFiles(ca, str(wrong.cert), str(wrong.key)))
+    assert len(peer.requests) == 1
+
+
+async def test_no_tls_on_the_other_side(certificates: Certificates) -> None:
+    async def deaf(stream: trio.abc.Stream) -> None:
+        await stream.receive_some()
+        await stream.aclose()
+
+    async def plain(stream: trio.abc.Stream) -> None:
+        await stream.receive_some()
+        await stream.send_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+        await stream.receive_some()
+
+    for behave in (deaf, plain):
+        async with trio.open_nursery() as nursery:
+            listeners = await nursery.start(partial(trio.serve_tcp, behave, 0, host="127.0.0.1"))
+            endpoint = Endpoint("127.0.0.1", listeners[0].socket.getsockname()[1], tls=True)
+            assert "TLS" in (await refused(endpoint, TlsFiles(ca=str(certificates.ca)))).problem
+            nursery.cancel_scope.cancel()
+
+
+async def test_files_that_are_no_certificates(certificates: Certificates, tmp_path: Path) -> None:
+    pair, other = certificates.client(), certificates.client("other")
+    nonsense = str(tmp_path / "nonsense")
+    await trio.Path(nonsense).write_text("nonsense")
+    ca = str(certificates.ca)
+    async with over_tls(Peer(sending()), server_side(certificates)) as endpoint:
+        assert "/no/such" in (await refused(endpoint, TlsFiles(ca="/no/such"))).problem
+        await refused(endpoint, TlsFiles(ca=nonsense))
+        await refused(endpoint, TlsFiles(ca, nonsense, nonsense))
+        await refused(endpoint, TlsFiles(ca, str(pair.cert), str(other.key)))
+
+
+async def test_replaced_certificates_are_read_after_a_refusal(certificates: Certificates, tmp_path: Path) -> None:
+    copy = str(tmp_path / "ca")
+    other = Certificates()
+    await trio.Path(copy).write_bytes(other.ca.read_bytes())
+    gateway = Gateway(tls=TlsFiles(ca=copy))
+    async with over_tls(Peer(sending(then=answer(b"ok"))), server_side(certificates)) as endpoint:
+        with pytest.raises(NotSent):
+            await call(gateway, endpoint)
+        await trio.Path(copy).write_bytes(certificates.ca.read_bytes())
+        assert await call(gateway, endpoint) == b"ok"
+        await gateway.aclose()
+
+
+async def test_closing_ends_a_call_over_tls(certificates: Certificates) -> None:
+    peer = Peer(sending())
+    gateway = Gateway(tls=TlsFiles(ca=str(certificates.ca)))
+    async with over_tls(peer, server_side(certificates)) as endpoint, trio.open_nursery() as nursery:
+
+        async def waiting() -> None:
+            with pytest.raises(SentUnanswered):
+                await call(gateway, endpoint)
+
+        nursery.start_soon(waiting)
+        await eventually(lambda: peer.requests)
+        await gateway.aclose()
+
+
+@pytest.mark.parametrize("binary", ["debian", "wheel"])
+async def test_tls_of_a_real_server(binary: Binary, certificates: Certificates) -> None:
+    ca, others = str(certificates.ca), Certificates()
+    pair, wrong = certificates.client(), others.client()
+    right = TlsFiles(ca, str(pair.cert), str(pair.key))
+    with EtcdServer(binary, tls=certificates, client_certificates=True) as server:
+        endpoint = Endpoint("127.0.0.1", server.port, tls=True)
+        gateway = Gateway(tls=right)
+        body = b'{"key":"aw=="}'
+        for _ in range(5):
+            deadline = trio.current_time() + 5
+            answered = await gateway.call(endpoint, "/v3/kv/range", body, kind="read", token=None, deadline=deadline)
+            assert b"raft_term" in answered
+        assert len(gateway._open) == 1  # over one connection
+        await gateway.aclose()
+        # What the server does not accept it says after the handshake, where a call may have been sent already.
+        await refused(endpoint, TlsFiles(ca))
+        await refused(endpoint, TlsFiles(ca, str(wrong.cert), str(wrong.key)))
+        await refused(endpoint, TlsFiles(str(others.ca), str(pair.cert), str(pair.key)))
+        # One that speaks TLS does not answer without.
+        gateway = Gateway()
+        with pytest.raises(SentUnanswered):
+            await call(gateway, Endpoint("127.0.0.1", server.port))
+        await gateway.aclose()
+
+
+async def test_tls_to_a_real_server_without(etcd_debian: EtcdServer, certificates: Certificates) -> None:
+    await refused(Endpoint("127.0.0.1", etcd_debian.port, tls=True), TlsFiles(str(certificates.ca)))

@@ -1,0 +1,53 @@
+"""Loading etcd3-py, and differences between etcd versions."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from leases import NO_LEASE, EtcdStore, open_store
+from leases.etcd import _etcd3py
+from tests.leases._etcd import EtcdServer
+
+
+async def test_a_slow_import_does_not_count_against_the_timeout(etcd_debian, mock_clock, monkeypatch):
+    original = _etcd3py._import
+
+    def slow_import():
+        trio.from_thread.run_sync(mock_clock.jump, 60)
+        return original()
+
+    monkeypatch.setattr(_etcd3py, "_import", slow_import)
+    async with open_store(etcd_debian.url("slow-import")) as store:
+        assert await store.get("a") is None
+    assert trio.current_time() == 60
+
+
+@pytest.mark.parametrize(("version", "warns"), [("3.4.9", True), ("3.4.23", False), ("3.6.0-rc.1", False), ("", False)])
+async def test_an_unsupported_version_is_logged(etcd_debian, monkeypatch, caplog, version, warns):
+    async def reported(self):
+        return version
+
+    monkeypatch.setattr(EtcdStore, "_asked_version", reported)
+    async with open_store(etcd_debian.url(rpc="gateway")):
+        assert ("Upgrade to 3.4.23" in caplog.text) == warns
+
+
+@pytest.mark.parametrize("binary", ["debian", "wheel"])
+async def test_a_jwt_login_survives_role_changes(binary, tmp_path):
+    secret = tmp_path / "secret"
+    secret.write_text("secret")
+    with EtcdServer(binary, "--auth-token", f"jwt,priv-key={secret},sign-method=HS256") as server:
+
+        async def add_role(name):
+            await server.call("/v3/auth/role/add", {"name": name}, token=await server.log_in("root", "secret"))
+
+        await server.enable_auth("secret")
+        async with open_store(f"etcd://root@{server.endpoint}?password-file={secret}") as store:
+            lease_id = (await store.grant(60)).id
+            await add_role("one")
+            assert await store.keep_alive([lease_id]) == {lease_id: 60}
+            await add_role("two")
+            await store.put("a", b"1", lease=NO_LEASE)
+            await add_role("three")
+            assert (await store.get("a")).version == 1

@@ -1,0 +1,380 @@
+"""What an allocator may give, without a store; and the format of the counter."""
+
+from __future__ import annotations
+
+from copy import copy
+from random import Random
+from typing import TYPE_CHECKING
+
+import attrs
+import pytest
+from hypothesis import HealthCheck, event, given, settings
+from hypothesis import strategies as st
+
+from leases import ArgumentRefused, IdCounterBound, IdCounterDamaged, IdRewind, IdsExhausted, KeyValue, NewerFormat
+from leases._ids._block import IdBlock, IdBlocks, KeptIds
+from leases._ids._counter import COUNTER_FORMAT, LARGEST_ID, MOST_MARKS, Counter, CounterPlace, counter_key
+from tools.conformance import ROOT
+
+if TYPE_CHECKING:
+    from leases import Compare
+    from leases._ids._block import Reservation
+
+FORMATS = ROOT / "tests" / "formats" / "ids-1"
+PLACE = CounterPlace("memory:1", "ids/orders", 0)
+
+
+def stored(value: bytes, lease: int = 0) -> KeyValue:
+    return KeyValue(PLACE.key, value, 3, 5, 2, lease)
+
+
+# ---------------------------------------------------------------- the format of the counter
+
+
+def test_counters_of_format_1_can_be_read() -> None:
+    marks = ("9f3a0c1d2e3f4a5b", "00d1c2b3a4958677")
+    for name, counter in {"reserved": Counter(64, marks), "least": Counter(0)}.items():
+        value = (FORMATS / name).read_bytes()
+        assert Counter.of(PLACE, stored(value)) == counter
+        assert counter.pack() == value
+    assert Counter.of(PLACE, stored((FORMATS / "by-hand").read_bytes())) == Counter(100_000)
+    assert COUNTER_FORMAT == 1
+
+
+def test_a_later_format_is_refused_with_both_numbers() -> None:
+    with pytest.raises(NewerFormat) as caught:
+        Counter.of(PLACE, stored(b"ids/12 whatever it holds"))
+    assert (caught.value.key, caught.value.found, caught.value.known) == (PLACE.key, 12, 1)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [b"", b"secret", b"-1", b"1.5", b"ids/1", b"ids/1 ", b"ids/1 01", b"ids/1 5 secret", b"ids/1 5 ", b"ids/0 5",
+     b"ids/1 9223372036854775808", b"9223372036854775808", b"\xff"],
+)  # fmt: skip
+def test_damage_names_the_key_and_shows_nothing_of_the_value(value: bytes) -> None:
+    with pytest.raises(IdCounterDamaged) as caught:
+        Counter.of(PLACE, stored(value))
+    assert caught.value.key == PLACE.key
+    assert "secret" not in str(caught.value)
+
+
+@given(st.binary(max_size=60) | st.from_regex(rb"\A(ids/[0-9]{1,3} )?[0-9]{0,20}( [0-9a-f]{15,17}){0,3}\Z"))
+def test_whatever_the_key_holds_is_a_counter_or_one_of_two_errors(value: bytes) -> None:
+    try:
+        counter = Counter.of(PLACE, stored(value))
+    except (IdCounterDamaged, NewerFormat):
+        return
+    assert Counter.of(PLACE, stored(counter.pack())) == counter
+
+
+def test_a_counter_under_another_lease_is_refused() -> None:
+    for bound, given_lease in ((7, 0), (0, 7), (7, 8)):
+        with pytest.raises(IdCounterBound) as caught:
+            Counter.of(attrs.evolve(PLACE, lease=given_lease), stored(b"5", bound))
+        assert (caught.value.bound, caught.value.given) == (bound, given_lease)
+
+
+def test_names_are_text_without_empty_parts() -> None:
+    assert counter_key("shop/orders") == "ids/shop/orders"
+    for name in ("", "/", "a/", "/a", "a//b", 5, None, b"a"):
+        with pytest.raises(ArgumentRefused):
+            counter_key(name)
+
+
+# ---------------------------------------------------------------- one step after the other
+
+
+class Store:
+    """One key, and which reservations have led to what it holds."""
+
+    def __init__(self, value: bytes | None = None) -> None:
+        self.value = value
+        self.history: frozenset[str] = frozenset()
+
+    @property
+    def item(self) -> KeyValue | None:
+        return None if self.value is None else stored(self.value)
+
+    @property
+    def counter(self) -> Counter:
+        return Counter(-1) if self.item is None else Counter.of(PLACE, self.item)
+
+    def transact(self, asked: Reservation) -> bool:
+        succeeded = holds(asked.compare, self.item)
+        if succeeded:
+            self.value = asked.counter.pack()
+            self.history |= {asked.block.mark}
+        return succeeded
+
+
+def holds(compare: Compare, item: KeyValue | None) -> bool:
+    assert (compare.key, compare.relation) == (PLACE.key, "=")
+    if item is None:
+        return compare.operand == 0
+    return bool(getattr(item, compare.field) == compare.operand)
+
+
+def take(blocks: IdBlocks, store: Store, count: int = 1, *, size: int = 4) -> tuple[int, ...]:
+    """As an allocator does it, when nothing goes wrong."""
+    for _ in range(3):
+        ids = blocks.take(count)
+        if ids is not None:
+            return ids
+        if store.transact(blocks.reserve(max(size, count), count)):
+            blocks.granted()
+        else:
+            blocks.refused(store.item)
+    raise AssertionError("no ids after two attempts")
+
+
+def kept(first: int, last: int, mark: str, high: int = 0) -> KeptIds:
+    return KeptIds(high, (IdBlock(first, last, mark),))
+
+
+def test_ids_are_in_a_row_and_without_holes_while_nobody_else_asks() -> None:
+    store, blocks = Store(), IdBlocks(PLACE, 1)
+    assert [take(blocks, store, count) for count in (3, 3, 9, 1)] == [(1, 2, 3), (4, 5, 6), tuple(range(7, 16)), (16,)]
+    other = IdBlocks(PLACE, 1)
+    assert take(other, store) == (18,)
+    assert take(blocks, store, 2) == (22, 23)  # and not 17, which is alone now
+    assert take(other, store, 4) == (26, 27, 28, 29)
+    assert (other.dropped, other.given, other.left, other.last, other.high) == (3, 5, 0, 29, 29)
+
+
+def test_a_reservation_whose_reply_was_lost_is_known_again() -> None:
+    store, blocks, other = Store(), IdBlocks(PLACE, 1), IdBlocks(PLACE, 1)
+    asked = blocks.reserve(4, 1)
+    assert store.transact(asked)
+    assert take(other, store) == (5,)
+    assert blocks.reserve(9, 9) is asked
+    assert not store.transact(asked)
+    assert blocks.refused(store.item)
+    assert take(blocks, store) == (1,)
+
+
+def test_ids_begin_at_the_start_also_where_the_counter_and_what_was_kept_are_lower() -> None:
+    store, first = Store(), IdBlocks(PLACE, 0)
+    assert take(first, store) == (0,)
+    later = IdBlocks(PLACE, 100)
+    later.learn(first.rest())
+    assert take(later, store) == (100,)
+    assert take(IdBlocks(PLACE, 50), store) == (104,)
+
+
+def test_there_is_a_last_id() -> None:
+    store, blocks = Store(b"%d" % (LARGEST_ID - 3)), IdBlocks(PLACE, 1)
+    with pytest.raises(IdsExhausted) as caught:
+        take(blocks, store, 4)
+    assert (caught.value.highest, caught.value.wanted) == (LARGEST_ID - 3, 4)
+    assert take(blocks, store, 2, size=100) == (LARGEST_ID - 2, LARGEST_ID - 1)
+    assert take(blocks, store) == (LARGEST_ID,)
+    with pytest.raises(IdsExhausted):
+        take(blocks, store)
+
+
+def test_a_block_that_was_kept_is_given_to_one_and_only_if_it_is_long_enough() -> None:
+    store, first = Store(), IdBlocks(PLACE, 1)
+    assert take(first, store) == (1,)
+    rest = first.rest()
+    assert rest.blocks[0].last == 4
+    assert (first.left, first.take(1), first.rest().blocks) == (0, None, ())
+    readers = [IdBlocks(PLACE, 1) for _ in range(3)]
+    for blocks in readers:
+        blocks.learn(rest)
+    assert [take(blocks, store, count) for blocks, count in zip(readers, (4, 2, 2), strict=True)] == [
+        (5, 6, 7, 8), (2, 3), (9, 10)]  # fmt: skip
+    assert [len(blocks.spent()) for blocks in readers] == [0, 1, 1]
+    assert [blocks.rewind for blocks in readers] == [None] * 3
+
+
+def test_a_block_that_was_kept_and_lies_below_what_was_given_is_for_others() -> None:
+    store, first, second = Store(), IdBlocks(PLACE, 1), IdBlocks(PLACE, 1)
+    take(first, store)
+    assert take(second, store, 4) == (5, 6, 7, 8)
+    second.learn(first.rest())
+    assert take(second, store) == (9,)
+    assert second.spent() == ()
+
+
+def test_a_mark_that_was_pushed_out_is_not_taken_for_a_rewind() -> None:
+    store, slow, *others = Store(), *(IdBlocks(PLACE, 1) for _ in range(MOST_MARKS + 1))
+    for blocks in (slow, *others):
+        take(blocks, store, 2, size=2)
+    *_, one, other = others
+    take(other, store, size=3)
+    one.learn(other.rest())
+    assert take(one, store)[0] < store.counter.last  # it has claimed what the other had left
+    assert len(store.counter.marks) == MOST_MARKS
+    take(slow, store)
+    assert slow.rewind is None
+
+
+def test_whoever_sets_the_counter_by_hand_is_heeded_and_told() -> None:
+    store, blocks = Store(), IdBlocks(PLACE, 1)
+    assert take(blocks, store) == (1,)
+    store.value = b"1000\n"
+    assert take(blocks, store, 4) == (1001, 1002, 1003, 1004)
+    assert blocks.rewind == IdRewind("forgotten", 1000, 1000)
+    store.value = b"10"
+    assert take(blocks, store) == (1005,)
+    assert blocks.rewind == IdRewind("lower", 1004, 10)
+    store.value = None
+    assert take(blocks, store, 4) == (1009, 1010, 1011, 1012)
+    assert blocks.rewind == IdRewind("gone", 1008, None)
+    assert (blocks.rewinds, blocks.dropped) == (3, 6)
+
+
+def test_a_counter_that_cannot_be_read_is_left_and_asked_for_again() -> None:
+    store, blocks = Store(), IdBlocks(PLACE, 1)
+    take(blocks, store, 4)
+    store.value = b"?"
+    for _ in range(2):
+        with pytest.raises(IdCounterDamaged):
+            take(blocks, store)
+    assert store.value == b"?"
+    store.value = b"20"
+    assert take(blocks, store) == (21,)
+
+
+# ---------------------------------------------------------------- whatever happens
+
+ALLOCATORS = 4
+
+
+@attrs.define(eq=False)
+class Allocator:
+    """`mark` is that of the reservation that it has its ids from. `asked` is on its way, and `reply` is to be heard.
+    `unsure`: it has given up to find out what became of a reservation."""
+
+    blocks: IdBlocks = attrs.field(factory=lambda: IdBlocks(PLACE, 1))
+    mark: str = ""
+    unsure: bool = False
+    asked: Reservation | None = None
+    reply: tuple[bool, KeyValue | None] | None = None
+
+
+class World:
+    """One counter, allocators that come and go, and a network that loses, delays and is cancelled. There is a file in
+    which they leave what they have not given, and any copy of it that there ever was may be found by the next. With
+    `restores`, the store may go back to any earlier state."""
+
+    def __init__(self, seed: int, most_marks: int, *, restores: bool = False) -> None:
+        self.random = Random(seed)
+        self.most_marks = most_marks
+        self.store = Store()
+        self.allocators = [Allocator() for _ in range(ALLOCATORS)]
+        self.copies = [KeptIds()]
+        self.late: list[tuple[Reservation, int]] = []
+        self.given: dict[int, set[str]] = {}
+        self.made: dict[str, tuple[Store, int]] = {}  # the store before it, and the highest id that its maker knew of
+        self.backups = [Store()] if restores else []
+        self.restored = False
+
+    def step(self) -> None:
+        allocator = self.random.choice(self.allocators)
+        chance = self.random.random()
+        if chance < 0.1:
+            self.close(allocator)
+        elif chance < 0.2 and self.late:
+            self.effect(*self.late.pop(self.random.randrange(len(self.late))))
+        elif chance < 0.23 and self.backups:
+            self.backups.append(copy(self.store))
+        elif chance < 0.25 and self.backups:
+            self.store, self.restored = copy(self.random.choice(self.backups)), True
+        elif allocator.reply is not None and chance < 0.9:
+            self.hear(allocator, *allocator.reply)
+        else:
+            self.take(allocator, self.random.choice([1, 1, 1, 2, 5, 9]))
+
+    def take(self, allocator: Allocator, count: int) -> None:
+        """One attempt. If it still waits for a reply, that call was cancelled."""
+        blocks, allocator.reply = allocator.blocks, None
+        if blocks.left < count:
+            if self.random.random() < 0.7:
+                found = self.random.choice([self.copies[-1], *self.copies])
+                allocator.unsure |= allocator.asked is not None and found.high > blocks.high
+                blocks.learn(found)
+            asked = allocator.asked = blocks.reserve(max(self.random.randint(1, 6), count), count)
+            fate = self.random.choice(["answered"] * 5 + ["slow", "late", "lost request", "lost reply"])
+            if fate == "late":
+                self.late.append((asked, blocks.high))
+            elif fate != "lost request":
+                reply = self.effect(asked, blocks.high), self.store.item
+                if fate == "answered":
+                    self.hear(allocator, *reply)
+                elif fate == "slow":
+                    allocator.reply = reply
+        self.give(allocator, blocks.take(count) or ())
+
+    def effect(self, asked: Reservation, known: int) -> bool:
+        before = copy(self.store)
+        succeeded = self.store.transact(asked)
+        if succeeded:
+            self.made[asked.block.mark] = before, known
+        return succeeded
+
+    def hear(self, allocator: Allocator, succeeded: bool, item: KeyValue | None) -> None:
+        asked, blocks = allocator.asked, allocator.blocks
+        allocator.asked = allocator.reply = None
+        assert asked is not None
+        rewinds, last_mark, unsure = blocks.rewinds, allocator.mark, allocator.unsure
+        if succeeded:
+            blocks.granted()
+        elif not blocks.refused(item):
+            return
+        allocator.mark, allocator.unsure = asked.block.mark, False
+
+        before, known = self.made[asked.block.mark]
+        behind = before.counter.last < known
+        lost = last_mark not in ("", *before.history) and len(before.counter.marks) < self.most_marks
+        assert (behind or (lost and not unsure)) <= blocks.rewinds - rewinds <= self.restored
+        if behind:
+            assert asked.block.first > known
+        event("claimed" if asked.block.last <= before.counter.last else "new")
+        event(f"rewound: {asked.rewind and asked.rewind.reason}")
+
+    def give(self, allocator: Allocator, ids: tuple[int, ...]) -> None:
+        """No two reservations that the store knows of have an id in common."""
+        for number in ids:
+            others = self.given.setdefault(number, set())
+            assert allocator.mark not in self.store.history or not others & self.store.history, f"{number} again"
+            others.add(allocator.mark)
+
+    def close(self, allocator: Allocator) -> None:
+        """Another process takes its place."""
+        kept, file = allocator.blocks.rest(), self.copies[-1]
+        assert allocator.blocks.take(1) is None
+        blocks = sorted({*file.blocks, *kept.blocks}, key=lambda block: block.first)
+        self.copies.append(KeptIds(max(file.high, kept.high), tuple(blocks)))
+        self.allocators[self.allocators.index(allocator)] = Allocator()
+
+
+@pytest.fixture(params=[2, MOST_MARKS], ids=["2 marks", "all marks"])
+def most_marks(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> int:
+    """With few marks they are soon pushed out."""
+    most: int = request.param
+    monkeypatch.setattr("leases._ids._block.MOST_MARKS", most)
+    return most
+
+
+whatever_happens = settings(max_examples=200, suppress_health_check=[HealthCheck.function_scoped_fixture])
+
+
+@whatever_happens
+@given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
+def test_no_id_is_given_twice_as_long_as_the_counter_is_there(most_marks: int, seed: int, steps: int) -> None:
+    world = World(seed, most_marks)
+    for _ in range(steps):
+        world.step()
+        assert max(allocator.blocks.high for allocator in world.allocators) <= world.store.counter.last
+
+
+@whatever_happens
+@given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
+def test_in_a_store_that_is_restored_whoever_knows_of_lost_ids_avoids_them(
+    most_marks: int, seed: int, steps: int
+) -> None:
+    world = World(seed, most_marks, restores=True)
+    for _ in range(steps):
+        world.step()

@@ -1,0 +1,482 @@
+"""The directory in which ids outlive their process: what is in it, and processes that share it, die, and find it
+damaged, copied, full, or ahead of the store."""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+import shutil
+import subprocess
+import sys
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import attrs
+import pytest
+import trio
+
+from actors.testing import FailingFiles, PowerCut, eventually
+from leases import BlockCache, IdAllocator, IdRewind, LeasesError
+from leases._ids._block import IdBlock, KeptIds
+from leases._ids._cache_file import CACHE_FORMAT, MOST_BLOCKS, cache_path, read_kept, write_kept
+from leases._ids._counter import CounterPlace
+from leases.memory import MemoryStore
+from lifecycle import (
+    DirectoryInUse,
+    EnvelopeCorrupt,
+    EnvelopeUnreadable,
+    FormatTooNew,
+    LifecycleError,
+    LocalFiles,
+    lock_directory,
+    read_envelope,
+    seal_envelope,
+)
+from tests.leases._etcd import EtcdServer
+from tests.leases._recording import StoreLog
+from tools.conformance import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable
+
+    from lifecycle import FileLayer
+
+LAYER = LocalFiles()
+FORMAT = ROOT / "tests" / "formats" / "kept-ids-1"
+PLACE = CounterPlace("etcd://127.0.0.1:2379", "ids/orders", 0)
+KEPT = KeptIds(64, (IdBlock(7, 32, "9f3a0c1d2e3f4a5b"), IdBlock(40, 40, "00d1c2b3a4958677")))
+
+
+def file_in(directory: Path, place: CounterPlace = PLACE) -> Path:
+    return cache_path(directory, place.store, place.key)
+
+
+def block(number: int) -> IdBlock:
+    return IdBlock(10 * number, 10 * number + 9, f"{number:016x}")
+
+
+# ---------------------------------------------------------------- the file
+
+
+def test_a_file_of_format_1_can_be_read(tmp_path: Path) -> None:
+    target = tmp_path / "5ee7cd600111f7a090a8d9752dcc96e5.ids"
+    assert file_in(tmp_path).name == target.name
+    shutil.copy(FORMAT, target)
+    assert read_kept(LAYER, tmp_path, PLACE) == KEPT
+    target.unlink()
+    write_kept(LAYER, tmp_path, PLACE, KEPT)
+    assert target.read_bytes() == FORMAT.read_bytes()
+    assert CACHE_FORMAT == 1
+
+
+def test_what_is_kept_is_added_and_what_is_spent_is_taken_out(tmp_path: Path) -> None:
+    assert read_kept(LAYER, tmp_path / "new", PLACE) == KeptIds()
+    directory = tmp_path / "new" / "deeper"
+    write_kept(LAYER, directory, PLACE, KeptIds(40, (block(3),)))
+    write_kept(LAYER, directory, PLACE, KeptIds(20, (block(1),)))
+    assert read_kept(LAYER, directory, PLACE) == KeptIds(40, (block(1), block(3)))
+    write_kept(LAYER, directory, PLACE, KeptIds(50, (block(4),)), spent=[block(3), block(9)])
+    assert read_kept(LAYER, directory, PLACE) == KeptIds(50, (block(1), block(4)))
+    written = file_in(directory).stat().st_ino
+    write_kept(LAYER, directory, PLACE, KeptIds(50))
+    assert file_in(directory).stat().st_ino == written  # nothing new, nothing written
+    for number in range(10, 10 + MOST_BLOCKS):
+        write_kept(LAYER, directory, PLACE, KeptIds(0, (block(number),)))
+    assert read_kept(LAYER, directory, PLACE) == KeptIds(50, tuple(block(n) for n in range(10, 10 + MOST_BLOCKS)))
+
+
+def test_counters_do_not_mix(tmp_path: Path) -> None:
+    others = [attrs.evolve(PLACE, store="memory:1"), attrs.evolve(PLACE, key="ids/others")]
+    write_kept(LAYER, tmp_path, PLACE, KEPT)
+    for other in others:
+        assert read_kept(LAYER, tmp_path, other) == KeptIds()
+        shutil.copy(file_in(tmp_path), file_in(tmp_path, other))
+        assert read_kept(LAYER, tmp_path, other) == KeptIds()
+    leased = attrs.evolve(PLACE, lease=7)
+    assert read_kept(LAYER, tmp_path, leased) == KeptIds()
+    write_kept(LAYER, tmp_path, leased, KeptIds(3))
+    assert read_kept(LAYER, tmp_path, leased) == KeptIds(3)
+
+
+def sealed(text: str) -> bytes:
+    return seal_envelope(0, text.encode())
+
+
+GOOD = read_envelope(LAYER, FORMAT).data.decode()
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"",
+        b"garbage",
+        FORMAT.read_bytes()[:-1],
+        FORMAT.read_bytes().replace(b'"high":64', b'"high":65'),
+        sealed(""),
+        sealed("[]"),
+        sealed("{}"),
+        sealed(GOOD.replace('"format":1', '"format":0')),
+        sealed(GOOD.replace("64", "-1")),
+        sealed(GOOD.replace("64", f"{2**63}")),
+        sealed(GOOD.replace('"first":7', '"first":"7"')),
+        seal_envelope(0, GOOD.encode().replace(b"orders", b"\xff")),
+    ],
+)
+def test_a_damaged_file_is_set_aside_at_the_next_write(content: bytes, tmp_path: Path) -> None:
+    path = file_in(tmp_path)
+    path.write_bytes(content)
+    with pytest.raises(EnvelopeCorrupt):
+        read_kept(LAYER, tmp_path, PLACE)
+    write_kept(LAYER, tmp_path, PLACE, KeptIds(5))
+    assert read_kept(LAYER, tmp_path, PLACE) == KeptIds(5)
+    assert path.with_name(path.name + ".damaged").read_bytes() == content
+
+
+def test_an_earlier_damaged_file_is_not_overwritten(tmp_path: Path) -> None:
+    contents = {b"one", b"two", b"three"}
+    for content in contents:
+        file_in(tmp_path).write_bytes(content)
+        write_kept(LAYER, tmp_path, PLACE, KeptIds(5))
+    assert {path.read_bytes() for path in tmp_path.glob("*.damaged")} == contents
+
+
+def test_a_later_format_is_left_as_it_is_and_what_is_not_known_is_passed_over(tmp_path: Path) -> None:
+    path = file_in(tmp_path)
+    path.write_bytes(sealed('{"format":3,"high":"another thing"}'))
+    before = path.read_bytes()
+    with pytest.raises(FormatTooNew) as caught:
+        read_kept(LAYER, tmp_path, PLACE)
+    assert (caught.value.found, caught.value.supported) == (3, 1)
+    with pytest.raises(FormatTooNew):
+        write_kept(LAYER, tmp_path, PLACE, KEPT)
+    assert path.read_bytes() == before
+    path.write_bytes(sealed(GOOD.replace('"high"', '"colour":[1],"high"').replace('"first"', '"x":1,"first"')))
+    assert read_kept(LAYER, tmp_path, PLACE) == KEPT
+
+
+# ---------------------------------------------------------------- disks that fail
+
+
+def test_a_disk_that_is_full_at_any_call_leaves_the_old_file_or_the_new_one(tmp_path: Path) -> None:
+    new = KeptIds(70, (*KEPT.blocks, IdBlock(65, 70, "f" * 16)))
+    failed = 0
+    for number in range(1, 100):
+        directory = tmp_path / str(number)
+        write_kept(LAYER, directory, PLACE, KEPT)
+        layer = FailingFiles(LAYER, number)
+        try:
+            write_kept(layer, directory, PLACE, KeptIds(70, new.blocks[2:]))
+        except (OSError, LifecycleError):
+            failed += 1
+            found = read_kept(LAYER, directory, PLACE)
+            assert found == (new if layer.calls[-1].operation == "sync_directory" else KEPT)
+            write_kept(LAYER, directory, PLACE, KeptIds(70, new.blocks[2:]))
+        assert read_kept(LAYER, directory, PLACE) == new
+        if len(layer.calls) < number:
+            break
+    assert failed > 8
+
+
+def test_no_power_cut_takes_back_an_id_that_is_known_to_be_reserved() -> None:
+    """Otherwise it might be given again, if the store was restored meanwhile."""
+    cut = PowerCut()
+    directory = Path("/data/ids")
+    for number in range(1, 4):
+        kept = KeptIds(10 * number + 9, (block(number),))
+        cut.begin(kept.high)
+        write_kept(cut.layer(), directory, PLACE, kept, spent=[block(number - 1)])
+        cut.acknowledge(kept.high)
+
+    def recover(layer: FileLayer) -> int | None:
+        kept = read_kept(layer, directory, PLACE)
+        assert [last.last for last in kept.blocks] == [kept.high] * (kept.high > 0)
+        return kept.high if kept.high > 0 else None
+
+    report = cut.check(recover)
+    assert report.exhaustive
+    assert report.states > 100
+
+
+async def test_writers_at_the_same_time_lose_nothing_of_each_other(tmp_path: Path) -> None:
+    async with trio.open_nursery() as nursery:
+        for number in range(40):
+            cache = BlockCache(tmp_path, patience=60)
+            nursery.start_soon(cache.keep, PLACE, KeptIds(number, (block(number),)))
+    assert read_kept(LAYER, tmp_path, PLACE) == KeptIds(39, tuple(map(block, range(40))))
+
+
+KILLED = """
+import os, signal, sys
+from pathlib import Path
+from actors.testing import FailingFiles
+from lifecycle import LocalFiles
+from leases._ids._cache_file import write_kept
+from tests.leases.ids.test_cache import KEPT, PLACE, KeptIds
+
+def kill(call):
+    os.kill(os.getpid(), signal.SIGKILL)
+
+for number in range(1, 100):
+    directory = Path(sys.argv[1], str(number))
+    write_kept(LocalFiles(), directory, PLACE, KeptIds(1))
+    pid = os.fork()
+    if not pid:
+        write_kept(FailingFiles(None, number, action=kill), directory, PLACE, KEPT)
+        os._exit(0)
+    _, status = os.waitpid(pid, 0)
+    if not os.WIFSIGNALED(status):
+        break
+"""
+
+
+async def test_whoever_is_killed_while_it_has_the_lock_hinders_nobody(tmp_path: Path) -> None:
+    done = await trio.run_process([sys.executable, "-c", KILLED, str(tmp_path)], cwd=ROOT, capture_stderr=True)
+    assert done.stderr == b""
+    directories = [tmp_path / name for name in os.listdir(tmp_path)]
+    assert len(directories) > 8
+    left = 0
+    for directory in directories:
+        left += len([name for name in os.listdir(directory) if name.endswith(".tenure-tmp")])
+        cache = BlockCache(directory, patience=0.0)
+        found = await cache.read(PLACE)
+        assert found in (KeptIds(1), KEPT)
+        await cache.keep(PLACE, KeptIds(100))
+        assert cache.problem is None
+        assert await cache.read(PLACE) == attrs.evolve(found, high=100)
+        assert sorted(os.listdir(directory)) == [".tenure-lock", file_in(directory).name]
+    assert left
+
+
+# ---------------------------------------------------------------- allocators with a cache
+
+
+async def test_what_is_left_goes_to_the_next_and_with_it_how_far_the_counter_was(tmp_path: Path) -> None:
+    store = MemoryStore()
+    given: list[int] = []
+    for _ in range(3):
+        async with IdAllocator(store, "orders", block=4, cache=BlockCache(tmp_path)) as ids:
+            given += [await ids.next(), await ids.next(), await ids.next()]
+    assert given == list(range(1, 10))
+    killed = IdAllocator(store, "orders", block=4, cache=BlockCache(tmp_path))
+    assert await killed.take(4) == (13, 14, 15, 16)
+    store.restart(empty=True)
+    async with IdAllocator(store, "orders", cache=BlockCache(tmp_path)) as ids:
+        assert await ids.next() == 17
+        assert ids.rewind == IdRewind("gone", 16, None)
+
+
+async def test_what_others_were_given_while_the_store_did_not_answer_is_not_given_when_it_is_emptied(
+    tmp_path: Path,
+) -> None:
+    store, cache = MemoryStore(), BlockCache(tmp_path)
+    log, client = StoreLog(store), store.client("slow")
+    slow, fast = (IdAllocator(at, "orders", block=4, cache=cache) for at in (log.store(client, "slow"), store))
+    assert await slow.take(4) == (1, 2, 3, 4)
+    async with trio.open_nursery() as nursery:
+
+        async def wait() -> None:
+            assert await slow.next() == 9
+
+        client.partition(patience=60)
+        asked = len(log.calls)
+        nursery.start_soon(wait)
+        await eventually(lambda: len(log.calls) > asked)
+        assert await fast.next() == 5
+        store.restart(empty=True)
+        client.heal()
+
+
+async def test_a_leased_counter_leaves_nothing_to_the_next_one_of_its_name(tmp_path: Path) -> None:
+    store, cache = MemoryStore(), BlockCache(tmp_path)
+    for _ in range(2):
+        lease = (await store.grant(60)).id
+        async with IdAllocator(store, "producers", lease=lease, cache=cache) as ids:
+            assert await ids.take(3) == (1, 2, 3)
+        async with IdAllocator(store, "producers", lease=lease, cache=cache) as ids:
+            assert await ids.next() == 4
+            assert ids.rewind is None
+        await store.revoke(lease)
+
+
+async def test_any_number_of_copies_of_a_file_give_each_id_once(tmp_path: Path) -> None:
+    store = MemoryStore()
+    async with IdAllocator(store, "orders", block=100, cache=BlockCache(tmp_path / "0")) as ids:
+        given = [await ids.next()]
+    for number in range(1, 9):
+        shutil.copytree(tmp_path / "0", tmp_path / str(number))
+
+    async def take(number: int) -> None:
+        for _ in range(2):
+            async with IdAllocator(store, "orders", block=5, cache=BlockCache(tmp_path / str(number))) as ids:
+                given.extend(await ids.take(3))
+
+    async with trio.open_nursery() as nursery:
+        for number in range(9):
+            nursery.start_soon(take, number)
+    assert len(given) == len({*given}) == 1 + 9 * 6
+    assert {*given} >= {2, 3, 4, 5, 6, 7}
+
+
+def hold_lock(directory: Path) -> Callable[[], object]:
+    return lock_directory(LAYER, directory).release
+
+
+def newer(directory: Path) -> Callable[[], object]:
+    (path,) = directory.glob("*.ids")
+    path.write_bytes(sealed('{"format":2}'))
+    return path.unlink
+
+
+def no_file(directory: Path) -> Callable[[], object]:
+    (path,) = directory.glob("*.ids")
+    path.unlink()
+    path.mkdir()
+    return path.rmdir
+
+
+@pytest.mark.parametrize(
+    ("hinder", "problem"), [(hold_lock, DirectoryInUse), (newer, FormatTooNew), (no_file, EnvelopeUnreadable)]
+)
+async def test_without_its_cache_an_allocator_goes_on(
+    hinder: Callable[[Path], Callable[[], object]],
+    problem: type[Exception],
+    tmp_path: Path,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    store, cache = MemoryStore(), BlockCache(tmp_path, patience=0.05)
+    async with IdAllocator(store, "orders", block=2, cache=cache) as ids:
+        assert await ids.next() == 1
+        relieve = hinder(tmp_path)
+        assert [await ids.next() for _ in range(4)] == [2, 3, 4, 5]
+        assert isinstance(cache.problem, problem)
+        (record,) = caplog.records
+        assert (record.name, record.levelname) == ("tenure.leases.ids", "WARNING")
+        relieve()
+        assert [await ids.next() for _ in range(2)] == [6, 7]
+        assert cache.problem is None
+
+
+async def test_a_full_disk_costs_no_more_than_the_rest(tmp_path: Path) -> None:
+    store = MemoryStore()
+    full = BlockCache(tmp_path, layer=FailingFiles(None, 1, times=None))
+    for first in (1, 5):
+        async with IdAllocator(store, "orders", block=4, cache=full) as ids:
+            assert await ids.next() == first
+        assert isinstance(full.problem, OSError)
+        assert full.problem.errno == errno.ENOSPC
+    assert full.directory == tmp_path
+    assert full.path(store.uid, "ids/orders") == cache_path(tmp_path, store.uid, "ids/orders")
+    assert os.listdir(tmp_path) == []
+
+
+# ---------------------------------------------------------------- real processes
+
+
+class Child:
+    """A process that takes ids when it is told, by allocators that live for a few of them. `given` has all of them."""
+
+    def __init__(self, running: trio.Process) -> None:
+        self.running = running
+        self.given: list[int] = []
+        self.done = 0
+
+    async def listen(self) -> None:
+        assert self.running.stdout is not None
+        rest = b""
+        async for data in self.running.stdout:
+            *lines, rest = (rest + data).split(b"\n")
+            for line in lines:
+                said = json.loads(line)
+                self.given += said
+                self.done += not said
+
+    async def take(self, count: int) -> None:
+        """So many ids, and wait until it has them."""
+        assert self.running.stdin is not None
+        done = self.done
+        await self.running.stdin.send_all(b"%d\n" % count)
+        await eventually(lambda: self.done > done, within=60)
+
+
+@asynccontextmanager
+async def child(url: str, directory: Path) -> AsyncGenerator[Child, None]:
+    command = [sys.executable, "-m", "tests.leases.ids.test_cache", url, str(directory)]
+    running = await trio.lowlevel.open_process(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    try:
+        made = Child(running)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(made.listen)
+            yield made
+            nursery.cancel_scope.cancel()
+    finally:
+        running.kill()
+        with trio.CancelScope(shield=True):
+            await running.wait()
+            for pipe in (running.stdin, running.stdout):
+                assert pipe is not None
+                await pipe.aclose()
+
+
+async def obey(url: str, directory: str) -> None:
+    """What a child does: it says what it takes, and an empty list when that is as much as it was told."""
+    from leases.etcd import EtcdStore
+
+    cache = BlockCache(directory)
+    async with EtcdStore(url) as store, trio.lowlevel.FdStream(os.dup(0)) as orders:
+        async for order in orders:
+            left = int(order)
+            while left > 0:
+                try:
+                    async with IdAllocator(store, "orders", block=5, cache=cache) as ids:
+                        for count in (1, 3, 1, 2):
+                            print(json.dumps(await ids.take(count)), flush=True)
+                            left -= count
+                except LeasesError as error:
+                    print(error, file=sys.stderr)
+                    await trio.sleep(0.05)
+            print("[]", flush=True)
+
+
+@pytest.mark.row("channels:A87")
+async def test_processes_that_share_a_cache_never_give_an_id_twice(tmp_path: Path) -> None:
+    """Also when it is damaged, when an old copy of it is put back, and when the store is restored from a backup."""
+    directory, backup = tmp_path / "ids", tmp_path / "backup"
+    with EtcdServer("debian", name="ids") as server:
+        url = server.url("shop")
+        async with child(url, directory) as one, child(url, directory) as two:
+
+            async def both_take(count: int) -> int:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(one.take, count)
+                    nursery.start_soon(two.take, count)
+                given = one.given + two.given
+                assert len(given) == len({*given})
+                return max(given)
+
+            await both_take(50)
+            (file,) = directory.glob("*.ids")
+            old = file.read_bytes()
+            await both_take(50)
+            file.write_bytes(b"garbage")
+            await both_take(50)
+            assert file.with_name(file.name + ".damaged").read_bytes() == b"garbage"
+            file.write_bytes(old)
+            server.kill()
+            shutil.copytree(server.data, backup)
+            await server.restart()
+            last = await both_take(50)
+
+            server.kill()
+            shutil.rmtree(server.data)
+            shutil.copytree(backup, server.data)
+            await server.restart()
+            one.given.clear()
+            two.given.clear()
+            await both_take(50)
+            assert min(one.given + two.given) > last
+
+
+if __name__ == "__main__":
+    trio.run(obey, sys.argv[1], sys.argv[2])

@@ -1,0 +1,1 @@
+"""Tests of lease handles, renewal and loss detection."""

@@ -1,0 +1,162 @@
+"""A backend whose leases, answers and failures a test decides, and a wrapper of a store that records what is called."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import asynccontextmanager
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, Literal
+
+import attrs
+import trio
+
+from leases import LeaseManager, StoreClosed, StoreLimits, StoreUnavailable
+from lifecycle._util._background import running as beside
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from leases import KeepaliveSettings
+
+Answers = dict[int, float]
+Behaviour = Callable[["FakeBackend", Collection[int]], Awaitable[Answers]]
+
+
+@attrs.frozen
+class Call:
+    """A call that was made: when, and with which leases."""
+
+    time: float
+    ids: tuple[int, ...]
+
+
+async def answer(backend: FakeBackend, ids: Collection[int]) -> Answers:
+    """What a store does: leases that are there get their TTL again, the others are answered by 0."""
+    return {lease_id: backend.renew(lease_id) for lease_id in ids}
+
+
+async def fail(backend: FakeBackend, ids: Collection[int]) -> Answers:
+    """Nothing can be reached, at once."""
+    raise StoreUnavailable(backend.uid, "keep_alive", "planted")
+
+
+async def hang(backend: FakeBackend, ids: Collection[int]) -> Answers:
+    """No answer, ever."""
+    await trio.sleep_forever()
+    raise AssertionError
+
+
+async def lose_reply(backend: FakeBackend, ids: Collection[int]) -> Answers:
+    """The leases are renewed, and nobody hears of it."""
+    await answer(backend, ids)
+    return await hang(backend, ids)
+
+
+async def silent(backend: FakeBackend, ids: Collection[int]) -> Answers:
+    """Only the first lease is answered."""
+    return await answer(backend, list(ids)[:1])
+
+
+def after(seconds: float, then: Behaviour = answer) -> Behaviour:
+    """The same, later."""
+
+    async def behaviour(backend: FakeBackend, ids: Collection[int]) -> Answers:
+        await trio.sleep(seconds)
+        return await then(backend, ids)
+
+    return behaviour
+
+
+@attrs.define(eq=False)
+class FakeBackend:
+    """Leases on Trio's clock. `script` says what the next calls do, and `behaves` what the others do."""
+
+    uid: str = "fake:1"
+    limits: StoreLimits = attrs.field(factory=lambda: StoreLimits(min_ttl=1))
+    behaves: Behaviour = answer
+    script: list[Behaviour] = attrs.field(factory=list[Behaviour])
+    calls: list[Call] = attrs.field(factory=list[Call])
+    in_flight: int = 0
+    most_in_flight: int = 0
+    closed: bool = False
+    ttls: dict[int, float] = attrs.field(factory=dict[int, float])
+    ends: dict[int, float] = attrs.field(factory=dict[int, float])
+
+    def make(self, lease_id: int, ttl: float) -> int:
+        """Grant a lease, now."""
+        self.ttls[lease_id] = ttl
+        self.ends[lease_id] = trio.current_time() + ttl
+        return lease_id
+
+    def alive(self, lease_id: int) -> bool:
+        """Whether the lease is there."""
+        return self.ends.get(lease_id, 0.0) > trio.current_time()
+
+    def renew(self, lease_id: int) -> float:
+        """Give a lease its TTL again."""
+        if not self.alive(lease_id):
+            return 0.0
+        self.ends[lease_id] = trio.current_time() + self.ttls[lease_id]
+        return self.ttls[lease_id]
+
+    async def keep_alive(self, lease_ids: Collection[int]) -> Answers:
+        """What the manager calls."""
+        self.calls.append(Call(trio.current_time(), tuple(lease_ids)))
+        self.in_flight += 1
+        self.most_in_flight = max(self.most_in_flight, self.in_flight)
+        try:
+            await trio.lowlevel.checkpoint()
+            if self.closed:
+                raise StoreClosed(self.uid)
+            return await (self.script.pop(0) if self.script else self.behaves)(self, lease_ids)
+        finally:
+            self.in_flight -= 1
+
+    def times(self, lease_id: int) -> list[float]:
+        """When the lease was to be renewed."""
+        return [call.time for call in self.calls if lease_id in call.ids]
+
+    def gaps(self, lease_id: int, start: float = 0.0) -> list[float]:
+        """The time between the calls for a lease."""
+        times = [start, *self.times(lease_id)]
+        return [later - earlier for earlier, later in pairwise(times)]
+
+
+class Recorder:
+    """A store that writes down what is called: the name of the call, and its arguments. It can be cut off from the
+    store: then calls fail, or hang."""
+
+    def __init__(self, store: Any) -> None:
+        self.store = store
+        self.log: list[tuple[str, tuple[Any, ...]]] = []
+        self.state: Literal["up", "down", "hung"] = "up"
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self.store, name)
+        if not callable(found):
+            return found
+
+        async def call(*args: Any, **kwargs: Any) -> Any:
+            self.log.append((name, args))
+            if self.state == "down":
+                await trio.lowlevel.checkpoint()
+                raise StoreUnavailable(self.store.uid, name, "planted")
+            if self.state == "hung":
+                await trio.sleep_forever()
+            return await found(*args, **kwargs)
+
+        return call
+
+    def count(self, name: str) -> int:
+        """How often that was called."""
+        return sum(called == name for called, _ in self.log)
+
+
+@asynccontextmanager
+async def running(
+    settings: KeepaliveSettings | None = None, *, seed: int | None = 1, suspended: Callable[[], float] = lambda: 0.0
+) -> AsyncGenerator[LeaseManager, None]:
+    """A manager that runs for the length of the block; an exception of the block leaves as it is."""
+    manager = LeaseManager(settings=settings, seed=seed, suspended=suspended)
+    async with beside(manager.run):
+        yield manager

@@ -1,0 +1,322 @@
+"""The record of a member: its format, and the roster that is made of the records."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from leases import (
+    ArgumentRefused,
+    Change,
+    Changed,
+    Joined,
+    KeyValue,
+    Left,
+    Member,
+    MemberEvent,
+    MemberInfo,
+    NewerFormat,
+    RecordDamaged,
+    Removed,
+    Updated,
+    ValueTooLarge,
+)
+from leases._membership._member import (
+    MEMBER_FORMAT,
+    MEMBER_LIMIT,
+    cluster_prefix,
+    member_key,
+    pack_member,
+    unpack_member,
+)
+from leases._membership._roster import Roster
+from tools.conformance import ROOT
+
+FORMATS = ROOT / "tests" / "formats" / "member-1"
+TEXT = st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=20)
+INFOS = st.builds(
+    MemberInfo,
+    name=TEXT.filter(lambda text: "/" not in text),
+    address=TEXT,
+    capabilities=st.frozensets(TEXT, max_size=4),
+    metadata=st.dictionaries(TEXT, st.one_of(TEXT, st.just("")), max_size=4),
+)
+
+
+def record(info: MemberInfo, lease: int = 7, *, value: bytes | None = None) -> KeyValue:
+    key = member_key("main", info.name, lease)
+    return KeyValue(key, pack_member(key, info) if value is None else value, 5, 9, 2, lease)
+
+
+def unpacked(item: KeyValue) -> Member:
+    return unpack_member("memory:1", "main", item)
+
+
+# ---------------------------------------------------------------- the format
+
+
+@given(INFOS)
+def test_what_was_packed_is_read_back(info: MemberInfo) -> None:
+    item = record(info)
+    assert unpacked(item) == Member("main", info, incarnation=5, lease=7, key=item.key, revision=9)
+
+
+def test_records_of_the_first_format_are_read() -> None:
+    """Written by the version that made the format, and never again."""
+    full = (FORMATS / "full").read_bytes()
+    assert unpacked(KeyValue("members/main/worker-7/000000000000002a", full, 3, 3, 1, 42)).info == MemberInfo(
+        "worker-7", "wss://10.0.0.7:7000/tenure", frozenset({"gpu", "tubes"}), {"zone": "b", "größe": "2"}
+    )
+    least = (FORMATS / "least").read_bytes()
+    assert unpacked(KeyValue("members/main/a/0000000000000001", least, 3, 3, 1, 1)).info == MemberInfo("a", "b")
+    assert MEMBER_FORMAT == 1
+
+
+def test_a_later_format_is_refused_with_both_numbers_whatever_it_looks_like() -> None:
+    item = record(MemberInfo("a", "b"), value=b'{"format":3,"name":["it","is","a","list"]}')
+    with pytest.raises(NewerFormat) as caught:
+        unpacked(item)
+    assert (caught.value.key, caught.value.found, caught.value.known) == (item.key, 3, 1)
+    assert "format 3" in str(caught.value)
+    assert "format 1" in str(caught.value)
+
+
+def test_a_field_that_is_not_known_is_passed_over() -> None:
+    more = b'{"format":1,"name":"a","address":"b","capabilities":[],"metadata":{},"colour":[1]}'
+    assert unpacked(record(MemberInfo("a", "b"), value=more)).info == MemberInfo("a", "b")
+
+
+GOOD = '{"format":1,"name":"a","address":"b","capabilities":["c"],"metadata":{"secret":"d"}}'
+
+
+@pytest.mark.parametrize(
+    ("value", "problem"),
+    [
+        ("", "JSON"),
+        ("secret", "JSON"),
+        ("[]", "JSON"),
+        ("{}", "JSON"),
+        (GOOD[:-1], "JSON"),
+        (GOOD + "x", "JSON"),
+        (GOOD.replace('"format":1', '"format":0'), "JSON"),
+        (GOOD.replace('"format":1', '"format":"1"'), "JSON"),
+        (GOOD.replace('"format":1', '"format":true'), "JSON"),
+        (GOOD.replace('"a"', "1"), "JSON"),
+        (GOOD.replace('["c"]', '"c"'), "JSON"),
+        (GOOD.replace('["c"]', "[1]"), "JSON"),
+        (GOOD.replace('"d"', "null"), "JSON"),
+        (GOOD.replace('"address":"b",', ""), "JSON"),
+        (GOOD.replace('"a"', '"other"'), "not those of its key"),
+        (GOOD.replace('"b"', '""'), "its address cannot be one"),
+        (GOOD.replace('"c"', '""'), "its capabilities cannot be one"),
+        (GOOD.replace('"secret"', '""'), "its metadata cannot be one"),
+    ],
+)
+def test_damage_names_the_key_and_shows_nothing_of_the_value(value: str, problem: str) -> None:
+    item = record(MemberInfo("a", "b"), value=value.encode())
+    with pytest.raises(RecordDamaged) as caught:
+        unpacked(item)
+    assert caught.value.key == item.key
+    assert problem in str(caught.value)
+    assert repr(item.key) in str(caught.value)
+    assert "secret" not in str(caught.value)
+
+
+def test_bytes_that_are_no_text_are_damage() -> None:
+    with pytest.raises(RecordDamaged):
+        unpacked(record(MemberInfo("a", "b"), value=GOOD.encode().replace(b'"b"', b'"\xff"')))
+
+
+def test_a_record_under_another_lease_or_key_is_not_taken() -> None:
+    item = record(MemberInfo("a", "b"))
+    for wrong in (replace(item, lease=0), replace(item, key="members/main/a"), replace(item, key="x")):
+        with pytest.raises(RecordDamaged):
+            unpacked(wrong)
+
+
+@given(st.binary(max_size=200))
+def test_whatever_a_key_holds_is_a_member_or_one_of_two_errors(value: bytes) -> None:
+    try:
+        unpacked(record(MemberInfo("a", "b"), value=value))
+    except (RecordDamaged, NewerFormat):
+        pass
+
+
+# ---------------------------------------------------------------- what may be told
+
+
+@pytest.mark.parametrize(
+    ("fields", "argument"),
+    [
+        ({"name": ""}, "member name"),
+        ({"name": "a/b"}, "member name"),
+        ({"name": 5}, "member name"),
+        ({"name": "\ud800"}, "member name"),
+        ({"address": ""}, "address"),
+        ({"address": None}, "address"),
+        ({"capabilities": "gpu"}, "capabilities"),
+        ({"capabilities": [1]}, "capabilities"),
+        ({"capabilities": [""]}, "capabilities"),
+        ({"metadata": {"a": 1}}, "metadata"),
+        ({"metadata": {1: "a"}}, "metadata"),
+        ({"metadata": {"": "a"}}, "metadata"),
+    ],
+)
+def test_what_cannot_be_told_is_refused_by_its_name(fields: dict[str, Any], argument: str) -> None:
+    with pytest.raises(ArgumentRefused) as caught:
+        MemberInfo(**{"name": "a", "address": "b", **fields})
+    assert caught.value.argument == argument
+
+
+def test_a_record_is_small() -> None:
+    with pytest.raises(ValueTooLarge) as caught:
+        record(MemberInfo("a", "b", metadata={"text": "x" * MEMBER_LIMIT}))
+    assert caught.value.limit == MEMBER_LIMIT
+    record(MemberInfo("a", "b", metadata={"text": "x" * (MEMBER_LIMIT - 100)}))
+
+
+def test_what_is_told_cannot_be_changed_by_whoever_told_it() -> None:
+    told = {"zone": "a"}
+    info = MemberInfo("a", "b", ["c", "c"], told)
+    told["zone"] = "b"
+    assert info.metadata == {"zone": "a"}
+    assert info.capabilities == frozenset({"c"})
+    with pytest.raises(TypeError):
+        info.metadata["zone"] = "b"  # type: ignore[index]
+    assert {info: 1}[MemberInfo("a", "b", frozenset({"c"}), {"zone": "a"})] == 1
+
+
+def test_keys_have_the_cluster_the_name_and_the_lease() -> None:
+    assert member_key("main", "a", 0xBEEF) == "members/main/a/000000000000beef"
+    assert cluster_prefix("main") == "members/main/"
+    for bad in ("", "a/b"):
+        with pytest.raises(ArgumentRefused):
+            cluster_prefix(bad)
+        with pytest.raises(ArgumentRefused):
+            member_key("main", bad, 1)
+
+
+def test_a_member_shows_what_it_tells() -> None:
+    member = unpacked(record(MemberInfo("a", "b", frozenset({"c"}), {"d": "e"})))
+    assert (member.name, member.address) == ("a", "b")
+    assert member.capabilities == frozenset({"c"})
+    assert member.metadata == {"d": "e"}
+
+
+# ---------------------------------------------------------------- the roster
+
+
+def written(name: str, lease: int, created: int, revision: int, address: str = "x") -> KeyValue:
+    key = member_key("main", name, lease)
+    return KeyValue(key, pack_member(key, MemberInfo(name, address)), created, revision, 1 + revision - created, lease)
+
+
+def shown(events: list[MemberEvent]) -> list[tuple[str, str, int]]:
+    return [(type(event).__name__, event.member.name, event.member.incarnation) for event in events]
+
+
+def test_joins_updates_and_leaves() -> None:
+    roster = Roster("memory:1", "main")
+    first, then = written("a", 1, 5, 5), written("a", 1, 5, 6, "y")
+    assert shown(roster.apply([Changed(first)])) == [("Joined", "a", 5)]
+    (event,) = roster.apply([Changed(then)])
+    assert isinstance(event, Updated)
+    assert (event.before.address, event.member.address, event.member.incarnation) == ("x", "y", 5)
+    assert roster.now["a"].address == "y"
+    assert roster.apply([Changed(replace(then, mod_revision=7))]) == []  # it tells the same
+    assert roster.now["a"].revision == 7
+    assert shown(roster.apply([Removed(first.key, 8)])) == [("Left", "a", 5)]
+    assert roster.now == {}
+
+
+def test_a_restarted_member_takes_the_place_of_its_dead_predecessor() -> None:
+    roster = Roster("memory:1", "main")
+    dead, alive = written("a", 1, 5, 5), written("a", 2, 9, 9)
+    roster.apply([Changed(dead)])
+    assert shown(roster.apply([Changed(alive)])) == [("Left", "a", 5), ("Joined", "a", 9)]
+    assert roster.now["a"].incarnation == 9
+    assert [member.incarnation for member in roster.superseded()] == [5]
+    assert roster.apply([Removed(dead.key, 12)]) == []  # its TTL is over, and it was no member any more
+    assert roster.superseded() == ()
+    assert shown(roster.apply([Removed(alive.key, 13)])) == [("Left", "a", 9)]
+
+
+def test_a_member_that_outlives_its_successor_is_shown_again() -> None:
+    roster = Roster("memory:1", "main")
+    roster.apply([Changed(written("a", 1, 5, 5)), Changed(written("a", 2, 9, 9))])
+    assert shown(roster.apply([Removed(member_key("main", "a", 2), 10)])) == [("Left", "a", 9), ("Joined", "a", 5)]
+
+
+def test_a_record_that_cannot_be_read_is_set_aside_and_blocks_nobody() -> None:
+    roster = Roster("memory:1", "main")
+    good, bad = written("a", 1, 5, 5), written("b", 2, 6, 6)
+    newer = replace(written("c", 3, 7, 7), value=b'{"format":2}')
+    stray = KeyValue("members/main/c", b"", 8, 8, 1)
+    events = roster.apply([Changed(replace(bad, value=b"?")), Changed(newer), Changed(stray), Changed(good)])
+    assert shown(events) == [("Joined", "a", 5)]
+    kinds = {key: type(error) for key, error in roster.unreadable.items()}
+    assert kinds == {bad.key: RecordDamaged, newer.key: NewerFormat, stray.key: RecordDamaged}
+    assert shown(roster.apply([Changed(replace(bad, mod_revision=9))])) == [("Joined", "b", 6)]
+    assert shown(roster.apply([Changed(replace(good, value=b"?", mod_revision=10))])) == [("Left", "a", 5)]
+    roster.apply([Removed(newer.key, 11), Removed(good.key, 12), Removed(stray.key, 13)])
+    assert roster.unreadable == {}
+    assert set(roster.now) == {"b"}
+
+
+def test_in_another_store_all_have_left_and_joined() -> None:
+    roster = Roster("memory:1", "main")
+    same = written("a", 1, 5, 5)
+    roster.replace({same.key: same})
+    assert roster.replace({same.key: same}) == []
+    assert shown(roster.replace({same.key: same}, anew=True)) == [("Left", "a", 5), ("Joined", "a", 5)]
+
+
+STEPS = st.lists(
+    st.tuples(
+        st.sampled_from(["a", "b"]),
+        st.integers(1, 3),
+        st.sampled_from(["write", "write", "damage", "remove"]),
+        st.sampled_from(["apply", "apply", "later", "replace"]),
+    ),
+    max_size=30,
+)
+
+
+@given(STEPS)
+def test_a_roster_is_the_same_in_whatever_steps_it_is_told(steps: list[tuple[str, int, str, str]]) -> None:
+    roster, items, waiting = Roster("memory:1", "main"), dict[str, KeyValue](), list[Change]()
+    there: dict[str, Member] = {}
+    for revision, (name, lease, what, how) in enumerate([*steps, ("a", 1, "remove", "apply")], 2):
+        key = member_key("main", name, lease)
+        was = items.get(key)
+        if what == "remove":
+            if items.pop(key, None) is not None:
+                waiting.append(Removed(key, revision))
+        else:
+            item = written(name, lease, was.create_revision if was else revision, revision, f"x{revision}")
+            items[key] = item if what == "write" else replace(item, value=b"?")
+            waiting.append(Changed(items[key]))
+        if how == "later":
+            continue
+        events = roster.replace(items) if how == "replace" else roster.apply(waiting)
+        waiting.clear()
+        for event in events:  # of each name they alternate, and replay to what is
+            match event:
+                case Joined(member):
+                    assert member.name not in there
+                    there[member.name] = member
+                case Left(member):
+                    assert there.pop(member.name).incarnation == member.incarnation
+                case Updated(member, before):
+                    assert there[member.name] == before
+                    assert before.incarnation == member.incarnation
+                    there[member.name] = member
+        fresh = Roster("memory:1", "main")
+        fresh.replace(items)
+        assert roster.now == fresh.now == there
+        assert set(roster.unreadable) == set(fresh.unreadable)
+        assert roster.superseded() == fresh.superseded()

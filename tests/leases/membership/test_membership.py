@@ -1,0 +1,615 @@
+"""Members: they join, are seen, tell something else, leave, die and come again."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import TYPE_CHECKING
+
+import pytest
+import trio
+import trio.testing
+
+from leases import (
+    ArgumentRefused,
+    CompareFailed,
+    HubSettings,
+    Joined,
+    KeyExists,
+    LeaseLost,
+    LeaseManager,
+    Left,
+    MemberInfo,
+    Members,
+    Membership,
+    MembershipLost,
+    OutcomeUnknown,
+    RecordDamaged,
+    Resynced,
+    StoreUnavailable,
+    TtlRefused,
+    Updated,
+    ValueTooLarge,
+    ViewClosed,
+    WatchHub,
+    join,
+    members,
+)
+from leases._membership._member import member_key
+from leases.memory import MemoryStore
+from tests.leases._simulated_processes import running
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from leases.memory import MemoryClient
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+
+class Process:
+    """One that may be a member. `kill` ends it without a word."""
+
+    def __init__(self, store: MemoryStore, client: MemoryClient, manager: LeaseManager, hub: WatchHub) -> None:
+        self.store = store
+        self.client = client
+        self.manager = manager
+        self.hub = hub
+
+    @asynccontextmanager
+    async def join(
+        self, name: str = "a", *, address: str = "here", ttl: int | None = 10
+    ) -> AsyncGenerator[Membership, None]:
+        info = MemberInfo(name, address)
+        async with join(self.client, self.manager, self.hub, "main", info, ttl=ttl) as membership:
+            yield membership
+
+
+@asynccontextmanager
+async def processes(
+    number: int, settings: HubSettings | None = None, store: MemoryStore | None = None
+) -> AsyncGenerator[list[Process], None]:
+    """So many of them on one store, running."""
+    store = store or MemoryStore(seed=1)
+    group: list[Process] = []
+    for place in range(number):
+        client = store.client(f"process {place}")
+        group.append(Process(store, client, LeaseManager(seed=place), WatchHub(client, settings=settings, seed=place)))
+    async with running(*(each.manager.run for each in group), *(each.hub.run for each in group)):
+        yield group
+
+
+async def keys(store: MemoryStore) -> list[str]:
+    return [item.key for item in (await store.range("members/")).items]
+
+
+async def event(seen: Members) -> tuple[str, str, int]:
+    found = await anext(seen)
+    assert not isinstance(found, Resynced)
+    return type(found).__name__, found.member.name, found.member.incarnation
+
+
+# ---------------------------------------------------------------- joining and leaving
+
+
+async def test_a_member_is_seen_while_its_block_runs() -> None:
+    async with processes(2) as (one, two), members(two.hub, "main") as seen:
+        assert len(seen) == 0
+        info = MemberInfo("a", "wss://a", frozenset({"tubes"}), {"zone": "b"})
+        async with join(one.client, one.manager, one.hub, "main", info, ttl=10) as membership:
+            joined = await anext(seen)
+            assert joined == Joined(membership.member)
+            assert seen["a"] == membership.member
+            assert (seen["a"].info, seen["a"].cluster, seen["a"].lease) == (info, "main", membership.lease.lease_id)
+            item = await one.store.get(membership.member.key)
+            assert item is not None
+            assert (item.lease, item.create_revision) == (membership.lease.lease_id, membership.incarnation)
+            assert (await one.store.transact((membership.compare(),), ())).succeeded
+            membership.check()
+            assert repr(seen) == "<Members of 'main': a>"
+        assert await event(seen) == ("Left", "a", membership.incarnation)
+        assert dict(seen) == {}
+        assert await keys(one.store) == []
+        assert one.manager.snapshot().leases == ()
+        assert repr(membership) == f"<Membership of 'a' in 'main', incarnation {membership.incarnation}: ended>"
+
+
+async def test_members_of_other_clusters_are_not_seen() -> None:
+    async with (
+        processes(1) as (one,),
+        members(one.hub, "mai") as other,
+        members(one.hub, "main") as seen,
+        one.join(),
+    ):
+        await seen.until(len)
+        assert len(other) == 0
+
+
+async def test_several_members_of_one_process_and_a_lease_of_the_callers() -> None:
+    async with processes(1) as (one,), members(one.hub, "main") as seen:
+        async with await one.manager.grant(one.client, 10, label="mine") as lease:
+            infos = [MemberInfo(name, "x") for name in ("a", "b")]
+            async with (
+                join(one.client, one.manager, one.hub, "main", infos[0], lease=lease) as first,
+                join(one.client, one.manager, one.hub, "main", infos[1], lease=lease),
+            ):
+                await seen.until(lambda seen: set(seen) == {"a", "b"})
+                assert first.lease is lease
+                with pytest.raises(KeyExists):
+                    async with join(one.client, one.manager, one.hub, "main", infos[0], lease=lease):
+                        pytest.fail("that member is there")
+                assert len(await keys(one.store)) == 2  # and stays
+            lease.check()  # it is still the caller's
+        assert await keys(one.store) == []
+
+
+@pytest.mark.parametrize("outcome", [ZeroDivisionError, KeyboardInterrupt])
+async def test_whatever_leaves_the_block_the_record_is_deleted(outcome: type[BaseException]) -> None:
+    async with processes(1) as (one,):
+        with pytest.raises(outcome):
+            async with one.join():
+                raise outcome
+        assert await keys(one.store) == []
+        with trio.move_on_after(5):
+            async with one.join():
+                await trio.sleep_forever()
+        assert await keys(one.store) == []
+
+
+async def test_a_record_that_cannot_be_deleted_goes_with_its_lease(caplog: pytest.LogCaptureFixture) -> None:
+    async with processes(2) as (one, two), members(two.hub, "main") as seen:
+        async with one.join(ttl=10) as membership:
+            await seen.until(len)
+            one.client.partition()
+        left = trio.current_time()
+        (record,) = [record for record in caplog.records if record.name == "tenure.leases.membership"]
+        assert record.levelno == logging.WARNING
+        assert membership.member.key in record.getMessage()
+        assert record.__dict__["key"] == membership.member.key
+        await seen.until(lambda seen: not seen)
+        assert left + 5 <= trio.current_time() <= left + 10
+
+
+async def test_a_store_that_hangs_holds_nobody_back_for_long() -> None:
+    async with processes(1) as (one,):
+        async with one.join():
+            one.client.faults.next("delete", "slow", delay=1000.0)
+            left = trio.current_time()
+        assert trio.current_time() == pytest.approx(left + 2.0)
+
+
+# ---------------------------------------------------------------- incarnations
+
+
+async def test_a_restarted_process_joins_beside_the_record_of_its_dead_predecessor() -> None:
+    async with processes(2) as (two, watching), members(watching.hub, "main") as seen:
+        async with processes(1, store=two.store) as (one,):
+            with pytest.raises(Died):
+                async with one.join(address="old") as old:
+                    assert await event(seen) == ("Joined", "a", old.incarnation)
+                    one.client.partition()  # dead, and its record is there for its TTL
+                    raise Died
+        async with two.join(address="new") as new:
+            assert new.incarnation > old.incarnation
+            assert await event(seen) == ("Left", "a", old.incarnation)
+            assert await event(seen) == ("Joined", "a", new.incarnation)
+            assert seen["a"].address == "new"
+            assert len(await keys(two.store)) == 2
+            assert [member.incarnation for member in seen.superseded] == [old.incarnation]
+            await trio.sleep(30)
+            assert seen.superseded == ()
+            assert len(await keys(two.store)) == 1
+            with trio.move_on_after(60) as scope:
+                await anext(seen)
+            assert scope.cancelled_caught  # of the predecessor nothing more is told
+
+
+class Died(Exception):
+    pass
+
+
+# ---------------------------------------------------------------- loss
+
+
+async def test_a_member_that_is_cut_off_knows_before_the_others_see_it_go() -> None:
+    async with processes(2) as (one, two), members(two.hub, "main") as seen:
+        gone: list[float] = []
+
+        async def watch() -> None:
+            await seen.until(lambda seen: "a" in seen)
+            await seen.until(lambda seen: "a" not in seen)
+            gone.append(trio.current_time())
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watch)
+            with pytest.raises(MembershipLost) as caught:
+                async with one.join(ttl=10) as membership:
+                    await trio.sleep(20)
+                    one.client.partition(patience=1000)
+                    await trio.sleep_forever()
+            knew = trio.current_time()
+        assert knew == pytest.approx(membership.lease.deadline, abs=0.1)  # and does not try to delete what is lost
+        assert caught.value.reason == membership.reason == "lease"
+        assert (caught.value.cluster, caught.value.name) == ("main", "a")
+        assert caught.value.incarnation == membership.incarnation
+        assert isinstance(caught.value.__cause__, LeaseLost)
+        assert knew < gone[0] <= knew + 5
+        with pytest.raises(MembershipLost):
+            membership.check()
+        with pytest.raises(MembershipLost):
+            await membership.update(address="elsewhere")
+
+
+@pytest.mark.parametrize("how", ["deleted", "replaced", "revoked", "emptied"])
+async def test_a_member_whose_record_is_gone_is_told(how: str) -> None:
+    async with processes(1) as (one,):
+        ended: list[str] = []
+        with pytest.raises(MembershipLost) as caught:
+            async with one.join() as membership:
+                key = membership.member.key
+                if how == "revoked":
+                    await one.store.revoke(membership.lease.lease_id)
+                elif how == "emptied":
+                    one.store.restart(empty=True)
+                else:
+                    one.client.lose_watches()
+                    await one.store.delete(key)
+                    if how == "replaced":
+                        await one.store.create(key, b"somebody", lease=0)
+                try:
+                    await trio.sleep_forever()
+                finally:
+                    ended.append("cleaned up")
+        assert caught.value.reason in ({"replaced": {"replaced", "deleted"}}.get(how) or {"deleted", "lease"})
+        assert ended == ["cleaned up"]
+        if how == "replaced":
+            assert await keys(one.store) == [key]  # what is not ours stays
+
+
+async def test_a_record_that_goes_before_it_is_looked_at_is_missed() -> None:
+    async with processes(1) as (one,), trio.open_nursery() as nursery:
+        one.client.faults.next("range", "slow", delay=2.0)  # the first list of the hub
+
+        async def delete() -> None:
+            await trio.sleep(1)
+            await one.store.delete_prefix("members/")
+
+        nursery.start_soon(delete)
+        with pytest.raises(MembershipLost) as caught:
+            async with one.join():
+                await trio.sleep(100)
+        assert caught.value.reason == "deleted"
+        assert trio.current_time() < 3
+
+
+async def test_leaving_deletes_its_own_record_only() -> None:
+    async with processes(1) as (one,):
+        async with one.join() as membership:
+            one.client.faults.next("watch", "slow", delay=4.0)
+            one.client.lose_watches()  # so that the hub knows nothing yet
+            await one.store.delete(membership.member.key)
+            await one.store.create(membership.member.key, b"somebody's", lease=0)
+        assert await keys(one.store) == [membership.member.key]
+
+
+async def test_what_the_body_raises_at_the_loss_leaves_as_it_is() -> None:
+    async with processes(1) as (one,):
+        with pytest.raises(Died):
+            async with one.join() as membership:
+                await one.store.delete(membership.member.key)
+                try:
+                    await trio.sleep_forever()
+                finally:
+                    raise Died
+
+
+async def test_a_body_that_ends_after_the_loss_is_not_taken_for_done() -> None:
+    async with processes(1) as (one,):
+        with pytest.raises(MembershipLost):
+            async with one.join() as membership:
+                await one.store.delete(membership.member.key)
+                with trio.CancelScope(shield=True):
+                    await trio.sleep(1)
+        with pytest.raises(MembershipLost) as caught:
+            async with one.join() as membership:
+                membership.lease.release()
+        assert caught.value.reason == "lease"
+
+
+# ---------------------------------------------------------------- telling something else
+
+
+async def test_an_update_is_seen_as_one() -> None:
+    async with processes(2) as (one, two), members(two.hub, "main") as seen, one.join() as membership:
+        before = await anext(seen)
+        assert isinstance(before, Joined)
+        told = await membership.update(capabilities={"gpu"}, metadata={"load": "1"})
+        assert told == membership.member
+        assert await anext(seen) == Updated(told, before.member)
+        assert told.info == MemberInfo("a", "here", frozenset({"gpu"}), {"load": "1"})
+        assert told.incarnation == before.member.incarnation
+        assert (await membership.update(address="there")).capabilities == {"gpu"}
+        item = await one.store.get(told.key)
+        assert item is not None
+        assert item.lease == membership.lease.lease_id
+        with pytest.raises(ValueTooLarge):
+            await membership.update(metadata={"x": "y" * 20_000})
+        with pytest.raises(ArgumentRefused):
+            await membership.update(address="")
+        membership.check()
+
+
+@pytest.mark.parametrize("fault", ["lost_reply", "lost_request", "late"])
+async def test_an_update_without_an_answer_is_found_out(fault: str) -> None:
+    async with processes(1) as (one,), one.join() as membership:
+        one.client.faults.next("commit", fault, delay=0.5)  # type: ignore[arg-type]
+        told = await membership.update(address="there")
+        item = await one.store.get(told.key)
+        assert item is not None
+        assert item.mod_revision == told.revision
+        assert b"there" in item.value
+        assert (await membership.update(address="back")).address == "back"
+
+
+async def test_after_a_cancelled_update_the_next_one_goes_over_it() -> None:
+    async with processes(1) as (one,), one.join() as membership:
+        for fault in ("lost_reply", "late", "slow", "lost_request"):
+            one.client.faults.next("commit", fault, delay=3.0)
+            with trio.move_on_after(1) as scope:
+                await membership.update(address=f"{fault} 1")
+            if fault != "late":
+                assert scope.cancelled_caught
+            await trio.sleep(5)
+            assert (await membership.update(address=f"{fault} 2")).address == f"{fault} 2"
+
+
+async def test_an_unanswered_update_ends_with_that() -> None:
+    async with processes(1) as (one,), one.join() as membership:
+        one.client.faults.next("commit", "lost_request", times=4)
+        with pytest.raises(OutcomeUnknown):
+            await membership.update(address="there")
+        one.client.faults.next("commit", "error")
+        with pytest.raises(StoreUnavailable):
+            await membership.update(address="there")
+        assert (await membership.update(address="there")).address == "there"
+
+
+async def test_what_somebody_else_wrote_is_not_gone_over_unseen() -> None:
+    async with processes(1) as (one,), one.join() as membership:
+        await one.store.put(membership.member.key, b"an operator's", lease=membership.lease.lease_id)
+        with pytest.raises(CompareFailed):
+            await membership.update(address="there")
+        assert (await membership.update(address="there")).address == "there"
+
+
+@pytest.mark.parametrize("how", ["deleted", "replaced"])
+async def test_an_update_finds_the_record_gone_before_the_hub_does(how: str) -> None:
+    async with processes(1) as (one,):
+        with pytest.raises(MembershipLost):
+            async with one.join() as membership:
+                one.client.faults.next("watch", "slow", delay=4.0)
+                one.client.lose_watches()
+                await one.store.delete(membership.member.key)
+                if how == "replaced":
+                    await one.store.create(membership.member.key, b"", lease=0)
+                membership.check()
+                with pytest.raises(MembershipLost) as caught:
+                    await membership.update(address="back")
+                assert caught.value.reason == how
+                assert trio.current_time() < 1
+        assert len(await keys(one.store)) == (how == "replaced")
+
+
+async def test_updates_of_several_tasks_follow_one_another() -> None:
+    async with processes(1) as (one,), one.join() as membership:
+        async with trio.open_nursery() as nursery:
+            for number in range(8):
+
+                async def update(number: int = number) -> None:
+                    await membership.update(metadata={"n": str(number)})
+
+                nursery.start_soon(update)
+        item = await one.store.get(membership.member.key)
+        assert item is not None
+        assert item.version == 9
+        assert item.mod_revision == membership.member.revision
+
+
+# ---------------------------------------------------------------- joining when it is hard
+
+
+@pytest.mark.parametrize("fault", ["lost_reply", "lost_request", "late"])
+async def test_a_join_without_an_answer_is_found_out(fault: str) -> None:
+    async with processes(1) as (one,), members(one.hub, "main") as seen:
+        one.client.faults.next("create", fault, delay=0.05)  # type: ignore[arg-type]
+        async with one.join() as membership:
+            await seen.until(lambda seen: "a" in seen)
+            assert seen["a"] == membership.member
+        assert await keys(one.store) == []
+
+
+async def test_a_join_that_stays_unknown_is_withdrawn() -> None:
+    async with processes(1) as (one,):
+        one.client.faults.next("create", "lost_request", times=3)
+        one.client.faults.next("create", "lost_reply")
+        with pytest.raises(OutcomeUnknown):
+            async with one.join():
+                pytest.fail("it is not known to be there")
+        assert await keys(one.store) == []
+        assert one.manager.snapshot().leases == ()
+
+
+@pytest.mark.parametrize("operation", ["grant", "create"])
+async def test_a_cancelled_join_leaves_no_record_and_no_lease_that_is_kept(operation: str) -> None:
+    async with processes(1) as (one,):
+        one.client.faults.next(operation, "lost_reply", delay=5.0)  # type: ignore[arg-type]
+        with trio.move_on_after(1) as scope:
+            async with one.join():
+                pytest.fail("it takes longer")
+        assert scope.cancelled_caught
+        assert await keys(one.store) == []
+        assert one.manager.snapshot().leases == ()
+        assert one.hub.snapshot().prefixes == ()
+        await trio.sleep(20)
+        assert one.store.state().leases == ()
+
+
+async def test_a_store_that_is_down_refuses_a_join_at_once() -> None:
+    async with processes(1) as (one,):
+        one.store.stop()
+        with pytest.raises(StoreUnavailable):
+            async with one.join():
+                pytest.fail("there is no store")
+
+
+async def test_what_cannot_be_joined_is_refused_before_anything_is_asked() -> None:
+    async with processes(1) as (one,):
+        info = MemberInfo("a", "x")
+        lease = await one.manager.grant(one.client, 10)
+        with pytest.raises(ArgumentRefused):
+            async with join(one.client, one.manager, one.hub, "a/b", info):
+                pytest.fail("no cluster has a slash")
+        with pytest.raises(ArgumentRefused):
+            async with join(one.client, one.manager, one.hub, "main", info, lease=lease, ttl=10):
+                pytest.fail("the lease has a TTL")
+        with pytest.raises(ArgumentRefused):
+            async with join(MemoryStore(), one.manager, one.hub, "main", info, lease=lease):
+                pytest.fail("it is a lease of another store")
+        with pytest.raises(TtlRefused):
+            async with join(one.client, one.manager, one.hub, "main", info, ttl=0):
+                pytest.fail("it is no TTL")
+        large = MemberInfo("a", "x", metadata={"x": "y" * 20_000})
+        with pytest.raises(ValueTooLarge):
+            async with join(one.client, one.manager, one.hub, "main", large):
+                pytest.fail("it is too large")
+        assert one.store.state().leases == (lease.lease_id,)
+        with pytest.raises(ArgumentRefused):
+            async with members(one.hub, ""):
+                pytest.fail("it is no cluster")
+
+
+# ---------------------------------------------------------------- what is seen
+
+
+async def test_a_damaged_record_is_set_aside_and_shown() -> None:
+    async with processes(1) as (one,), one.join():
+        key = member_key("main", "b", 5)
+        await one.store.put(key, b"?", lease=0)
+        async with members(one.hub, "main") as seen:
+            assert set(seen) == {"a"}
+            assert isinstance(seen.unreadable[key], RecordDamaged)
+            await one.store.delete(key)
+            await seen.until(lambda seen: not seen.unreadable)
+            await one.store.put(key, b'{"format":2}', lease=0)
+            await seen.until(lambda seen: key in seen.unreadable)
+            assert set(seen) == {"a"}
+
+
+async def test_each_damaged_record_is_logged_once_in_a_while(caplog: pytest.LogCaptureFixture) -> None:
+    async with processes(1) as (one,), members(one.hub, "main") as seen:
+        for number in range(20):
+            await one.store.put(member_key("main", f"m{number}", 5), b"?", lease=0)
+        await seen.until(lambda seen: len(seen.unreadable) == 20)
+    (record,) = caplog.records
+    assert "a record is set aside" in record.getMessage()
+    assert member_key("main", "m0", 5) in record.getMessage()
+
+
+async def test_a_slow_reader_of_members_gets_one_mark_and_the_mapping_is_right() -> None:
+    async with processes(2, HubSettings(queue=3)) as (one, two), members(two.hub, "main") as seen:
+        for _ in range(4):
+            async with one.join():
+                pass
+        async with one.join() as membership:
+            await seen.until(lambda seen: seen.get("a") == membership.member)
+            mark = await anext(seen)
+            assert isinstance(mark, Resynced)
+            assert mark.revision == seen.revision
+        assert await event(seen) == ("Left", "a", membership.incarnation)
+
+
+async def test_in_another_store_all_have_left() -> None:
+    async with processes(2) as (one, two), members(two.hub, "main") as seen:
+        with pytest.raises(MembershipLost):
+            async with one.join() as membership:
+                assert await event(seen) == ("Joined", "a", membership.incarnation)
+                one.store.restart(empty=True)
+                await trio.sleep_forever()
+        assert await event(seen) == ("Left", "a", membership.incarnation)
+        mark = await anext(seen)
+        assert isinstance(mark, Resynced)
+        assert mark.anew
+        async with one.join() as again:
+            assert await event(seen) == ("Joined", "a", again.incarnation)
+
+
+async def test_a_view_of_members_is_stale_when_it_is() -> None:
+    async with processes(1) as (one,), members(one.hub, "main") as seen:
+        assert seen.synced
+        assert seen.stale_since is None
+        one.client.partition(lasting=20)
+        await trio.sleep(10)
+        assert not seen.synced
+        assert seen.stale_since is not None
+        await trio.sleep(15)
+        assert seen.synced
+
+
+async def test_a_view_of_members_that_was_left_is_closed() -> None:
+    async with processes(1) as (one,):
+        async with members(one.hub, "main") as seen:
+            pass
+        with pytest.raises(ViewClosed):
+            await anext(seen)
+        with pytest.raises(ViewClosed):
+            await seen.until(lambda _: True)
+        assert one.hub.snapshot().prefixes == ()
+
+
+async def test_members_come_and_go_and_all_see_the_same() -> None:
+    async with processes(5) as group, AsyncExitStack() as stack:
+        views = [await stack.enter_async_context(members(each.hub, "main")) for each in group]
+
+        async def live(number: int) -> None:
+            for life in range(6):
+                group[number].client.faults.rate("any", "lost_watch", 0.2)
+                async with group[number].join(f"m{number}", address=str(life)) as membership:
+                    await trio.sleep(number + 0.5)
+                    await membership.update(metadata={"life": str(life)})
+                    await trio.sleep(number * 3 + 0.5)
+                await trio.sleep(2)
+
+        async with trio.open_nursery() as nursery:
+            for number in range(5):
+                nursery.start_soon(live, number)
+        await trio.sleep(10)
+        for seen in views:
+            assert dict(seen) == {}
+            there: dict[str, int] = {}
+            past: dict[str, list[int]] = {}
+            with trio.move_on_after(1):
+                async for found in seen:
+                    assert not isinstance(found, Resynced)
+                    if isinstance(found, Joined):
+                        assert found.member.name not in there
+                        there[found.member.name] = found.member.incarnation
+                        past.setdefault(found.member.name, []).append(found.member.incarnation)
+                    elif isinstance(found, Left):
+                        assert there.pop(found.member.name) == found.member.incarnation
+            assert there == {}
+            assert {name: len(lives) for name, lives in past.items()} == {f"m{n}": 6 for n in range(5)}
+            assert all(lives == sorted(lives) for lives in past.values())
+
+
+@pytest.mark.parametrize("address", ["here", "there"])
+async def test_a_second_join_under_one_lease_leaves_the_first_alone(address: str) -> None:
+    async with processes(1) as (process,):
+        lease = await process.manager.grant(process.client, 10)
+        parts = process.client, process.manager, process.hub, "main"
+        async with join(*parts, MemberInfo("a", "here"), lease=lease) as first:
+            process.client.faults.next("create", "lost_request")
+            with pytest.raises(KeyExists):
+                async with join(*parts, MemberInfo("a", address), lease=lease):
+                    raise AssertionError
+            await trio.sleep(1)
+            first.check()

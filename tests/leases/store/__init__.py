@@ -1,0 +1,1 @@
+"""Conformance tests that every coordination store must pass."""

@@ -1,0 +1,559 @@
+"""The key table, and that all objects of the package keep to it: every key they write is in it, is bound to the lease
+that it says, and is deleted by whom it says."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from itertools import combinations, product
+from typing import TYPE_CHECKING, Any
+
+import attrs
+import pytest
+import trio
+import trio.testing
+
+from leases import (
+    LEASE_KEYS,
+    NO_LEASE,
+    ArgumentRefused,
+    Claim,
+    ClaimLost,
+    Compare,
+    CompareFailed,
+    CoordinationStore,
+    Delete,
+    DeletePrefix,
+    Election,
+    IdAllocator,
+    KeyExists,
+    KeyNotInTable,
+    KeyRule,
+    KeyTable,
+    LeaseNotFound,
+    MemberInfo,
+    Mutex,
+    OutcomeUnknown,
+    Put,
+    join,
+)
+from leases._claims._wait_queue import key_of
+from leases._ids._counter import counter_key
+from leases._membership._member import member_key
+from leases._store._keys import GIVEN, OWN
+from leases.memory import MemoryClient, MemoryStore
+from tests.leases._backends import Backend
+from tests.leases._claimants import TTL, Process, running
+from tests.leases._recording import RecordingStore, StoreLog, Violation
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from leases import LeaseHandle
+    from tests.leases._etcd import EtcdServer
+
+CLAIMS, MEMBERS, IDS = "claims/{name...}/{lease}", "members/{cluster}/{name}/{lease}", "ids/{name...}"
+
+
+# ---------------------------------------------------------------- the objects
+
+
+class Scene:
+    """A process in which one object is created, used and closed. `store` is the object's; `lease` is what the caller
+    has given to it, if it was given one."""
+
+    def __init__(self, kind: Kind) -> None:
+        self.kind = kind
+        self.memory = MemoryStore(seed=1)
+        self.log = StoreLog(self.memory)
+        self.client: MemoryClient = self.memory.client("process")
+        self.process = Process(self.log.store(self.client, "process"), "a", seed=1)
+        self.store = self.log.store(self.client, "object", *kind.roles)
+        self.lease: LeaseHandle | None = None
+        self.given: dict[int, str] = {}
+
+    @asynccontextmanager
+    async def open(self) -> AsyncGenerator[Scene, None]:
+        """Run the process."""
+        async with running(self.process):
+            if self.kind.lease == GIVEN:
+                caller = self.log.store(self.client, "caller")
+                self.lease = await self.process.manager.grant(caller, TTL, label="caller")
+                self.given[self.lease.lease_id] = GIVEN
+            yield self
+
+    def use(self) -> AbstractAsyncContextManager[None]:
+        """The object, created and used; the end of the block closes it."""
+        return self.kind.use(self)
+
+    def lease_name(self, lease: int) -> str | None:
+        """What the table would call a lease."""
+        if lease == NO_LEASE:
+            return None
+        return self.given.get(lease) or {"object": OWN}.get(self.log.grants[lease].name, "somebody's")
+
+    async def violations(self) -> list[Violation]:
+        """What the table does not allow, now that the object is closed."""
+        return self.log.violations(LEASE_KEYS, left=await self.log.look(), leases=self.given)
+
+
+@asynccontextmanager
+async def claim(scene: Scene) -> AsyncGenerator[None, None]:
+    process, ttl = scene.process, TTL if scene.lease is None else None
+    wanted = Claim(scene.store, process.manager, process.hub, "shop/orders", ttl=ttl, lease=scene.lease)
+    async with wanted as held:
+        await held.publish(b"value")
+        yield
+
+
+@asynccontextmanager
+async def mutex(scene: Scene) -> AsyncGenerator[None, None]:
+    process = scene.process
+    lock = Mutex(scene.store, process.manager, process.hub, "ledger", ttl=TTL)
+    async with lock:
+        pass
+    async with lock:
+        yield
+
+
+@asynccontextmanager
+async def election(scene: Scene) -> AsyncGenerator[None, None]:
+    process = scene.process
+    office = Election(scene.store, process.manager, process.hub, "scheduler", ttl=TTL)
+    async with office.campaign(b"a:1", lease=scene.lease) as leadership:
+        await leadership.proclaim(b"a:2")
+        yield
+        await leadership.resign()
+
+
+@asynccontextmanager
+async def member(scene: Scene) -> AsyncGenerator[None, None]:
+    process, ttl = scene.process, TTL if scene.lease is None else None
+    info = MemberInfo("a", "here")
+    async with join(scene.store, process.manager, process.hub, "main", info, ttl=ttl, lease=scene.lease) as membership:
+        await membership.update(address="there")
+        yield
+
+
+@asynccontextmanager
+async def ids(scene: Scene) -> AsyncGenerator[None, None]:
+    lease = NO_LEASE if scene.lease is None else scene.lease.lease_id
+    async with IdAllocator(scene.store, "shop/orders", lease=lease, block=2) as allocator:
+        assert await allocator.take(5) == (1, 2, 3, 4, 5)
+        yield
+
+
+@attrs.frozen
+class Kind:
+    """A kind of object: what uses it, what the table calls it and its parts, the layout of its key, the lease that this
+    is bound to, and the labels of the handles that keep that lease while the object is in use."""
+
+    use: Callable[[Scene], AbstractAsyncContextManager[None]]
+    roles: tuple[str, ...]
+    layout: str
+    lease: str | None
+    kept_by: tuple[str, ...]
+
+
+KINDS = {
+    "claim": Kind(claim, ("Claim",), CLAIMS, OWN, ("claim shop/orders",)),
+    "claim, given lease": Kind(claim, ("Claim",), CLAIMS, GIVEN, ("caller", "claim shop/orders")),
+    "mutex": Kind(mutex, ("Mutex", "Claim"), CLAIMS, OWN, ("claim ledger",)),
+    "election": Kind(election, ("Election", "Claim"), CLAIMS, OWN, ("claim scheduler",)),
+    "election, given lease": Kind(election, ("Election", "Claim"), CLAIMS, GIVEN, ("caller", "claim scheduler")),
+    "member": Kind(member, ("Membership",), MEMBERS, OWN, ("member a of main",)),
+    "member, given lease": Kind(member, ("Membership",), MEMBERS, GIVEN, ("caller",)),
+    "ids": Kind(ids, ("IdAllocator",), IDS, None, ()),
+    "ids, given lease": Kind(ids, ("IdAllocator",), IDS, GIVEN, ("caller",)),
+}
+each_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
+
+
+@pytest.mark.row("channels:B3")
+@each_kind
+async def test_an_object_keeps_to_the_table_from_its_creation_to_its_close(
+    autojump_clock: trio.testing.MockClock, kind: Kind
+) -> None:
+    scene = Scene(kind)
+    async with scene.open():
+        async with scene.use():
+            await trio.sleep(2 * TTL)
+            (item,) = await scene.log.look()
+            assert (LEASE_KEYS.find(item.key).layout, scene.lease_name(item.lease)) == (kind.layout, kind.lease)
+        assert await scene.violations() == []
+        has_owner = LEASE_KEYS.find(item.key).owner is not None
+        assert await scene.log.look() == (() if has_owner else (item,))
+        assert {by for by, _ in scene.log.deleted()} == ({"object"} if has_owner else set())
+        if scene.lease is not None:
+            await trio.sleep(2 * TTL)
+            scene.lease.check()  # it is the caller's, and lives on
+    await trio.sleep(TTL)
+    assert await scene.log.look() == ((item,) if kind.lease is None else ())
+
+
+@pytest.mark.row("channels:B3")
+@each_kind
+async def test_after_a_crash_nothing_stays_but_what_may(autojump_clock: trio.testing.MockClock, kind: Kind) -> None:
+    scene = Scene(kind)
+    writes = 0
+    with trio.CancelScope() as life:
+        async with scene.open(), scene.use():
+            await trio.sleep(2 * TTL)
+            writes = len(scene.log.writes)
+            scene.client.partition()
+            life.cancel()
+            await trio.sleep_forever()
+    (item,) = await scene.log.look()
+    assert len(scene.log.writes) == writes  # nobody could delete anything
+    await trio.sleep(TTL)
+    left = await scene.log.look()
+    assert left == ((item,) if kind.lease is None else ())
+    assert all(LEASE_KEYS.may_stay(found.key) for found in left)
+    assert await scene.violations() == []
+
+
+@pytest.mark.row("channels:B3")
+@pytest.mark.parametrize(("role", "allowed"), [("Claim.unseat", True), ("Claim", False)])
+async def test_a_holder_may_be_unseated_by_an_operator_and_by_nobody_else(
+    autojump_clock: trio.testing.MockClock, role: str, allowed: bool
+) -> None:
+    async with Scene(KINDS["claim"]).open() as scene:
+        process, other = scene.process, scene.log.store(scene.client, "other", role)
+        with pytest.raises(ClaimLost):
+            async with scene.use():
+                (item,) = await scene.log.look()
+                assert await Claim(other, process.manager, process.hub, "shop/orders").unseat(item.create_revision)
+                await trio.sleep_forever()
+        assert scene.log.deleted() == [("other", item.key)]
+        assert await scene.violations() == ([] if allowed else [Violation("deleter", item.key, "other")])
+
+
+@pytest.mark.row("channels:B3")
+async def test_who_waits_in_vain_deletes_its_own_place(autojump_clock: trio.testing.MockClock) -> None:
+    async with Scene(KINDS["claim"]).open() as scene, scene.use():
+        process, other = scene.process, scene.log.store(scene.client, "other", "Claim")
+        (item,) = await scene.log.look()
+        with trio.move_on_after(1) as scope:
+            async with Claim(other, process.manager, process.hub, "shop/orders", ttl=TTL):
+                pytest.fail("it is taken")
+        assert scope.cancelled_caught
+        assert await scene.log.look() == (item,)
+        assert [by for by, _ in scene.log.deleted()] == ["other"]
+        assert scene.log.violations(LEASE_KEYS) == []
+
+
+# ---------------------------------------------------------------- what breaks the rules is found
+
+
+class Planted:
+    """Two parties, `a` and `b`, which may write anything, each with a lease of its own; both pass for a claim, a member
+    and an allocator."""
+
+    def __init__(self) -> None:
+        self.memory = MemoryStore(seed=1)
+        self.log = StoreLog(self.memory)
+        roles = ("Claim", "Membership", "IdAllocator")
+        self.a, self.b = (self.log.store(self.memory.client(name), name, *roles) for name in "ab")
+        self.lease_a = self.lease_b = 0
+
+    async def grant(self) -> Planted:
+        self.lease_a = (await self.a.grant(TTL)).id
+        self.lease_b = (await self.b.grant(TTL)).id
+        return self
+
+    async def found(self, given: int = 0) -> set[tuple[str, str]]:
+        """Kinds of violations, and by whom."""
+        left = await self.log.look()
+        violations = self.log.violations(LEASE_KEYS, left=left, leases={given: GIVEN})
+        return {(violation.kind, violation.by) for violation in violations}
+
+
+Act = Callable[[RecordingStore, str, int], Awaitable[Any]]
+
+WRITES: dict[str, Act] = {
+    "put": lambda store, key, lease: store.put(key, b"", lease=lease),
+    "create": lambda store, key, lease: store.create(key, b"", lease=lease),
+    "transact": lambda store, key, lease: store.transact([], [Put(key, b"", lease=lease)]),
+    "transact, otherwise": lambda store, key, lease: store.transact(
+        [Compare.present("nothing")], [], [Put(key, b"", lease=lease)]
+    ),
+    "commit": lambda store, key, lease: store.commit([Compare.absent(key)], [Put(key, b"", lease=lease)]),
+}
+DELETES: dict[str, Act] = {
+    "delete": lambda store, key, lease: store.delete(key),
+    "delete_prefix": lambda store, key, lease: store.delete_prefix(key[:-1]),
+    "transact": lambda store, key, lease: store.transact([], [Delete(key)]),
+    "transact, otherwise": lambda store, key, lease: store.transact([Compare.absent(key)], [], [Delete(key)]),
+    "commit": lambda store, key, lease: store.commit([Compare.present(key)], [DeletePrefix(key[:-1])]),
+    "revoke": lambda store, key, lease: store.revoke(lease),
+}
+
+
+@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
+async def test_a_key_that_is_not_in_the_table_is_found(autojump_clock: trio.testing.MockClock, write: Act) -> None:
+    planted = await Planted().grant()
+    await write(planted.a, "claim/orders", planted.lease_a)
+    await planted.memory.delete("claim/orders")  # unseen: what was written counts
+    assert await planted.found() == {("unknown", "a")}
+
+
+@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
+async def test_a_key_that_is_bound_to_another_lease_is_found(
+    autojump_clock: trio.testing.MockClock, write: Act
+) -> None:
+    planted = await Planted().grant()
+    lease_a, lease_b = planted.lease_a, planted.lease_b
+    bound = {
+        key_of("orders", lease_b): lease_a,  # it names another
+        key_of("ledger", lease_b): lease_b,  # it is somebody else's
+        counter_key("orders"): lease_a,  # it is the writer's own, and the table wants one that was given
+    }
+    for key, lease in bound.items():
+        await write(planted.a, key, lease)
+    violations = [Violation("lease", key, "a") for key in bound]
+    assert planted.log.violations(LEASE_KEYS) == violations
+    del violations[1]
+    assert planted.log.violations(LEASE_KEYS, leases={lease_b: GIVEN}) == violations
+
+
+@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
+async def test_a_key_without_a_lease_that_may_not_stay_is_found(
+    autojump_clock: trio.testing.MockClock, write: Act
+) -> None:
+    planted = await Planted().grant()
+    await write(planted.a, counter_key("orders"), NO_LEASE)
+    assert await planted.found() == set()
+    narrower = attrs.evolve(LEASE_KEYS, permanent=("ids/channels",))
+    assert [found.kind for found in planted.log.violations(narrower)] == ["permanent"]
+    await write(planted.a, member_key("main", "a", planted.lease_a), NO_LEASE)
+    await planted.memory.delete_prefix("members/")
+    assert await planted.found() == {("permanent", "a")}
+
+
+@pytest.mark.parametrize("delete", DELETES.values(), ids=DELETES)
+async def test_a_key_that_somebody_else_deletes_is_found(autojump_clock: trio.testing.MockClock, delete: Act) -> None:
+    for deleter in "ab":
+        planted = await Planted().grant()
+        key = key_of("orders", planted.lease_a)
+        await planted.a.create(key, b"", lease=planted.lease_a)
+        await delete(getattr(planted, deleter), key, planted.lease_a)
+        assert planted.log.deleted() == [(deleter, key)]
+        assert await planted.found() == (set() if deleter == "a" else {("deleter", "b")})
+
+
+@pytest.mark.parametrize("delete", DELETES.values(), ids=DELETES)
+async def test_a_key_that_nobody_is_to_delete_is_found_if_its_writer_does(
+    autojump_clock: trio.testing.MockClock, delete: Act
+) -> None:
+    planted = await Planted().grant()
+    key = counter_key("orders")
+    await planted.a.put(key, b"1", lease=planted.lease_b)
+    await delete(planted.a, key, planted.lease_b)
+    assert await planted.found(planted.lease_b) == {("deleter", "a")}
+
+
+async def test_a_key_that_its_owner_leaves_is_found(autojump_clock: trio.testing.MockClock) -> None:
+    planted = await Planted().grant()
+    await planted.a.create(key_of("orders", planted.lease_a), b"", lease=planted.lease_a)
+    assert await planted.found() == {("left", "a")}
+    await trio.sleep(TTL)
+    assert await planted.found() == set()
+
+
+async def test_a_successor_on_the_same_key_is_somebody_else(autojump_clock: trio.testing.MockClock) -> None:
+    """Who deletes is compared with who has created the key that is there now."""
+    table = KeyTable((KeyRule("ready/{channel}", "who reads it", (OWN,), "Claim", "the claim"),))
+    planted = await Planted().grant()
+    await planted.a.create("ready/1", b"", lease=planted.lease_a)
+    await trio.sleep(TTL)
+    lease = (await planted.b.grant(TTL)).id
+    await planted.b.create("ready/1", b"", lease=lease)
+    await planted.a.delete("ready/1")
+    assert planted.log.violations(table) == [Violation("deleter", "ready/1", "a")]
+
+
+# ---------------------------------------------------------------- the recording store
+
+
+def test_the_recording_store_has_every_call_of_a_store() -> None:
+    names = {name for name in dir(CoordinationStore) if not name.startswith("_")}
+    assert {"keep_alive", "transact", "uid"} <= names
+    for name in names:
+        declared, made = inspect.getattr_static(CoordinationStore, name), vars(RecordingStore)[name]
+        if isinstance(declared, property):
+            assert isinstance(made, property)
+        else:
+            assert inspect.signature(made) == inspect.signature(declared)
+
+
+async def test_only_what_took_effect_is_recorded(autojump_clock: trio.testing.MockClock) -> None:
+    planted = await Planted().grant()
+    a, key, put = planted.a, key_of("orders", planted.lease_a), Put("other", b"", lease=NO_LEASE)
+    await a.transact([Compare.present(key)], [put, Delete(key)], [])
+    assert not await a.delete(key)
+    assert await a.delete_prefix(key) == 0
+    await a.transact([], [Delete(key), DeletePrefix(key)])
+    await a.create(key, b"", lease=planted.lease_a)
+    with pytest.raises(KeyExists):
+        await a.create(key, b"", lease=planted.lease_a)
+    with pytest.raises(CompareFailed):
+        await a.commit([Compare.absent(key)], [put])
+    with pytest.raises(LeaseNotFound):
+        await a.revoke(99)
+    assert not await a.delete(key, created_at=1)
+    assert [(write.call, write.key) for write in planted.log.writes] == [("create", key)]
+    assert [call for by, call in planted.log.calls if by == "a"] == [
+        "grant", "transact", "delete", "delete_prefix", "transact", "create", "create", "commit", "revoke", "delete"
+    ]  # fmt: skip
+
+
+async def test_it_records_on_etcd_what_it_records_on_the_embedded_store(etcd_debian: EtcdServer) -> None:
+    recorded: list[object] = []
+    for backend in (Backend("memory"), Backend("etcd-gateway", etcd_debian)):
+        async with backend.open() as store, backend.open("other") as client:
+            log = StoreLog(store)
+            a, b = (log.store(client, name, "Claim") for name in "ab")
+            lease = (await a.grant(TTL, lease_id=7)).id
+            keys = [key_of(name, lease) for name in ("one", "two", "three", "four")]
+            for key, write in zip(
+                keys, (WRITES["put"], WRITES["create"], WRITES["transact"], WRITES["commit"]), strict=True
+            ):
+                await write(a, key, lease)
+            for party, key, delete in ((b, keys[0], "delete"), (a, keys[1], "commit"), (b, keys[2], "transact")):
+                await DELETES[delete](party, key, lease)
+            await b.revoke(lease)
+            recorded.append(([(write.by.name, write.call, write.key, write.lease) for write in log.writes], log.calls))
+            assert [found.key for found in log.violations(LEASE_KEYS)] == [keys[0], keys[2], keys[3]]
+    assert recorded[0] == recorded[1]
+
+
+async def test_a_write_whose_answer_was_lost_is_judged_by_what_it_left(autojump_clock: trio.testing.MockClock) -> None:
+    memory = MemoryStore(seed=1)
+    log, client = StoreLog(memory), memory.client("a")
+    store = log.store(client, "a", "Claim")
+    lease = (await store.grant(TTL)).id
+    for key in (key_of("orders", lease), "claim/orders"):
+        client.faults.next("create", "lost_reply")
+        with pytest.raises(OutcomeUnknown):
+            await store.create(key, b"", lease=lease)
+    assert log.writes == []
+    kinds = {violation.kind for violation in log.violations(LEASE_KEYS, left=await log.look())}
+    assert kinds == {"left", "unknown"}
+    await store.revoke(lease)
+    assert log.violations(LEASE_KEYS, left=await log.look()) == [Violation("unknown", "claim/orders", "")]
+
+
+# ---------------------------------------------------------------- the table
+
+
+@pytest.mark.parametrize("name", ["orders", "shop/orders", "a/b/c", "ü", "0123456789abcdef", "a/0123456789abcdef"])
+def test_the_layouts_are_those_of_the_keys_that_are_made(name: str) -> None:
+    lease = 0xABC
+    last = name.rpartition("/")[2]
+    for layout, key, named in (
+        (CLAIMS, key_of(name, lease), lease),
+        (MEMBERS, member_key(last, last, lease), lease),
+        (IDS, counter_key(name), None),
+    ):
+        rule = LEASE_KEYS.find(key)
+        assert (rule.layout, rule.lease_in(key)) == (layout, named)
+    assert [rule.layout for rule in LEASE_KEYS.rules] == [CLAIMS, MEMBERS, IDS]
+
+
+@pytest.mark.parametrize(
+    "key", ["", "claims", "claims/orders", "claims/orders/7", "claims/0123456789abcdef", "members/a/0123456789abcdef",
+            "members/a/b/c/0123456789abcdef", "ids/", "ids//a", "ids/a/", "/ids/a", "other/ids/a"],
+)  # fmt: skip
+def test_a_key_without_a_rule_is_told(key: str) -> None:
+    with pytest.raises(KeyNotInTable) as caught:
+        LEASE_KEYS.find(key)
+    assert (caught.value.key, caught.value.layouts) == (key, ())
+    with pytest.raises(KeyNotInTable):
+        LEASE_KEYS.explain(key)
+    assert not LEASE_KEYS.may_stay(key)
+
+
+def rule(layout: str, *leases: str) -> KeyRule:
+    return KeyRule(layout, "something", leases or ("member",), None, "something")
+
+
+def test_tables_are_merged_unless_a_key_could_be_in_both() -> None:
+    channels = KeyTable((rule("channels/{channel}/offsets/{producer}", "global"), rule("names/{name}")), ("names/{n}",))
+    both = LEASE_KEYS.merged(channels)
+    assert both.find("channels/7/offsets/1").leases == ("global",)
+    assert both.find("ids/channels") == LEASE_KEYS.find("ids/channels")
+    assert both.may_stay("names/a")
+    assert both.may_stay("ids/a")
+    assert not LEASE_KEYS.may_stay("names/a")
+    with pytest.raises(KeyNotInTable) as caught:
+        LEASE_KEYS.merged(KeyTable((rule("ids/channels/{channel}"),)))
+    error = caught.value
+    assert error.layouts == ("ids/{name...}", "ids/channels/{channel}")
+    assert error.key.startswith("ids/channels/")
+    with pytest.raises(attrs.exceptions.FrozenInstanceError):
+        LEASE_KEYS.rules = ()  # type: ignore[misc]
+
+
+def test_layouts_that_have_a_key_in_common_are_found_and_no_others() -> None:
+    """All pairs of layouts of up to three parts, against all keys of up to four."""
+    parts, words = ("a", "b", "{x}", "{x...}", "{lease}"), ("a", "b", "0123456789abcdef")
+    tables = [
+        KeyTable((rule("/".join(layout)),))
+        for length in (1, 2, 3)
+        for layout in product(parts, repeat=length)
+        if layout.count("{lease}") < 2
+    ]
+    keys = ["/".join(key) for length in (1, 2, 3, 4) for key in product(words, repeat=length)]
+    matches = [{key for key in keys if has(table, key)} for table in tables]
+    common = 0
+    for (one, keys_one), (other, keys_other) in combinations(zip(tables, matches, strict=True), 2):
+        try:
+            one.merged(other)
+        except KeyNotInTable as error:
+            common += 1
+            assert has(one, error.key)
+            assert has(other, error.key)
+        else:
+            assert not keys_one & keys_other
+    assert 0 < common < len(tables) ** 2 / 2
+
+
+def has(table: KeyTable, key: str) -> bool:
+    try:
+        table.find(key)
+    except KeyNotInTable:
+        return False
+    return True
+
+
+@pytest.mark.parametrize(
+    "layout", ["", "a/", "/a", "a//b", "a/x{name}", "{Name}", "{}", "{a...b}", "a}", "{lease}/{lease}", "{a/b}"]
+)
+def test_a_layout_that_cannot_be_read_is_refused(layout: str) -> None:
+    with pytest.raises(ArgumentRefused, match="layout"):
+        rule(layout)
+    with pytest.raises(ArgumentRefused, match="layout"):
+        KeyTable((rule("{name...}"),), (layout,))
+
+
+def test_the_list_of_what_may_stay_and_the_rules_must_agree() -> None:
+    for_ever = KeyRule("names/{name}", "an id", (), None, "the name")
+    assert KeyTable((for_ever,), ("names/{name}",)).may_stay("names/a")
+    with pytest.raises(ArgumentRefused, match=r"'names/\{name\}' is bound to no lease"):
+        KeyTable((for_ever,))
+    with pytest.raises(ArgumentRefused, match=r"no rule has keys such as 'name/\{name\}'"):
+        KeyTable((rule("names/{name}"),), ("name/{name}",))
+
+
+def test_a_key_is_explained_in_one_line() -> None:
+    for key, words in (
+        (key_of("orders", 7), ("queue", "lease: own or given;", "deleted by: Claim or Claim.unseat;")),
+        (member_key("main", "a", 7), ("member", "lease: own or given;", "deleted by: Membership;")),
+        (counter_key("orders"), ("last id", "lease: given or none (it stays);", "deleted by: nobody;", "given again")),
+    ):
+        line = LEASE_KEYS.explain(key)
+        assert line.startswith(f"{key}: ")
+        assert "\n" not in line
+        for word in words:
+            assert word in line

@@ -1,0 +1,235 @@
+"""Conformance of stores: what a prefix holds, in pages, at a revision, and what compaction takes away."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+
+from leases import NO_LEASE, Compacted, KeyRefused, Page, Put, RevisionNotReached
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from leases import CoordinationStore
+    from tests.leases._backends import Backend
+
+HIGHEST = "\U0010ffff"
+
+
+async def fill(store: CoordinationStore, *keys: str) -> int:
+    """Writes the keys, each with itself as value; the revision."""
+    puts = [Put(key, key.encode(), lease=NO_LEASE) for key in keys]
+    return (await store.transact([], puts)).revision
+
+
+async def compact(store: CoordinationStore) -> int:
+    """Forgets what was before now, on a store that others have written to; the revision."""
+    revision = await fill(store, "compacted")
+    await store.compact(revision)
+    return revision
+
+
+def names(page: Page) -> list[str]:
+    return [item.key for item in page.items]
+
+
+async def walk(store: CoordinationStore, prefix: str, limit: int) -> list[str]:
+    """All keys of a prefix, page by page, at the revision of the first page."""
+    page = await store.range(prefix, limit=limit)
+    found, revision = names(page), page.revision
+    while page.more:
+        page = await store.range(prefix, limit=limit, after=found[-1], revision=revision)
+        assert len(page.items) <= limit
+        assert page.revision == revision
+        found += names(page)
+    return found
+
+
+async def test_nothing_is_an_empty_page(store: CoordinationStore) -> None:
+    revision = (await store.status()).revision
+    page = await store.range("nothing/")
+    assert (page.items, page.more, page.count) == ((), False, 0)
+    assert page.revision >= revision
+
+
+async def test_a_page_has_what_get_gives(store: CoordinationStore) -> None:
+    await fill(store, "a/2", "a/1", "a", "b")
+    await store.put("a/1", b"again", lease=NO_LEASE)
+    page = await store.range("a/")
+    assert page.items == (await store.get("a/1"), await store.get("a/2"))
+    assert (page.more, page.count) == (False, 2)
+    assert page.revision >= page.items[0].mod_revision
+
+
+async def test_keys_are_in_the_order_of_their_utf8(store: CoordinationStore) -> None:
+    keys = ["\U00010000", "\uffff", "é", "z", "a/", "a", "a\0", "A", "a0", HIGHEST, "中"]
+    await fill(store, *keys)
+    found = names(await store.range(""))
+    assert found == sorted(keys, key=str.encode)
+    assert found != sorted(keys, key=lambda key: key.encode("utf-16-be"))
+
+
+@pytest.mark.parametrize(
+    "prefix", ["a", "a/", "a/é", "/", "\uffff", HIGHEST, HIGHEST * 2, f"a{HIGHEST}", f"é{HIGHEST * 2}", "\0", "~\x7f"],
+    ids=ascii,
+)  # fmt: skip
+async def test_a_prefix_has_what_begins_so_and_nothing_else(store: CoordinationStore, prefix: str) -> None:
+    inside = [prefix, prefix + "\0", prefix + "x", prefix + HIGHEST, prefix + HIGHEST * 2]
+    outside = ["0", "b", "zz", "\uffee", "a" + "\U0010fffe" * 2, "é" + "\U0010fffe" * 2]
+    await fill(store, *inside, *(key for key in outside if not key.startswith(prefix)))
+    page = await store.range(prefix)
+    assert names(page) == sorted(inside)
+    assert page.count == await store.count(prefix) == len(inside)
+    assert await store.delete_prefix(prefix) == len(inside)
+    assert await store.delete_prefix(prefix) == 0
+    assert await store.count(prefix) == 0
+    assert set(names(await store.range(""))) == {key for key in outside if not key.startswith(prefix)}
+
+
+async def test_the_empty_prefix_is_every_key_and_is_never_deleted(store: CoordinationStore) -> None:
+    await fill(store, "\0", "a", HIGHEST * 3)
+    assert names(await store.range("")) == ["\0", "a", HIGHEST * 3]
+    assert await store.count("") == 3
+    with pytest.raises(KeyRefused):
+        await store.delete_prefix("")
+    assert await store.count("") == 3
+
+
+async def test_keys_only_leaves_the_values_out(store: CoordinationStore) -> None:
+    await fill(store, "a", "b")
+    await store.put("b", b"changed", lease=NO_LEASE)
+    full, bare = await store.range(""), await store.range("", keys_only=True)
+    assert [item.value for item in bare.items] == [b"", b""]
+    for one, other in zip(full.items, bare.items, strict=True):
+        assert (one.key, one.create_revision, one.mod_revision, one.version, one.lease) == (
+            other.key,
+            other.create_revision,
+            other.mod_revision,
+            other.version,
+            other.lease,
+        )
+
+
+async def test_a_limit_gives_the_first_and_says_that_there_are_more(store: CoordinationStore) -> None:
+    await fill(store, *"abcde")
+    for limit, found, more in [(1, "a", True), (4, "abcd", True), (5, "abcde", False), (6, "abcde", False)]:
+        page = await store.range("", limit=limit)
+        assert ("".join(names(page)), page.more, page.count) == (found, more, 5)
+
+
+async def test_after_gives_what_follows_the_key(store: CoordinationStore) -> None:
+    await fill(store, "a", "p/a", "p/a\0", "p/b", "p/c", "q")
+    for after, found in [
+        ("", ["p/a", "p/a\0", "p/b", "p/c"]),
+        ("p/a", ["p/a\0", "p/b", "p/c"]),
+        ("p/a\0", ["p/b", "p/c"]),
+        ("p/aa", ["p/b", "p/c"]),  # need not be there
+        ("p/c", []),
+        ("a", ["p/a", "p/a\0", "p/b", "p/c"]),  # nor be under the prefix
+        ("q", []),
+        (HIGHEST, []),
+    ]:
+        page = await store.range("p/", after=after)
+        assert (names(page), page.more) == (found, False), after
+        assert page.count == 4, f"all keys of the prefix, also those up to {after!r}"
+
+
+async def test_pages_show_one_moment(store: CoordinationStore) -> None:
+    await fill(store, *"abcdef")
+    first = await store.range("", limit=2)
+    await fill(store, "aa", "cc", "g")
+    await store.delete("d")
+    changed = await store.put("e", b"changed", lease=NO_LEASE)
+    second = await store.range("", limit=2, after="b", revision=first.revision)
+    third = await store.range("", limit=2, after="d", revision=first.revision)
+    assert [*names(first), *names(second), *names(third)] == list("abcdef")
+    assert (first.more, second.more, third.more) == (True, True, False)
+    assert {page.revision for page in (first, second, third)} == {first.revision}
+    assert [page.count for page in (first, second, third)] == [6, 6, 6]
+    assert third.items[0].value == b"e"
+    now = await store.range("")
+    assert names(now) == ["a", "aa", "b", "c", "cc", "e", "f", "g"]
+    assert now.revision >= changed
+
+
+async def test_a_key_as_it_was_at_a_revision(store: CoordinationStore) -> None:
+    before = (await store.status()).revision
+    first = await store.put("a", b"one", lease=NO_LEASE)
+    second = await store.put("a", b"two", lease=NO_LEASE)
+    await store.delete("a")
+    last = await store.put("b", b"", lease=NO_LEASE)
+    assert await store.get("a", revision=before) is None
+    for revision, value in [(first, b"one"), (second, b"two")]:
+        item = await store.get("a", revision=revision)
+        assert item is not None
+        assert (item.value, item.mod_revision, item.create_revision) == (value, revision, first)
+    assert await store.get("a", revision=last) is None
+
+
+async def test_a_revision_that_is_not_reached(store: CoordinationStore) -> None:
+    future = (await store.status()).revision + 1_000_000
+    for call in (
+        lambda: store.get("a", revision=future),
+        lambda: store.range("", revision=future),
+        lambda: store.compact(future),
+    ):
+        with pytest.raises(RevisionNotReached) as caught:
+            await call()
+        assert caught.value.revision == future
+
+
+async def test_what_was_compacted_can_be_read_no_more(store: CoordinationStore) -> None:
+    first = await store.put("a", b"one", lease=NO_LEASE)
+    second = await store.put("a", b"two", lease=NO_LEASE)
+    last = await store.put("a", b"three", lease=NO_LEASE)
+    await store.compact(second)
+    for call in (
+        lambda: store.get("a", revision=first),
+        lambda: store.range("", revision=first),
+        lambda: store.compact(first),
+        lambda: store.compact(second),
+    ):
+        with pytest.raises(Compacted) as caught:
+            await call()
+        assert caught.value.oldest in (0, second)
+    for revision, value in [(second, b"two"), (last, b"three"), (0, b"three")]:
+        item = await store.get("a", revision=revision)
+        assert item is not None
+        assert item.value == value
+    await store.compact(last)
+    with pytest.raises(Compacted):
+        await store.get("a", revision=second)
+
+
+async def test_compaction_keeps_what_is_there(store: CoordinationStore) -> None:
+    revision = await fill(store, "a", "b", "gone")
+    await store.delete("gone")
+    await compact(store)
+    assert names(await store.range("")) == ["a", "b", "compacted"]
+    item = await store.get("a")
+    assert item is not None
+    assert (item.value, item.create_revision, item.version) == (b"a", revision, 1)
+
+
+KEYS = st.text(st.sampled_from(["a", "b", "/", "\0", "é", "\uffff", "\U00010000", HIGHEST]), min_size=1, max_size=4)
+
+
+def ordered(keys: Iterable[str], prefix: str) -> list[str]:
+    return sorted((key for key in keys if key.startswith(prefix)), key=str.encode)
+
+
+@settings(max_examples=12, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@given(keys=st.sets(KEYS, max_size=30), prefix=st.one_of(st.just(""), KEYS), limit=st.integers(1, 7))
+async def test_pages_together_are_the_prefix(backend: Backend, keys: set[str], prefix: str, limit: int) -> None:
+    # Opened here, since the fixtures of a test live as long as one example.
+    async with backend.open("example") as store:
+        for key in names(await store.range("")):
+            await store.delete(key)
+        await fill(store, *keys)
+        assert await walk(store, prefix, limit) == ordered(keys, prefix)
+        if prefix:
+            assert await store.delete_prefix(prefix) == len(ordered(keys, prefix))
+            assert names(await store.range("")) == ordered(keys - set(ordered(keys, prefix)), "")

@@ -1,0 +1,1 @@
+"""Tests of shared watches and live views."""

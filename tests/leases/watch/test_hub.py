@@ -1,0 +1,398 @@
+"""The hub: one watch for each prefix, shared, and ended with its last view."""
+
+from __future__ import annotations
+
+import attrs
+import pytest
+import trio
+import trio.testing
+
+from leases import (
+    ArgumentRefused,
+    Changed,
+    HubAlreadyRunning,
+    HubSettings,
+    KeyRefused,
+    NotAStore,
+    PermissionRefused,
+    PrefixView,
+    Removed,
+    Resynced,
+    StoreClosed,
+    ViewClosed,
+    WatchHub,
+)
+from leases.memory import MemoryStore
+from tests.leases._simulated_processes import Played, played, running_hub
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+
+def watches(process: Played) -> int:
+    return process.store.state().watches
+
+
+# ---------------------------------------------------------------- views
+
+
+async def test_a_view_shows_what_is_there_and_follows_it() -> None:
+    async with played() as process:
+        await process.put("p/a")
+        await process.put("q/a")
+        async with process.hub.view("p/") as view:
+            assert set(view.items) == {"p/a"}
+            assert view.synced
+            assert view.stale_since is None
+            revision = await process.put("p/b", b"x")
+            change = await anext(view)
+            assert isinstance(change, Changed)
+            assert (change.key, change.item.value, change.revision) == ("p/b", b"x", revision)
+            assert view.revision == revision
+            assert view.items["p/b"].value == b"x"
+            await process.store.delete("p/a")
+            assert await anext(view) == Removed("p/a", revision + 1)
+            assert view.cluster == (await process.store.status()).cluster
+
+
+async def test_the_empty_prefix_is_every_key() -> None:
+    async with played() as process:
+        await process.put("a")
+        await process.put("\U0010ffff")
+        async with process.hub.view("") as view:
+            assert set(view.items) == {"a", "\U0010ffff"}
+
+
+async def test_a_prefix_is_listed_in_pages_at_one_revision() -> None:
+    async with played(HubSettings(page=3)) as process:
+        for number in range(10):
+            await process.put(f"p/{number}")
+        process.client.faults.next("range", "slow", delay=1.0, times=2)
+        process.client.faults.next("receive", "slow", delay=1.0)
+
+        async def write() -> None:
+            await trio.sleep(1.5)  # between the first page and the second
+            await process.store.delete("p/9")
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(write)
+            async with process.hub.view("p/") as view:
+                assert len(view.items) == 10
+                assert await anext(view) == Removed("p/9", 12)
+                assert len(view.items) == 9
+        assert process.hub.snapshot().counts.lists == 1
+
+
+async def test_all_views_of_a_prefix_share_one_watch_which_ends_with_the_last() -> None:
+    async with played() as process:
+        async with process.hub.view("p/") as first:
+            async with process.hub.view("p/") as second, process.hub.view("q/"):
+                assert watches(process) == 2
+                await process.put("p/a")
+                assert await anext(first) == await anext(second)
+                assert [(line.prefix, line.views) for line in process.hub.snapshot().prefixes] == [("p/", 2), ("q/", 1)]
+            await trio.testing.wait_all_tasks_blocked()
+            assert watches(process) == 1
+            await process.put("p/b")
+            await first.until(lambda view: "p/b" in view.items)
+        await trio.testing.wait_all_tasks_blocked()
+        assert watches(process) == 0
+        snapshot = process.hub.snapshot()
+        assert (snapshot.prefixes, snapshot.counts.lists, snapshot.counts.opens) == ((), 2, 2)
+        async with process.hub.view("p/") as again:
+            assert set(again.items) == {"p/a", "p/b"}
+
+
+async def test_a_view_that_comes_later_gets_only_what_is_later() -> None:
+    async with played() as process, process.hub.view("p/"):
+        await process.put("p/a")
+        async with process.hub.view("p/") as view:
+            await view.until(lambda view: "p/a" in view.items)
+            await process.put("p/b")
+            await view.until(lambda view: "p/b" in view.items)
+            while isinstance(change := await anext(view), Changed) and change.key != "p/b":
+                pass
+            with trio.move_on_after(10) as scope:
+                await anext(view)
+            assert scope.cancelled_caught
+
+
+async def test_a_view_that_was_left_is_closed() -> None:
+    async with played() as process:
+        async with process.hub.view("p/") as view:
+            pass
+        with pytest.raises(ViewClosed):
+            await anext(view)
+
+
+async def test_changes_of_one_transaction_are_seen_together() -> None:
+    from leases import Put
+
+    async with played() as process, process.hub.view("p/") as view:
+        seen: list[int] = []
+        view.on_change(lambda _changes, _resynced: seen.append(len(view.items)))
+        await process.store.transact((), (Put("p/a", b"", lease=0), Put("p/b", b"", lease=0)))
+        await view.until(lambda view: view.items)
+        assert seen == [2]
+
+
+async def test_a_slow_reader_slows_nobody() -> None:
+    async with played(HubSettings(queue=3)) as process:
+        async with process.hub.view("p/") as slow, process.hub.view("p/") as fast:
+            for number in range(10):
+                await process.put(f"p/{number}")
+                assert isinstance(await anext(fast), Changed)
+            mark = await anext(slow)
+            assert isinstance(mark, Resynced)
+            assert mark.revision == slow.revision == fast.revision
+            assert not mark.anew
+            await process.put("p/x")
+            change = await anext(slow)
+            assert isinstance(change, Changed)
+            assert change.key == "p/x"
+        assert process.hub.snapshot().counts.overflows == 1
+
+
+async def test_a_predicate_that_calls_the_store_s_callers_back_holds_up_nothing() -> None:
+    """A listener that enters views and starts work only asks for it: nothing it does is waited for by the hub."""
+    async with played() as process, trio.open_nursery() as nursery:
+        done = trio.Event()
+
+        async def react() -> None:
+            async with process.hub.view("q/"):
+                await process.put("q/a")
+                done.set()
+
+        async with process.hub.view("p/") as view:
+            view.on_change(lambda _changes, _resynced: nursery.start_soon(react))
+            await process.put("p/a")
+            await done.wait()
+
+
+# ---------------------------------------------------------------- the first list
+
+
+async def test_a_view_waits_for_a_hub_that_is_to_run_and_says_so(caplog: pytest.LogCaptureFixture) -> None:
+    store = MemoryStore()
+    hub = WatchHub(store)
+    async with trio.open_nursery() as nursery:
+
+        async def run_late() -> None:
+            await trio.sleep(60)
+            nursery.start_soon(hub.run)
+
+        nursery.start_soon(run_late)
+        async with hub.view("p/") as view:
+            assert view.synced
+            assert trio.current_time() >= 60
+        nursery.cancel_scope.cancel()
+    (record,) = caplog.records
+    assert record.getMessage() == "a view of 'p/' waits: the hub does not run"
+    assert record.__dict__["prefix"] == "p/"
+
+
+async def test_a_view_waits_for_a_store_that_is_down(caplog: pytest.LogCaptureFixture) -> None:
+    async with played() as process:
+        process.store.restart(down=25)
+        async with process.hub.view("p/") as view:
+            assert view.synced
+            assert 25 <= trio.current_time() <= 25 + 3.5
+    causes = [record.__dict__["cause"] for record in caplog.records]
+    assert causes == ["StoreUnavailable", "waits: the store gives no list"]
+
+
+@pytest.mark.parametrize("operation", ["status", "range", "watch"])
+async def test_a_refusal_of_the_first_list_is_raised_to_all_who_wait_for_it(operation: str) -> None:
+    async with played() as process:
+        error = PermissionRefused("memory", "guest", f"{operation} of 'p/'")
+        process.client.faults.next(operation, "error", delay=1.0, error=error)  # type: ignore[arg-type]
+        raised: list[PermissionRefused] = []
+
+        async def enter() -> None:
+            with pytest.raises(PermissionRefused) as caught:
+                async with process.hub.view("p/"):
+                    pytest.fail("it was refused")
+            raised.append(caught.value)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(enter)
+            nursery.start_soon(enter)
+        assert [str(each) for each in raised] == [str(error)] * 2
+        assert raised[0] is not raised[1]
+        assert process.hub.snapshot().prefixes == ()
+        assert watches(process) == 0
+        async with process.hub.view("p/") as view:  # and whoever comes then asks again
+            assert view.synced
+
+
+async def test_who_comes_while_others_are_refused_asks_for_himself() -> None:
+    async with played() as process:
+
+        async def enter() -> None:
+            with pytest.raises(PermissionRefused):
+                async with process.hub.view("p/"):
+                    pytest.fail("it was refused")
+
+        for _ in range(20):  # in some of these, the refused one has not left yet
+            process.client.faults.next("range", "error", error=PermissionRefused("memory", "guest", "range"))
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(enter)
+                for _ in range(30):
+                    if any(line.failure for line in process.hub.snapshot().prefixes):
+                        break
+                    await trio.lowlevel.checkpoint()
+                async with process.hub.view("p/") as view:
+                    assert view.synced
+
+
+async def test_a_later_refusal_is_logged_and_retried_slowly(caplog: pytest.LogCaptureFixture) -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        error = NotAStore("http://there", "it answers with a page")
+        process.client.faults.next("watch", "error", error=error, times=3)
+        process.client.lose_watches()
+        await process.put("p/a")
+        start = trio.current_time()
+        await trio.sleep(1)
+        assert view.stale_since is not None
+        assert process.hub.snapshot().prefixes[0].failure == "NotAStore"
+        await view.until(lambda view: "p/a" in view.items)
+        assert trio.current_time() - start >= 3 * 15
+        assert view.synced
+        assert process.hub.snapshot().prefixes[0].failure is None
+    messages = {record.getMessage() for record in caplog.records}
+    assert 1 <= len(caplog.records) <= 3
+    assert messages == {f"the view of 'p/' is refused by the store, and goes stale, and tries on: {error}"}
+
+
+async def test_a_closed_store_is_refused_at_once() -> None:
+    async with played() as process:
+        await process.client.aclose()
+        with pytest.raises(StoreClosed):
+            async with process.hub.view("p/"):
+                pytest.fail("it was closed")
+
+
+@pytest.mark.parametrize("prefix", ["x" * 5000, "\ud800", 5, b"p/"])
+async def test_a_prefix_that_cannot_be_one_is_refused(prefix: object) -> None:
+    async with played() as process:
+        with pytest.raises(KeyRefused):
+            async with process.hub.view(prefix):  # type: ignore[arg-type]
+                pytest.fail("it was refused")
+        assert process.hub.snapshot().prefixes == ()
+
+
+# ---------------------------------------------------------------- ends
+
+
+async def test_a_cancelled_entry_leaves_nothing_behind() -> None:
+    async with played() as process:
+        process.client.faults.next("range", "slow", delay=3.0)
+        with trio.move_on_after(1):
+            async with process.hub.view("p/"):
+                pytest.fail("the list takes longer")
+        await trio.testing.wait_all_tasks_blocked()
+        assert process.hub.snapshot().prefixes == ()
+        assert watches(process) == 0
+        async with process.hub.view("p/"):
+            with trio.move_on_after(1):
+                async with process.hub.view("p/") as second:
+                    await second.until(lambda _: False)
+            assert watches(process) == 1
+
+
+async def test_a_cancelled_run_ends_its_watches_and_a_new_run_goes_on() -> None:
+    store = MemoryStore()
+    client = store.client("one")
+    hub = WatchHub(client, seed=1)
+    async with trio.open_nursery() as outer, trio.open_nursery() as nursery:
+        nursery.start_soon(hub.run)
+        async with hub.view("p/") as view:
+            nursery.cancel_scope.cancel()
+            with trio.CancelScope(shield=True):
+                await trio.testing.wait_all_tasks_blocked()
+                assert store.state().watches == 0
+                assert view.stale_since is not None
+                assert not hub.snapshot().running
+                revision = await store.put("p/a", b"", lease=0)
+                outer.start_soon(hub.run)
+                change = await anext(view)
+                assert isinstance(change, Changed)
+                assert change.revision == revision
+                assert view.synced
+                counts = hub.snapshot().counts
+                assert (counts.lists, counts.resumes) == (1, 1)
+        outer.cancel_scope.cancel()
+
+
+class Broken(MemoryStore):
+    """A store with a mistake in it."""
+
+    broken = False
+
+    async def status(self):  # type: ignore[no-untyped-def]
+        if self.broken:
+            raise ZeroDivisionError
+        return await super().status()
+
+
+async def test_a_mistake_in_a_store_ends_the_run_and_not_the_views() -> None:
+    store = Broken()
+    hub = WatchHub(store, seed=1)
+    async with trio.open_nursery() as nursery:
+
+        async def supervised() -> None:
+            with pytest.raises(ExceptionGroup) as caught:
+                await hub.run()
+            assert isinstance(caught.value.exceptions[0], ZeroDivisionError)
+            store.broken = False
+            await hub.run()
+
+        nursery.start_soon(supervised)
+        async with hub.view("p/") as view:
+            store.broken = True
+            store.lose_watches()
+            await store.put("p/a", b"", lease=0)
+            assert isinstance(await anext(view), Changed)
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_hub_runs_once_at_a_time() -> None:
+    async with played() as process:
+        await trio.testing.wait_all_tasks_blocked()
+        with pytest.raises(HubAlreadyRunning, match="'watches' runs already"):
+            await process.hub.run()
+
+
+# ---------------------------------------------------------------- settings
+
+
+@pytest.mark.parametrize("field", [field.name for field in attrs.fields(HubSettings)])
+@pytest.mark.parametrize("value", [0, -1, True, "1", float("nan"), None])
+def test_a_setting_that_cannot_be_is_refused(field: str, value: object) -> None:
+    with pytest.raises(ArgumentRefused) as caught:
+        HubSettings(**{field: value})  # type: ignore[arg-type]
+    assert caught.value.argument == field
+
+
+def test_delays_grow_to_their_most_and_are_spread() -> None:
+    import random
+
+    settings, rng = HubSettings(retry_first=0.05, retry_most=2.0), random.Random(1)
+    for failures, base in ((1, 0.05), (2, 0.1), (3, 0.2), (10, 2.0), (10_000, 2.0)):
+        drawn = [settings.delay(failures, rng) for _ in range(200)]
+        assert base * 0.5 <= min(drawn) < base * 0.6
+        assert base * 1.4 < max(drawn) <= base * 1.5
+    silences = [settings.silence(rng) for _ in range(200)]
+    assert 4.5 <= min(silences) < 4.6
+    assert 5.4 < max(silences) <= 5.5
+
+
+async def test_a_hub_shows_where_it_stands() -> None:
+    async with running_hub(MemoryStore()) as hub:
+        assert repr(hub).startswith("<WatchHub 'watches' of memory:")
+        assert isinstance(hub.store, MemoryStore)
+        async with hub.view("p/") as view:
+            snapshot = hub.snapshot()
+            assert (snapshot.name, snapshot.running, snapshot.cluster) == ("watches", True, view.cluster)
+            (line,) = snapshot.prefixes
+            assert (line.keys, line.revision, line.stale_for, line.failure) == (0, view.revision, None, None)
+            assert isinstance(view, PrefixView)

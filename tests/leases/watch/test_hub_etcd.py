@@ -1,0 +1,212 @@
+"""The hub and membership on a real etcd that is killed, paused, compacted, and started anew."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+import attrs
+import pytest
+import trio
+
+from actors.testing import eventually
+from leases import (
+    Changed,
+    HubSettings,
+    Joined,
+    LeaseManager,
+    Left,
+    MemberInfo,
+    MembershipLost,
+    Removed,
+    Resynced,
+    WatchHub,
+    join,
+    members,
+)
+from tests.leases._backends import LIMITS
+from tests.leases._etcd import EtcdServer
+from tests.leases._proxy import open_proxy
+from tests.leases._simulated_processes import running
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Iterator
+
+    from leases import Change, CoordinationStore, PrefixView
+    from tests.leases._proxy import TcpProxy
+
+SETTINGS = HubSettings(quiet=0.6, call_limit=1.0, retry_first=0.05, retry_most=0.3)
+
+
+@pytest.fixture
+def server() -> Iterator[EtcdServer]:
+    pytest.importorskip("leases.etcd")
+    with EtcdServer("debian") as server:
+        yield server
+
+
+@attrs.define
+class Set:
+    """A store that is not disturbed, and a hub on one that goes through a proxy."""
+
+    server: EtcdServer
+    store: CoordinationStore
+    proxy: TcpProxy
+    watching: CoordinationStore
+    hub: WatchHub
+
+    async def put(self, key: str, value: bytes = b"") -> int:
+        return await self.store.put(key, value, lease=0)
+
+
+@asynccontextmanager
+async def store_of(url: str) -> AsyncGenerator[CoordinationStore, None]:
+    from leases.etcd import EtcdStore
+
+    async with EtcdStore(url, limits=LIMITS) as store:
+        yield store
+
+
+@asynccontextmanager
+async def on(server: EtcdServer) -> AsyncGenerator[Set, None]:
+    async with (
+        open_proxy(server.endpoint) as proxy,
+        store_of(server.url("hub")) as store,
+        store_of(server.url("hub", proxy=proxy.endpoint)) as watching,
+    ):
+        hub = WatchHub(watching, settings=SETTINGS)
+        async with running(hub.run):
+            yield Set(server, store, proxy, watching, hub)
+
+
+async def told(view: PrefixView, number: int) -> list[tuple[str, str]]:
+    """The next so many changes, within the time of a slow machine."""
+    found: list[Change | Resynced] = []
+    with trio.fail_after(30):
+        while len(found) < number:
+            found.append(await anext(view))
+    signs = {Changed: "+", Removed: "-"}
+    return [
+        ("=", "anew" if change.anew else "resynced")
+        if isinstance(change, Resynced)
+        else (signs[type(change)], change.key)
+        for change in found
+    ]
+
+
+async def test_after_kill_9_and_a_restart_the_view_goes_on(server: EtcdServer) -> None:
+    async with on(server) as each, each.hub.view("p/") as view:
+        await each.put("p/a")
+        assert await told(view, 1) == [("+", "p/a")]
+        server.kill()
+        await eventually(lambda: not view.synced)
+        assert set(view.items) == {"p/a"}
+        server.launch()
+        await server.ready()
+        await each.put("p/b")
+        await each.store.delete("p/a")
+        assert await told(view, 2) == [("+", "p/b"), ("-", "p/a")]
+        await eventually(lambda: view.synced)
+        counts = each.hub.snapshot().counts
+        assert (counts.lists, counts.compactions, counts.anew) == (1, 0, 0)
+        assert counts.resumes >= 1
+
+
+async def test_a_paused_etcd_makes_the_view_stale_and_nothing_is_lost(server: EtcdServer) -> None:
+    async with on(server) as each, each.hub.view("p/") as view:
+        await each.put("p/a")
+        await told(view, 1)
+        server.pause()
+        await eventually(lambda: view.stale_since is not None)
+        await eventually(lambda: each.hub.snapshot().counts.lost >= 2)
+        assert set(view.items) == {"p/a"}
+        server.resume()
+        await eventually(lambda: view.synced)
+        await each.put("p/b")
+        assert await told(view, 1) == [("+", "p/b")]
+
+
+async def test_a_half_open_connection_is_found_by_its_silence(server: EtcdServer) -> None:
+    """The proxy forgets what it has, as a router does; new connections are passed."""
+    async with on(server) as each, each.hub.view("p/") as view:
+        each.proxy.blackhole()
+        await each.put("p/a")
+        await eventually(lambda: each.hub.snapshot().counts.lost >= 1)
+        assert view.items == {}
+        each.proxy.cut()
+        each.proxy.heal()
+        assert await told(view, 1) == [("+", "p/a")]
+        assert each.hub.snapshot().counts.lists == 1
+
+
+async def test_what_was_compacted_while_cut_off_is_told_as_a_difference(server: EtcdServer) -> None:
+    async with on(server) as each, each.hub.view("p/") as view:
+        for key in ("p/gone", "p/same", "p/again"):
+            await each.put(key)
+        await told(view, 3)
+        each.proxy.reject()
+        each.proxy.cut()
+        await eventually(lambda: not view.synced)
+        await each.store.delete("p/gone")
+        await each.store.delete("p/again")
+        await each.put("p/again")
+        await each.put("p/new")
+        await each.store.compact(await each.put("q"))
+        each.proxy.heal()
+        changes = await told(view, 5)
+        assert changes == [("-", "p/again"), ("+", "p/again"), ("+", "p/new"), ("-", "p/gone"), ("=", "resynced")]
+        assert set(view.items) == {"p/same", "p/again", "p/new"}
+        assert each.hub.snapshot().counts.compactions == 1
+
+
+@pytest.mark.parametrize("same_identity", [False, True])
+async def test_an_etcd_that_starts_on_an_empty_directory_is_another_one(
+    server: EtcdServer, same_identity: bool
+) -> None:
+    async with on(server) as each, each.hub.view("p/") as view:
+        for number in range(4):
+            await each.put(f"p/{number}", b"old")
+        await told(view, 4)
+        await server.restart(empty=True, same_identity=same_identity)
+        await each.put("p/0", b"new")
+        assert await told(view, 1) == [("=", "anew")]
+        await view.until(lambda view: set(view.items) == {"p/0"})
+        assert view.items["p/0"].value == b"new"
+        assert each.hub.snapshot().counts.anew == 1
+
+
+async def test_members_join_outlive_a_restart_and_leave(server: EtcdServer) -> None:
+    async with on(server) as each:
+        manager, hub = LeaseManager(), WatchHub(each.store, settings=SETTINGS)
+        async with running(manager.run, hub.run), members(each.hub, "main") as seen:
+            info = MemberInfo("a", "here", frozenset({"tubes"}))
+            async with join(each.store, manager, hub, "main", info, ttl=6) as membership:
+                with trio.fail_after(10):
+                    assert await anext(seen) == Joined(membership.member)
+                await server.restart()
+                await membership.update(address="there")
+                with trio.fail_after(10):
+                    await seen.until(lambda seen: seen["a"].address == "there")
+                membership.check()
+            with trio.fail_after(10):
+                while not isinstance(event := await anext(seen), Left):
+                    pass
+            assert event.member.incarnation == membership.incarnation
+            assert (await each.store.range("members/")).items == ()
+
+
+@pytest.mark.parametrize("how", ["revoked", "deleted"])
+async def test_a_member_that_is_put_out_is_told(server: EtcdServer, how: str) -> None:
+    async with on(server) as each:
+        manager, hub = LeaseManager(), WatchHub(each.store, settings=SETTINGS)
+        async with running(manager.run, hub.run), members(each.hub, "main") as seen:
+            with trio.fail_after(20), pytest.raises(MembershipLost):
+                async with join(each.store, manager, hub, "main", MemberInfo("a", "here"), ttl=6) as membership:
+                    await seen.until(len)
+                    if how == "revoked":
+                        await each.store.revoke(membership.lease.lease_id)
+                    else:
+                        await each.store.delete(membership.member.key)
+                    await trio.sleep_forever()
+            with trio.fail_after(10):
+                await seen.until(lambda seen: not seen)

@@ -1,0 +1,373 @@
+"""The hub and a store that fails: nothing is lost, nothing is told that never was, and what is old says so."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+import pytest
+import trio
+import trio.testing
+
+from leases import Batch, Changed, Compacted, HubSettings, Removed, Resynced, RevisionNotReached
+from leases.memory import MemoryStore
+from tests.leases._simulated_processes import Played, played, running_hub
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from leases import Change, HubCounts, PrefixView, WatchStream
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+
+def counts(process: Played) -> HubCounts:
+    return process.hub.snapshot().counts
+
+
+async def told(view: PrefixView) -> list[Change | Resynced]:
+    """What comes within ten seconds."""
+    found: list[Change | Resynced] = []
+    with trio.move_on_after(10):
+        async for change in view:
+            found.append(change)  # noqa: PERF401
+    return found
+
+
+def brief(changes: list[Change | Resynced]) -> list[tuple[str, int] | str]:
+    return [
+        ("anew" if change.anew else "resynced")
+        if isinstance(change, Resynced)
+        else (("+" if isinstance(change, Changed) else "-") + change.key, change.revision)
+        for change in changes
+    ]
+
+
+# ---------------------------------------------------------------- lost streams
+
+
+async def test_a_lost_watch_goes_on_after_the_last_change() -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        await process.put("p/a")
+        await anext(view)
+        process.client.lose_watches()
+        await process.put("p/b")
+        await process.store.delete("p/a")
+        assert brief(await told(view)) == [("+p/b", 3), ("-p/a", 4)]
+        assert (counts(process).lists, counts(process).resumes, counts(process).lost) == (
+            1,
+            1 + counts(process).quiet,
+            1,
+        )
+
+
+async def test_a_watch_lost_as_it_opens_skips_nothing() -> None:
+    """Where it goes on is what was delivered, not what the store was at when it answered that the watch is there."""
+    async with played() as process, process.hub.view("p/") as view:
+        process.client.lose_watches()
+        await process.put("p/a")
+        await process.put("p/b")
+        process.client.faults.next("watch", "lost_watch", times=3)
+        assert brief(await told(view)) == [("+p/a", 2), ("+p/b", 3)]
+        assert counts(process).lists == 1
+
+
+async def test_a_view_is_stale_from_the_break_on_until_the_store_confirms_it() -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        await trio.sleep(2.5)
+        assert view.stale_since is None
+        process.client.partition(lasting=60)
+        await trio.sleep(30)
+        since = view.stale_since
+        assert since is not None
+        assert since <= 2.5
+        assert not view.synced
+        (line,) = process.hub.snapshot().prefixes
+        assert line.stale_for == pytest.approx(trio.current_time() - since)
+        assert line.failure == "StoreUnavailable"
+        await trio.sleep(35)
+        assert view.synced
+        assert process.hub.snapshot().prefixes[0].stale_for is None
+
+
+async def test_an_outage_is_borne_with_growing_pauses(caplog: pytest.LogCaptureFixture) -> None:
+    async with played(HubSettings(relist_every=10_000)) as process, process.hub.view("p/") as view:
+        await process.put("p/a")
+        await anext(view)
+        process.store.stop()
+        await trio.sleep(600)
+        attempts = counts(process).lost
+        assert 600 / 3 <= attempts <= 600 / 1 + 10  # the pauses are 1 to 3 seconds after the first few
+        assert set(view.items) == {"p/a"}  # old, and not gone
+        process.store.start()
+        await process.put("p/b")
+        assert brief(await told(view)) == [("+p/b", 3)]
+        assert counts(process).lists == 1
+    assert 600 / 30 - 2 <= len(caplog.records) <= 600 / 30 + 1  # one in half a minute
+    assert caplog.records[1].__dict__["suppressed"] > 5
+
+
+async def test_after_each_change_that_came_a_loss_is_mended_at_once() -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        for number in range(20):
+            process.client.lose_watches()
+            revision = await process.put(f"p/{number}")
+            lost = trio.current_time()
+            while view.revision < revision:
+                await anext(view)
+            assert trio.current_time() - lost <= 0.075
+
+
+async def test_streams_that_end_as_soon_as_they_are_open_make_no_spin() -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        process.client.faults.rate("receive", "lost_watch", 1.0)
+        process.client.lose_watches()
+        await trio.sleep(60)
+        assert counts(process).opens <= 60 / 1 + 10
+        assert counts(process).opens >= 60 / 3
+        process.client.faults.clear()
+        await process.put("p/a")
+        await view.until(lambda view: "p/a" in view.items)
+
+
+# ---------------------------------------------------------------- silence
+
+
+async def test_a_peer_that_is_gone_without_a_word_is_found_by_its_silence() -> None:
+    async with played() as process:
+        process.client.faults.next("receive", "slow", delay=100_000.0)
+        async with process.hub.view("p/") as view:
+            await process.put("p/a")
+            await view.until(lambda view: "p/a" in view.items)
+            assert 4.5 <= trio.current_time() <= 5.6
+            assert (counts(process).lists, counts(process).quiet, counts(process).lost) == (1, 1, 0)
+
+
+async def test_quiet_streams_are_opened_anew_and_stay_fresh() -> None:
+    async with played(HubSettings(relist_every=100_000)) as process, process.hub.view("p/") as view:
+        for _ in range(600):
+            await trio.sleep(1)
+            assert view.synced
+        assert 600 / 5.5 <= counts(process).quiet <= 600 / 4.5
+        assert counts(process).lists == 1
+        assert counts(process).lost == 0
+        assert await told(view) == []
+
+
+async def test_a_store_that_hangs_makes_the_view_stale() -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        process.client.faults.next("receive", "slow", delay=100_000.0)
+        await process.put("p/a")  # the next receive hangs, and so does what comes after it
+        await anext(view)
+        process.client.faults.next("watch", "slow", delay=100_000.0, times=3)
+        confirmed = trio.current_time()
+        await trio.sleep(7.4)
+        assert view.synced
+        await trio.sleep(0.2)
+        assert not view.synced
+        assert view.stale_since == pytest.approx(confirmed, abs=0.1)
+        await process.put("p/b")
+        await view.until(lambda view: "p/b" in view.items)
+        assert 20 <= trio.current_time() <= 25
+
+
+@pytest.mark.parametrize("operation", ["status", "range", "watch"])
+async def test_a_call_that_hangs_is_given_up_and_asked_again(operation: str) -> None:
+    async with played(HubSettings(call_limit=3)) as process:
+        process.client.faults.next(operation, "slow", delay=100_000.0)  # type: ignore[arg-type]
+        async with process.hub.view("p/") as view:
+            assert view.synced
+            assert 3 <= trio.current_time() <= 3.2
+        assert counts(process).lost == 1
+
+
+# ---------------------------------------------------------------- compaction
+
+
+async def test_what_was_compacted_is_listed_and_the_difference_told() -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        for key in ("p/gone", "p/old", "p/again"):
+            await process.put(key)
+            await anext(view)
+        process.client.partition()
+        await process.store.delete("p/gone")
+        await process.put("p/old", b"new")
+        await process.store.delete("p/again")
+        await process.put("p/again")
+        await process.put("p/new")
+        await process.put("p/brief")
+        await process.store.compact(await process.put("q/other"))
+        await process.store.delete("p/brief")
+        process.client.heal()
+        assert brief(await told(view)) == [
+            ("+p/old", 6),
+            ("-p/again", 7),
+            ("+p/again", 8),
+            ("+p/new", 9),
+            ("-p/gone", 12),
+            "resynced",
+        ]
+        assert set(view.items) == {"p/old", "p/again", "p/new"}
+        assert view.revision == 12
+        assert (counts(process).compactions, counts(process).lists, counts(process).anew) == (1, 2, 0)
+        await process.put("p/later")
+        assert brief(await told(view)) == [("+p/later", 13)]
+
+
+async def test_compaction_without_a_difference_is_told_too() -> None:
+    """A key may have come and gone: who counts changes must know that some may have passed."""
+    async with played() as process, process.hub.view("p/") as view:
+        process.client.partition()
+        await process.put("p/a")
+        await process.store.compact(await process.put("q"))
+        await process.store.delete("p/a")
+        process.client.heal()
+        assert brief(await told(view)) == ["resynced"]
+
+
+async def test_a_store_that_forgets_all_the_time_makes_no_spin() -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        error = Compacted("memory", 2, 3)
+        process.client.faults.next("watch", "error", error=error, times=40)
+        process.client.lose_watches()
+        await trio.sleep(30)
+        assert 10 <= counts(process).compactions <= 35
+        await process.put("p/a")
+        await view.until(lambda view: "p/a" in view.items)
+
+
+# ---------------------------------------------------------------- another store
+
+
+async def test_a_restart_with_its_data_changes_nothing() -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        await process.put("p/a")
+        await anext(view)
+        process.store.restart(down=8)
+        await trio.sleep(4)
+        assert not view.synced
+        await trio.sleep(8)
+        assert view.synced
+        await process.put("p/b")
+        assert brief(await told(view)) == [("+p/b", 3)]
+        assert (counts(process).lists, counts(process).anew) == (1, 0)
+
+
+@pytest.mark.parametrize("writes", [1, 4, 9], ids=["behind", "as far", "ahead"])
+async def test_a_store_that_was_made_anew_is_noticed_at_whatever_revision(writes: int) -> None:
+    async with played() as process, process.hub.view("p/") as view:
+        for number in range(4):
+            await process.put(f"p/{number}", b"old")
+        await view.until(lambda view: len(view.items) == 4)
+        cluster, _ = view.cluster, [await anext(view) for _ in range(4)]
+        process.client.partition()
+        process.store.restart(empty=True)
+        for number in range(writes):
+            await process.put(f"p/{number}", b"new")
+        process.client.heal()
+        assert brief(await told(view)) == ["anew"]
+        assert {key: item.value for key, item in view.items.items()} == {f"p/{n}": b"new" for n in range(writes)}
+        assert view.revision == writes + 1
+        assert view.cluster != cluster
+        assert counts(process).anew == 1
+        await process.put("p/x")
+        assert brief(await told(view)) == [("+p/x", writes + 2)]
+
+
+@pytest.mark.parametrize("call", ["watch", "range"])
+async def test_a_store_that_has_not_reached_what_it_said_has_lost_data(call: str) -> None:
+    async with played(HubSettings(relist_every=30)) as process, process.hub.view("p/") as view:
+        await process.put("p/a")
+        await anext(view)
+        error = RevisionNotReached(process.store.uid, view.revision)
+        process.client.faults.next(call, "error", error=error)  # type: ignore[arg-type]
+        await trio.sleep(60)
+        assert brief(await told(view)) == ["anew"]
+        assert set(view.items) == {"p/a"}
+
+
+@pytest.mark.parametrize("call", ["watch", "status"])
+async def test_a_store_that_is_swapped_between_the_list_and_the_watch_is_noticed(call: str) -> None:
+    """The list of the old one is never shown as what the new one holds."""
+    async with played() as process:
+        for number in range(4):
+            await process.put(f"p/{number}", b"old")
+        await process.hub.store.status()
+        async with process.hub.view("q/"):  # now the hub knows which store it is
+
+            async def swap() -> None:
+                await trio.sleep(1)
+                process.store.restart(empty=True)
+                for number in range(9):
+                    await process.put(f"p/{number}", b"new")
+
+            process.client.faults.next(call, "slow", delay=2.0)  # type: ignore[arg-type]
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(swap)
+                async with process.hub.view("p/") as view:
+                    assert {item.value for item in view.items.values()} == {b"new"}
+                    assert len(view.items) == 9
+                    assert view.cluster == (await process.store.status()).cluster
+
+
+# ---------------------------------------------------------------- events that a store forgets to tell
+
+
+class Forgetful(MemoryStore):
+    """A store that does not tell of some removals, as etcd does around a compaction (etcd #18089)."""
+
+    forgotten: frozenset[str] = frozenset()
+
+    @asynccontextmanager
+    async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[WatchStream, None]:  # type: ignore[override]
+        store = self
+        async with super().watch(prefix, after=after) as stream:
+
+            class Filtered:
+                async def receive(self) -> Batch:
+                    batch = await stream.receive()
+                    kept = [
+                        change
+                        for change in batch.changes
+                        if not (isinstance(change, Removed) and change.key in store.forgotten)
+                    ]
+                    return Batch(tuple(kept), batch.revision)
+
+            yield Filtered()
+
+
+@pytest.mark.parametrize("compact", [False, True])
+async def test_a_removal_that_was_never_told_is_found_by_the_audit(compact: bool) -> None:
+    store = Forgetful()
+    async with running_hub(store) as hub:
+        await store.put("p/a", b"", lease=0)
+        await store.put("p/b", b"", lease=0)
+        async with hub.view("p/") as view:
+            store.forgotten = frozenset({"p/a"})
+            await store.delete("p/a")
+            last = await store.put("p/b", b"x", lease=0)
+            await view.until(lambda view: view.revision == last)
+            assert set(view.items) == {"p/a", "p/b"}
+            if compact:
+                await store.compact(await store.put("q", b"", lease=0))
+            await view.until(lambda view: "p/a" not in view.items)
+            assert trio.current_time() <= 700
+            now = hub.snapshot().counts
+            assert (now.audits, now.corrections) == (1, 0 if compact else 1)
+            changes = await told(view)
+            revision = last + 1 if compact else last
+            assert brief(changes) == [("+p/b", last), ("-p/a", revision), "resynced"]
+
+
+async def test_an_audit_of_a_view_that_is_right_tells_nothing() -> None:
+    async with played(HubSettings(relist_every=30)) as process, process.hub.view("p/") as view:
+        process.client.faults.rate("range", "slow", 1.0, delay=(1.5, 1.5))  # something changes meanwhile
+        for number in range(300):  # never quiet
+            await process.put(f"p/{number % 7}")
+            await trio.sleep(1)
+        now = counts(process)
+        assert 9 <= now.audits <= 12
+        assert (now.corrections, now.quiet, now.lost, now.anew) == (0, 0, 0, 0)
+        changes = await told(view)
+        assert len(changes) == 300
+        assert not any(isinstance(change, Resynced) for change in changes)

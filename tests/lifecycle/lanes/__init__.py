@@ -1,0 +1,1 @@
+"""Tests of thread and process lanes."""

@@ -1,0 +1,1 @@
+"""Tests of CPU and memory limit detection."""

@@ -1,0 +1,97 @@
+"""What the documentation says of metrics is so: the tables, the alerts, and the dashboard."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+import pytest
+from prometheus_client.metrics_core import METRIC_TYPES
+
+from lifecycle._metrics._metric import Metric
+from tools.metrics_docs import DASHBOARD, PAGE, VOCABULARY, dashboard_text, page
+
+METRICS = [metric for metrics in VOCABULARY.values() for metric in metrics]
+SAMPLES = {
+    name
+    for metric in METRICS
+    for name in (
+        [f"{metric.name}_{end}" for end in ("bucket", "sum", "count")] if metric.kind == "histogram" else [metric.shown]
+    )
+}
+UNITS = ("seconds", "bytes")
+NAME = re.compile(r"\btenure_[a-z_]+\b")
+PANELS = [panel for panel in json.loads(DASHBOARD.read_text())["panels"] if panel["type"] != "row"]
+
+
+def test_the_pages_are_up_to_date() -> None:
+    text = PAGE.read_text(encoding="utf-8")
+    assert page(text) == text, "run `make docs`"
+    assert DASHBOARD.read_text(encoding="utf-8") == dashboard_text(), "run `make docs`"
+
+
+def test_each_name_is_there_once_and_as_prometheus_recommends() -> None:
+    assert len({metric.name for metric in METRICS}) == len(METRICS)
+    assert len(SAMPLES) >= len(METRICS)
+    for metric in METRICS:
+        assert re.fullmatch(r"tenure(_[a-z]+)+", metric.name)
+        assert metric.kind in METRIC_TYPES
+        assert not metric.name.endswith(("_total", "_count", "_sum", "_bucket", "_info", "_created"))
+        assert not set(metric.name.split("_")) & {"ms", "milliseconds", "kb", "kilobytes", "minutes"}
+        if set(metric.name.split("_")) & set(UNITS):
+            assert metric.name.endswith(UNITS)
+        assert metric.text[0].isupper() or metric.text[0] == "1"
+        assert metric.text.endswith(".")
+        assert "le" not in metric.labels
+
+
+def test_a_metric_of_names_has_a_bounded_number_of_series() -> None:
+    named = Metric("tenure_x", "gauge", "X.", {"actor": (), "component": (), "event": ("a", "b")})
+    assert named.series == 201 * 2
+    assert max(metric.series for metric in METRICS) <= 201 * 24
+
+
+# ---------------------------------------------------------------- the dashboard
+
+
+def test_the_dashboard_has_what_grafana_needs() -> None:
+    board = json.loads(DASHBOARD.read_text())
+    assert {"title", "uid", "schemaVersion", "version", "panels", "templating", "time", "annotations"} <= board.keys()
+    assert "id" not in board  # else it would take the place of another one
+    source, *_ = board["templating"]["list"]
+    assert (source["type"], source["query"]) == ("datasource", "prometheus")
+    numbers = [panel["id"] for panel in board["panels"]]
+    assert len(set(numbers)) == len(numbers)
+    rows = [panel["title"] for panel in board["panels"] if panel["type"] == "row"]
+    assert rows == ["Runtime", "Actors", "Channels", "Tubes", "Leases", "Links"]
+    taken: set[tuple[int, int]] = set()
+    for panel in board["panels"]:
+        at = panel["gridPos"]
+        assert at["x"] + at["w"] <= 24
+        cells = {(at["x"] + x, at["y"] + y) for x in range(at["w"]) for y in range(at["h"])}
+        assert not cells & taken
+        taken |= cells
+
+
+@pytest.mark.parametrize("panel", PANELS, ids=lambda panel: panel["title"])
+def test_a_panel_says_what_it_shows_and_asks_for_what_there_is(panel: dict[str, Any]) -> None:
+    assert panel["title"]
+    assert panel["description"].endswith(".")
+    assert panel["fieldConfig"]["defaults"]["unit"]
+    assert panel["datasource"]["uid"] == "${datasource}"
+    assert panel["targets"]
+    for target in panel["targets"]:
+        names = set(NAME.findall(target["expr"]))
+        assert names
+        assert names <= SAMPLES
+        assert target["expr"].count('instance=~"$instance"') == len(NAME.findall(target["expr"]))
+        labels = {label for metric in METRICS for label in metric.labels} | {"instance"}
+        assert set(re.findall(r"{{(\w+)}}", target["legendFormat"])) <= labels
+
+
+def test_alerts_ask_for_what_there_is() -> None:
+    rules = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    names = {name for rule in rules for name in NAME.findall(rule)}
+    assert len(names) >= 8
+    assert names <= SAMPLES

@@ -1,0 +1,162 @@
+"""What users install: what is in the wheel, that it works alone, and that each extra can be had."""
+
+from __future__ import annotations
+
+import configparser
+import os
+import re
+import subprocess
+import sys
+import tarfile
+import tomllib
+import venv
+import zipfile
+from importlib.metadata import PackageNotFoundError, version
+from pathlib import Path
+
+import pytest
+import trio
+
+from actors.cli._program import NO_EXTRA
+from actors.tubes import TubeClient
+from tests._subprocess import running
+from tests.project.test_tooling import PACKAGES, run
+from tools.conformance import ROOT
+
+OURS = {"dev", "docs", "test"}
+"""Extras for work on Tenure itself."""
+
+
+@pytest.fixture(scope="module")
+def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder with the sdist and the wheel."""
+    pytest.importorskip("hatchling", reason="hatchling comes with the extra `test`")
+    place = tmp_path_factory.mktemp("built")
+    build(ROOT, place)
+    return place
+
+
+def build(source: Path, place: Path, *options: str) -> None:
+    done = run(sys.executable, "-m", "hatchling", "build", *options, "-d", place, cwd=source)
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.fixture(scope="module")
+def wheel(built: Path) -> zipfile.ZipFile:
+    (path,) = built.glob("tenure-*.whl")
+    return zipfile.ZipFile(path)
+
+
+def test_the_wheel_holds_the_four_packages_only(wheel: zipfile.ZipFile) -> None:
+    names = wheel.namelist()
+    (info,) = {name.partition("/")[0] for name in names} - set(PACKAGES)
+    assert info.startswith("tenure-")
+    assert info.endswith(".dist-info")
+    assert {f"{package}/py.typed" for package in PACKAGES} <= set(names)
+    assert [name for name in names if "__pycache__" in name] == []
+
+
+def test_the_wheel_holds_the_files_of_the_page(wheel: zipfile.ZipFile) -> None:
+    place = "actors/page/files/"
+    files = {name.removeprefix(place) for name in wheel.namelist() if name.startswith(place)}
+    assert {"index.html", "page.css", "main.js", "icon.svg"} <= files
+    page = wheel.read(f"{place}index.html").decode()
+    assert set(re.findall(r'(?:href|src)="([^"]+\.(?:js|css|svg))"', page)) <= files
+
+
+def test_the_wheel_names_its_program_and_its_pytest_plugin(wheel: zipfile.ZipFile) -> None:
+    (name,) = (name for name in wheel.namelist() if name.endswith("entry_points.txt"))
+    points = configparser.ConfigParser()
+    points.read_string(wheel.read(name).decode())
+    assert dict(points["console_scripts"]) == {"tenure": "actors.cli:main"}
+    assert dict(points["pytest11"]) == {"tenure": "actors.testing._plugin"}
+
+
+def test_the_sdist_makes_the_same_wheel(built: Path, wheel: zipfile.ZipFile, tmp_path: Path) -> None:
+    (path,) = built.glob("tenure-*.tar.gz")
+    with tarfile.open(path) as sdist:
+        sdist.extractall(tmp_path, filter="data")
+    (source,) = tmp_path.iterdir()
+    build(source, tmp_path, "-t", "wheel")
+    (again,) = tmp_path.glob("tenure-*.whl")
+    with zipfile.ZipFile(again) as other:
+        assert {item.filename: item.CRC for item in other.infolist()} == {
+            item.filename: item.CRC for item in wheel.infolist()
+        }
+
+
+# ---------------------------------------------------------------- installed alone
+
+
+@pytest.fixture(scope="module")
+def installed_wheel(built: Path) -> Path:
+    """The programs of an environment in which there is nothing but the wheel and what it needs."""
+    (path,) = built.glob("tenure-*.whl")
+    place = built / "venv"
+    venv.create(place, symlinks=True)
+    pip = [sys.executable, "-m", "pip", "--python", place / "bin" / "python", "--disable-pip-version-check"]
+    done = subprocess.run(
+        [*pip, "install", "-q", "--no-compile", path], capture_output=True, text=True, timeout=300, check=False
+    )
+    if done.returncode and not os.environ.get("CI"):
+        pytest.skip(f"pip cannot install the wheel: {done.stderr.splitlines()[-1]}")
+    assert done.returncode == 0, done.stderr
+    return place / "bin"
+
+
+def test_the_wheel_works_without_extras(installed_wheel: Path, tmp_path: Path) -> None:
+    def tenure(*arguments: str) -> tuple[int, str, str]:
+        done = run(installed_wheel / "tenure", *arguments, cwd=tmp_path)
+        return done.returncode, done.stdout, done.stderr
+
+    assert tenure("--version")[:2] == (0, f"tenure {_version()}\n")
+    assert tenure("bench") == (2, "", f"tenure bench: {NO_EXTRA}\n")
+    place = tmp_path / "files"
+    place.mkdir()
+    (place / "file.txt").write_text("some words")
+    status, output, errors = tenure("demo", str(place), "--checkpoint", str(tmp_path / "checkpoint"))
+    assert (status, "1 files counted" in output) == (0, True), errors
+
+    program = f"import sys, {', '.join(PACKAGES)}; print({{'cyclopts', 'rich', 'pytest'}} & {{*sys.modules}})"
+    done = run(installed_wheel / "python", "-c", program, cwd=tmp_path)
+    assert (done.stdout, done.stderr) == ("set()\n", "")
+
+
+async def test_the_tube_server_of_the_wheel_answers(installed_wheel: Path, tmp_path: Path) -> None:
+    place = tmp_path / "socket"
+    async with running([str(installed_wheel / "tenure"), "tubes", "-l", f"unix:{place}"]) as server:
+        while not place.exists():
+            assert server.poll() is None
+            await trio.sleep(0.01)
+        async with await TubeClient.connect(f"unix:{place}") as client:
+            job = await client.put(b"work")
+            assert (await client.reserve()).id == job
+
+
+def _version() -> str:
+    text = (ROOT / "pyproject.toml").read_text()
+    return str(tomllib.loads(text)["project"]["version"])
+
+
+# ---------------------------------------------------------------- extras
+
+
+def extras() -> dict[str, list[str]]:
+    """What each extra for users asks for."""
+    found = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    return {name: wanted for name, wanted in found.items() if name not in OURS}
+
+
+@pytest.mark.parametrize("extra", extras())
+def test_an_extra_can_be_had_and_is_documented(extra: str) -> None:
+    """pip has found a set of versions that suits all of them when it installed what the tests need."""
+    from packaging.requirements import Requirement
+
+    for text in extras()[extra]:
+        wanted = Requirement(text)
+        try:
+            assert wanted.specifier.contains(version(wanted.name)), text
+        except PackageNotFoundError:
+            pytest.fail(f"{text} is not installed: the extra `test` has to bring the extra `{extra}`")
+    page = (ROOT / "docs" / "install.md").read_text()
+    assert re.search(rf"^\| `{extra}` \|", page, re.MULTILINE), f"docs/install.md does not say what `{extra}` is for"

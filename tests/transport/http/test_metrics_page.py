@@ -1,0 +1,50 @@
+"""Metrics and diagnostics as pages of the HTTP surface."""
+
+from __future__ import annotations
+
+import trio
+from prometheus_client import CollectorRegistry, Gauge, generate_latest
+
+from lifecycle import DiagnosticsSampler, RuntimeMetrics, ServiceLifecycle, metrics_page, open_runtime
+from tests.transport.http._client import ask
+from transport import HttpSurface
+
+
+async def test_metrics_and_diagnostics_are_read_over_http() -> None:
+    async with open_runtime() as context:
+        sampler = DiagnosticsSampler(context)
+        pages = {"/metrics": RuntimeMetrics(sampler.sample).page, "/diagnostics": sampler.page}
+        surface = HttpSurface(pages=pages)
+        service = ServiceLifecycle()
+        await service.start(context, surface)
+        metrics = await ask(surface, "GET", "/metrics")
+        assert metrics.status == 200
+        assert metrics.headers["content-type"].startswith("text/plain; version=")
+        assert b"tenure_runtime_ready 1.0" in metrics.body
+        found = (await ask(surface, "GET", "/diagnostics")).json
+        assert found["redacted"] is True
+        assert (await ask(surface, "POST", "/diagnostics")).status == 405
+
+
+async def test_other_tasks_run_during_a_scrape(nursery):
+    async def count_turns():
+        while True:
+            turns.inc()
+            await trio.lowlevel.checkpoint()
+
+    registry = CollectorRegistry()
+    turns = Gauge("turns", "Scheduler turns.", registry=registry)
+    surface = HttpSurface(pages={"/metrics": metrics_page(*[registry] * 5)})
+    await surface.bind()
+    nursery.start_soon(surface.serve)
+    nursery.start_soon(count_turns)
+    lines = (await ask(surface, "GET", "/metrics")).body.splitlines()
+    assert len(lines) == 2 + 5  # one HELP and one TYPE line
+    assert lines[2] != lines[-1]
+
+
+async def test_page_matches_the_output_of_prometheus_client():
+    async with open_runtime() as context:
+        snapshot = context.diagnostics()
+        metrics = RuntimeMetrics(lambda: snapshot)
+        assert metrics.page()[2] == generate_latest(metrics)

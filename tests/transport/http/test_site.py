@@ -1,0 +1,259 @@
+"""A web application on the HTTP server: who gets what, and what a browser is told to keep off."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Collection
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+import trio
+from wsproto.events import CloseConnection
+
+from actors.testing import eventually
+from tests.transport.http._client import Reply, talk
+from tests.transport.http._websocket import UPGRADE, Closed, Websocket, websocket
+from transport import HttpAnswer, HttpFile, HttpRequest, HttpSettings, HttpSite, HttpSocket, HttpSurface, SocketClosed
+
+TOKEN = "a-token-that-is-long-enough"
+JSON = ("Content-Type: application/json", f"Authorization: Bearer {TOKEN}")
+
+
+class App:
+    """Says what it was asked, and repeats what it hears."""
+
+    def __init__(self) -> None:
+        self.closed: list[SocketClosed] = []
+
+    async def echo(self, request: HttpRequest) -> HttpAnswer:
+        return HttpAnswer(200, "text/plain", f"{request.path}?{request.query} {request.body.decode()}".encode())
+
+    async def fails(self, request: HttpRequest) -> HttpAnswer:
+        raise ValueError(request.path)
+
+    async def repeat(self, socket: HttpSocket) -> None:
+        try:
+            while True:
+                await socket.send(f"{await socket.receive()}!")
+        except SocketClosed as exc:
+            self.closed.append(exc)
+            raise
+
+    async def breaks(self, socket: HttpSocket) -> None:
+        raise ValueError(await socket.receive())
+
+
+@asynccontextmanager
+async def serving(
+    app: App, *, hosts: Collection[str] = (), token: Path | None = None, write_timeout: float = 2.0
+) -> AsyncGenerator[HttpSurface]:
+    site = HttpSite(
+        files={"/": HttpFile("text/html", b"<p>hello")},
+        views={"/echo": app.echo, "/fails": app.fails},
+        actions={"/do": app.echo},
+        talks={"/talk": app.repeat, "/breaks": app.breaks},
+        subprotocol="test.v1",
+        hosts=hosts,
+    )
+    settings = HttpSettings(write_timeout=write_timeout)
+    pages = {"/livez": lambda: (200, "text/plain", b"live")}
+    server = HttpSurface(settings, pages=pages, site=site, admin_token_file=token)
+    async with trio.open_nursery() as nursery:
+        await server.bind()
+        nursery.start_soon(server.serve)  # noqa: ASYNC113 (it listens already)
+        yield server
+        server.close()
+
+
+async def ask(
+    server: HttpSurface, path: str, *lines: str, method: str = "GET", host: str = "localhost", body: bytes = b""
+) -> Reply:
+    length = (f"Content-Length: {len(body)}",) if body else ()
+    head = "\r\n".join([f"{method} {path} HTTP/1.1", f"Host: {host}", *lines, *length, "", ""])
+    return Reply.of(await talk(server, head.encode() + body))
+
+
+# -- files and views
+
+
+async def test_a_file_is_sent_once_and_then_only_asked_about() -> None:
+    async with serving(App()) as server:
+        first = await ask(server, "/")
+        assert (first.status, first.body, first.headers["cache-control"]) == (200, b"<p>hello", "no-cache")
+        tag = first.headers["etag"]
+        for known in (tag, f'"other", W/{tag}'):
+            again = await ask(server, "/", f"If-None-Match: {known}")
+            assert (again.status, again.body, again.headers["etag"]) == (304, b"", tag)
+        assert (await ask(server, "/", 'If-None-Match: "other"')).status == 200
+        assert HttpFile("text/html", b"other").etag != tag
+
+
+async def test_every_answer_tells_the_browser_what_it_may_load() -> None:
+    async with serving(App()) as server:
+        for path in ("/", "/echo", "/fails"):
+            headers = (await ask(server, path)).headers
+            policy = headers["content-security-policy"]
+            assert "default-src 'none'" in policy
+            assert "script-src 'self'" in policy
+            assert "frame-ancestors 'none'" in policy
+            assert "unsafe" not in policy
+            assert headers["x-content-type-options"] == "nosniff"
+
+
+async def test_a_view_gets_the_query_and_one_that_fails_is_answered() -> None:
+    async with serving(App()) as server:
+        assert (await ask(server, "/echo?a=1&b=%20")).body == b"/echo?a=1&b=%20 "
+        assert (await ask(server, "/fails")).status == 500
+        assert (await ask(server, "/echo", method="POST")).status == 405
+        assert (await ask(server, "/other")).status == 404
+
+
+# -- who asks
+
+
+@pytest.mark.parametrize(
+    ("host", "status"),
+    [
+        ("localhost", 200),
+        ("LOCALHOST:8080", 200),
+        ("127.0.0.1:8080", 200),
+        ("10.1.2.3", 200),
+        ("[::1]:8080", 200),
+        ("shop.example:8080", 200),
+        ("evil.example", 421),
+        ("shop.ex", 421),
+        ("localhost.evil.example:8080", 421),
+        ("127.0.0.1.evil.example", 421),
+        ("", 421),
+    ],
+)
+async def test_only_names_that_are_known_are_answered(host: str, status: int) -> None:
+    async with serving(App(), hosts="Shop.example") as server:
+        assert (await ask(server, "/", host=host)).status == status
+        assert (await ask(server, "/livez", host=host)).status == 200  # probes call by any name
+
+
+@pytest.mark.parametrize(
+    ("origin", "status"),
+    [
+        ("http://localhost:8080", 200),
+        ("http://localhost:3000", 403),
+        ("https://evil.example", 403),
+        ("null", 403),
+        ("https://shop.example", 200),
+    ],
+)
+async def test_a_page_of_another_origin_gets_nothing(origin: str, status: int) -> None:
+    async with serving(App(), hosts=["shop.example"]) as server:
+        assert (await ask(server, "/echo", f"Origin: {origin}", host="localhost:8080")).status == status
+
+
+async def test_an_action_needs_the_token_and_a_type_that_no_form_can_send(tmp_path: Path) -> None:
+    token = tmp_path / "token"
+    token.write_text(TOKEN)
+    token.chmod(0o600)
+    async with serving(App(), token=token) as server:
+        done = await ask(server, "/do", *JSON, method="POST", body=b"{}")
+        assert (done.status, done.body) == (200, b"/do? {}")
+        assert (await ask(server, "/do", JSON[0], method="POST", body=b"{}")).status == 401
+        assert (await ask(server, "/do", JSON[0], "Authorization: Bearer x", method="POST", body=b"{}")).status == 401
+        for kind in ("text/plain", "application/x-www-form-urlencoded", "multipart/form-data"):
+            refused = await ask(server, "/do", f"Content-Type: {kind}", JSON[1], method="POST", body=b"{}")
+            assert refused.status == 415
+        assert (await ask(server, "/do", JSON[1], method="POST")).status == 415
+        assert (await ask(server, "/do", *JSON, "Origin: http://evil.example", method="POST", body=b"{}")).status == 403
+        assert (await ask(server, "/do")).headers["allow"] == "POST"
+    async with serving(App()) as server:
+        assert (await ask(server, "/do", *JSON, method="POST", body=b"{}")).status == 403
+
+
+# -- websockets
+
+
+async def closed(socket: Websocket) -> tuple[int, str | None]:
+    """Wait for the end; its code and reason."""
+    with pytest.raises(Closed) as raised:
+        while True:
+            await socket.hear()
+    return raised.value.said
+
+
+async def test_a_websocket_is_spoken_on_the_port_of_the_pages() -> None:
+    async with serving(App()) as server:
+        async with websocket(server, "/talk", "other, test.v1", "Origin: http://localhost") as socket:
+            for text in ("a", "ä" * 20_000, ""):
+                await socket.say(text)
+                assert await socket.hear() == f"{text}!"
+            assert (await ask(server, "/")).status == 200
+        await eventually(lambda: server.connections == 0)
+
+
+PROTOCOL = "Sec-WebSocket-Protocol: test.v1"
+
+
+@pytest.mark.parametrize(
+    ("path", "lines", "status"),
+    [
+        ("/talk", (*UPGRADE[1:], PROTOCOL), 400),
+        ("/talk", UPGRADE, 400),
+        ("/talk", (*UPGRADE, "Sec-WebSocket-Protocol: other"), 400),
+        ("/talk", (*UPGRADE[:3], "Sec-WebSocket-Version: 8", PROTOCOL), 400),
+        ("/talk", (*UPGRADE, PROTOCOL, "Origin: http://evil.example"), 403),
+        ("/nothing", (*UPGRADE, PROTOCOL), 404),
+        ("/echo", (*UPGRADE, PROTOCOL), 200),
+    ],
+)
+async def test_a_websocket_that_is_not_for_us_is_refused(path: str, lines: tuple[str, ...], status: int) -> None:
+    async with serving(App()) as server:
+        assert (await ask(server, path, *lines)).status == status
+
+
+async def test_what_breaks_the_rules_of_a_websocket_ends_it_with_a_word() -> None:
+    app = App()
+    async with serving(app) as server:
+        async with websocket(server, "/talk", "test.v1") as socket:
+            await socket.say("x" * 70_000)
+            assert await closed(socket) == (1009, "a message is too large")
+        async with websocket(server, "/talk", "test.v1") as socket:
+            await socket.say(b"bytes")
+            assert await closed(socket) == (1003, "only text is understood")
+        async with websocket(server, "/talk", "test.v1") as socket:
+            for _ in range(100):
+                await socket.ping(b"there?")
+            assert await closed(socket) == (1008, "too many pings")
+        async with websocket(server, "/talk", "test.v1") as socket:
+            await socket.send(CloseConnection(code=4000, reason="enough"))
+            assert await closed(socket) == (4000, "enough")
+        async with websocket(server, "/talk", "test.v1"):
+            pass
+        await eventually(lambda: len(app.closed) == 5)
+        assert [error.code for error in app.closed] == [1009, 1003, 1008, 4000, 1006]
+        assert "enough" in str(app.closed[3])
+        await eventually(lambda: server.connections == 0)
+
+
+async def test_a_ping_is_answered_with_the_next_message() -> None:
+    async with serving(App()) as server, websocket(server, "/talk", "test.v1") as socket:
+        await socket.ping(b"there?")
+        await socket.say("a")
+        assert await socket.hear() == "a!"
+        assert socket.pongs == [b"there?"]
+
+
+async def test_the_end_of_the_server_and_a_mistake_of_it_are_told() -> None:
+    async with serving(App()) as server:
+        async with websocket(server, "/breaks", "test.v1") as socket:
+            await socket.say("a")
+            assert (await closed(socket))[0] == 1011
+        async with websocket(server, "/talk", "test.v1") as socket:
+            server.close()
+            assert await closed(socket) == (1001, "the server ends")
+
+
+async def test_a_browser_that_takes_nothing_is_let_go() -> None:
+    app = App()
+    async with serving(app, write_timeout=0.2) as server, websocket(server, "/talk", "test.v1") as socket:
+        with trio.fail_after(20), pytest.raises(trio.BrokenResourceError):
+            while True:
+                await socket.say("x" * 60_000)
+        assert app.closed[0].reason == "the browser takes nothing"

@@ -1,0 +1,140 @@
+"""Two ends of a link, and peers that are no link."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import asynccontextmanager
+
+import trio
+import trio.testing
+from wsproto import ConnectionType, WSConnection
+from wsproto.events import AcceptConnection, Request
+
+from transport.link import HandshakeFailed, Identity, Lane, Link, LinkSettings
+from transport.link._handshake import Greeting
+from transport.link._websocket import PATH, SUBPROTOCOL
+
+TOKEN = b"a token for tests"
+
+
+def identity(node: str, **more: object) -> Identity:
+    return Identity(**{"node": node, "token": TOKEN, **more})  # type: ignore[arg-type]
+
+
+class End:
+    """A link, and what came by it."""
+
+    def __init__(
+        self, stream: trio.abc.Stream, node: str, *, dials: bool, settings: LinkSettings | None = None
+    ) -> None:
+        self.frames: list[bytes] = []
+        self.bulk: list[bytes] = []
+        self.lanes: list[Lane] = []
+        self.link = Link(
+            stream, identity(node), self.receive, dials=dials, settings=settings, address=f"where {node} looks"
+        )
+
+    def receive(self, link: Link, frame: bytes, lane: Lane) -> None:
+        assert link is self.link
+        self.lanes.append(lane)
+        (self.frames if lane is Lane.CONTROL else self.bulk).append(frame)
+
+
+@asynccontextmanager
+async def linked(settings: LinkSettings | None = None) -> AsyncGenerator[tuple[End, End], None]:
+    """Two links in memory that are up: the one that dialed, and the other. Whatever they do, they end within a
+    minute of Trio's clock."""
+    ours, theirs = trio.testing.memory_stream_pair()
+    dialer = End(ours, "a", dials=True, settings=settings)
+    acceptor = End(theirs, "b", dials=False, settings=settings)
+    with trio.fail_after(60):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(acceptor.link.run)
+            await nursery.start(dialer.link.run)
+            yield dialer, acceptor
+            dialer.link.close()
+
+
+class Raw:
+    """The other end of a link, byte by byte: a correct websocket server, or client, that says what it is told."""
+
+    def __init__(self, stream: trio.abc.Stream, *, dials: bool = False) -> None:
+        self.stream = stream
+        self.websocket = WSConnection(ConnectionType.CLIENT if dials else ConnectionType.SERVER)
+        self.greeting = Greeting(identity("raw"), 1 << 22, dials=dials)
+        self.dials = dials
+        self.events: list[object] = []
+
+    async def send(self, event: object) -> None:
+        await self.stream.send_all(self.websocket.send(event))  # type: ignore[arg-type]
+
+    async def next(self) -> object:
+        """The next event of the websocket; None after the end."""
+        while not self.events:
+            data = await self.stream.receive_some()
+            if not data:
+                return None
+            self.websocket.receive_data(bytes(data))
+            self.events += self.websocket.events()
+        return self.events.pop(0)
+
+    async def upgrade(self) -> None:
+        if self.dials:
+            await self.send(Request(host="raw", target=PATH, subprotocols=[SUBPROTOCOL]))
+            assert isinstance(await self.next(), AcceptConnection)
+        else:
+            assert isinstance(await self.next(), Request)
+            await self.send(AcceptConnection(subprotocol=SUBPROTOCOL))
+
+    async def greet(self) -> None:
+        """The whole handshake. The link is up then."""
+        from wsproto.events import BytesMessage
+
+        await self.upgrade()
+        if self.dials:
+            await self.send(BytesMessage(data=self.greeting.begin()))
+        while self.greeting.peer is None:
+            event = await self.next()
+            assert isinstance(event, BytesMessage), event
+            answer = self.greeting.receive(bytes(event.data))
+            if answer:
+                await self.send(BytesMessage(data=answer))
+
+    async def drain(self) -> None:
+        """Read, and throw away, until the end."""
+        try:
+            while await self.stream.receive_some():
+                pass
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            pass
+
+
+async def against(
+    play: Callable[[Raw], Awaitable[object]], *, dials: bool = True, settings: LinkSettings | None = None
+) -> tuple[End, HandshakeFailed | None, float]:
+    """Run a link against such a peer until it ends: the link, what it raised, and how long it took."""
+    ours, theirs = trio.testing.memory_stream_pair()
+    end = End(ours, "a", dials=dials, settings=settings)
+    raised: HandshakeFailed | None = None
+    began = trio.current_time()
+    with trio.fail_after(60):
+        async with trio.open_nursery() as nursery:
+
+            async def other() -> None:
+                try:
+                    await play(Raw(theirs, dials=not dials))
+                except (trio.BrokenResourceError, trio.ClosedResourceError):
+                    pass
+
+            nursery.start_soon(other)
+            try:
+                await end.link.run()
+            except HandshakeFailed as exc:
+                raised = exc
+            took = trio.current_time() - began
+            nursery.cancel_scope.cancel()
+    try:
+        await ours.send_all(b"x")
+    except trio.ClosedResourceError:
+        return end, raised, took
+    raise AssertionError("the link left its stream open")

@@ -1,0 +1,132 @@
+"""Two nodes that meet: who they are is proven, and whatever is wrong has an error of its own on both sides."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import attrs
+import pytest
+import trio
+import trio.testing
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tests.transport.link._link_pair import TOKEN, identity
+from transport.link import (
+    HandshakeFailed,
+    Identity,
+    Lane,
+    Link,
+    OwnNode,
+    PeerGarbled,
+    WrongCluster,
+    WrongFingerprint,
+    WrongToken,
+    WrongVersion,
+)
+from transport.link._handshake import Greeting
+
+
+async def meet(one: Identity, other: Identity) -> list[HandshakeFailed | None]:
+    """What the dialer and the acceptor raise."""
+    raised: list[HandshakeFailed | None] = [None, None]
+
+    def ignore(link: Link, frame: bytes, lane: Lane) -> None:
+        pass
+
+    async def run(index: int, stream: trio.abc.Stream, me: Identity) -> None:
+        link = Link(stream, me, ignore, dials=index == 0)
+        try:
+            async with trio.open_nursery() as nursery:
+                await nursery.start(link.run)
+                link.close()
+        except* HandshakeFailed as group:
+            (raised[index],) = group.exceptions  # type: ignore[assignment]
+
+    async with trio.open_nursery() as nursery:
+        for index, (stream, me) in enumerate(zip(trio.testing.memory_stream_pair(), (one, other), strict=True)):
+            nursery.start_soon(run, index, stream, me)
+    return raised
+
+
+MISTAKES: dict[str, tuple[dict[str, Any], type[HandshakeFailed]]] = {
+    "token": ({"token": b"another token......"}, WrongToken),
+    "no token": ({"token": b""}, WrongToken),
+    "cluster": ({"cluster": "other"}, WrongCluster),
+    "fingerprint": ({"fingerprint": "other"}, WrongFingerprint),
+    "version": ({"versions": (2, 9)}, WrongVersion),
+    "node": ({"node": "a"}, OwnNode),
+}
+
+
+@pytest.mark.parametrize("turned", [False, True])
+@pytest.mark.parametrize(("change", "error"), MISTAKES.values(), ids=MISTAKES)
+async def test_what_is_wrong_is_told_to_both(
+    autojump_clock: trio.testing.MockClock, change: dict[str, Any], error: type[HandshakeFailed], turned: bool
+) -> None:
+    pair = [identity("a"), attrs.evolve(identity("b"), **change)]
+    began = trio.current_time()
+    raised = await meet(*(reversed(pair) if turned else pair))
+    assert [type(exc) for exc in raised] == [error, error]
+    assert sorted(exc.told for exc in raised if exc is not None) == [False, True]
+    assert not any("token..." in str(exc) for exc in raised)
+    assert trio.current_time() - began < 2
+
+
+async def test_versions_that_overlap_meet_at_the_newest_of_both(autojump_clock: trio.testing.MockClock) -> None:
+    one, other = Greeting(identity("a", versions=(1, 3)), 1, dials=True), Greeting(identity("b"), 1, dials=False)
+    talk(one, other)
+    assert one.peer is not None
+    assert other.peer is not None
+    assert (one.peer.version, one.peer.node, one.peer.dialed) == (1, "b", True)
+    assert (other.peer.version, other.peer.node, other.peer.dialed) == (1, "a", False)
+
+
+def talk(dialer: Greeting, acceptor: Greeting) -> list[bytes]:
+    said = [dialer.begin()]
+    sides = (acceptor, dialer)
+    while said[-1]:
+        said.append(sides[(len(said) - 1) % 2].receive(said[-1]))
+    return said
+
+
+def test_the_token_is_never_sent_and_no_proof_can_be_used_again() -> None:
+    one = talk(Greeting(identity("a"), 1, dials=True), Greeting(identity("b"), 1, dials=False))
+    other = talk(Greeting(identity("a"), 1, dials=True), Greeting(identity("b"), 1, dials=False))
+    assert not any(TOKEN in message for message in one)
+    assert len(set(one[:4] + other[:4])) == 8
+    acceptor = Greeting(identity("b"), 1, dials=False)
+    acceptor.receive(one[0])  # the hello is heard again, and the proof that went with it
+    with pytest.raises(WrongToken):
+        acceptor.receive(one[2])
+
+
+def test_a_proof_sent_back_to_who_made_it_proves_nothing() -> None:
+    dialer = Greeting(identity("a"), 1, dials=True)
+    stranger = Greeting(identity("b", token=b"guessed, and wrongly"), 1, dials=False)
+    proof = dialer.receive(stranger.receive(dialer.begin()))
+    with pytest.raises(WrongToken):
+        dialer.receive(proof)
+    assert dialer.peer is None
+
+
+def test_a_stranger_gets_nothing_made_with_the_token() -> None:
+    """An acceptor proves itself only to who has proven to have the token, whose loss could else be worked out."""
+    stranger = Greeting(identity("x", token=b"guessed, and wrongly"), 1, dials=True)
+    acceptor = Greeting(identity("b"), 1, dials=False)
+    with pytest.raises(WrongToken):
+        acceptor.receive(stranger.receive(acceptor.receive(stranger.begin())))
+
+
+@given(st.binary(max_size=300), st.booleans(), st.integers(0, 2))
+def test_any_bytes_are_a_typed_error(data: bytes, dials: bool, position: int) -> None:
+    ours, theirs = Greeting(identity("a"), 1, dials=dials), Greeting(identity("b"), 1, dials=not dials)
+    if position and dials:
+        ours.receive(theirs.receive(ours.begin()))
+    elif position:
+        ours.receive(theirs.begin())
+    with pytest.raises(PeerGarbled):
+        ours.receive(data)
+    with pytest.raises(PeerGarbled):
+        ours.receive(b"\x91" * 4000 + b"\x00")
+    assert ours.peer is None

@@ -1,0 +1,1 @@
+"""Generators for parts of the documentation; `make docs` runs them."""

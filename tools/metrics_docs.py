@@ -1,0 +1,75 @@
+"""Writes the table of metrics in docs/metrics.md, and docs/grafana/tenure.json: `python -m tools.metrics_docs`."""
+
+from __future__ import annotations
+
+import json
+import sys
+from typing import Final
+
+from actors._telemetry._metrics import METRICS as ACTORS
+from actors.mq._metrics import METRICS as CHANNELS
+from actors.node._metrics import METRICS as NODES
+from actors.tubes._metrics import METRICS as TUBES
+from leases._keepalive._metrics import METRICS as LEASES
+from lifecycle._diagnostics._metric_definitions import METRICS as RUNTIME
+from lifecycle._metrics._metric import Metric
+from tools.conformance import ROOT
+from tools.grafana_dashboard import dashboard
+
+PAGE: Final = ROOT / "docs" / "metrics.md"
+DASHBOARD: Final = ROOT / "docs" / "grafana" / "tenure.json"
+BEGIN: Final = "<!-- The tables are written by `make docs`. -->\n"
+END: Final = "<!-- End of the tables. -->\n"
+
+VOCABULARY: Final[dict[str, tuple[Metric, ...]]] = {
+    "RuntimeMetrics": tuple(RUNTIME.values()),
+    "ActorMetrics": ACTORS,
+    "ChannelMetrics": CHANNELS,
+    "TubeMetrics": TUBES,
+    "LeaseMetrics": LEASES,
+    "NodeMetrics": NODES,
+}
+"""All metrics there are, by the collector that has them."""
+
+
+def tables() -> str:
+    """A table for each collector."""
+    lines: list[str] = []
+    for collector, metrics in VOCABULARY.items():
+        lines += [f"### `{collector}`", "", "| metric | labels | is |", "|---|---|---|"]
+        lines += [_row(metric) for metric in metrics]
+        lines.append("")
+    return "\n".join(lines)
+
+
+def _row(metric: Metric) -> str:
+    labels = ", ".join(
+        f"`{label}`: {' '.join(values)}" if 0 < len(values) <= 8 else f"`{label}`"
+        for label, values in metric.labels.items()
+    )
+    kind = " A histogram." if metric.kind == "histogram" else ""
+    return f"| `{metric.shown}` | {labels} | {metric.text}{kind} |"
+
+
+def page(text: str) -> str:
+    """The page with tables that are up to date."""
+    before, rest = text.split(BEGIN)
+    _, after = rest.split(END)
+    return f"{before}{BEGIN}\n{tables()}\n{END}{after}"
+
+
+def dashboard_text() -> str:
+    """The dashboard as it is in its file."""
+    return json.dumps(dashboard(), indent=2) + "\n"
+
+
+def main() -> int:
+    PAGE.write_text(page(PAGE.read_text(encoding="utf-8")), encoding="utf-8")
+    DASHBOARD.parent.mkdir(exist_ok=True)
+    DASHBOARD.write_text(dashboard_text(), encoding="utf-8")
+    print(f"{PAGE.relative_to(ROOT)} and {DASHBOARD.relative_to(ROOT)} are written")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

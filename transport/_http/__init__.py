@@ -1,0 +1,1 @@
+"""The HTTP server for health probes, metrics and the dashboard."""

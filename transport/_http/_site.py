@@ -1,0 +1,170 @@
+"""What a web application adds to the HTTP server: files, views, actions with a body, and a websocket.
+
+Browsers read these paths with a user's rights, so every request is looked at first: a page of another origin gets
+nothing, whatever its DNS server says about our address.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from typing import TYPE_CHECKING, Final, final
+
+import attrs
+import trio
+
+from lifecycle._util._address import is_ip_address
+
+from ._request import HttpAnswer, HttpRequest, refusal
+from ._settings import without_brackets
+from ._websocket import HttpSocket, accept_headers
+
+if TYPE_CHECKING:
+    from ._admin_token import AdminToken
+
+HttpView = Callable[[HttpRequest], Awaitable[HttpAnswer]]
+"""Answers the requests of one path. What it raises is logged and answered 500; it has 10 seconds."""
+
+HttpConversation = Callable[[HttpSocket], Awaitable[None]]
+"""Talks over one websocket until it returns. May let `SocketClosed` through."""
+
+ANSWER_WITHIN: Final = 10.0
+
+POLICY: Final = "; ".join(
+    (
+        "default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'",
+        "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'",
+        "trusted-types 'none'",
+    )
+)  # fmt: skip
+"""What a page may load: its own files, and nothing inline. No text ever becomes markup."""
+
+SECURITY: Final = (
+    ("Content-Security-Policy", POLICY),
+    ("X-Content-Type-Options", "nosniff"),
+    ("Referrer-Policy", "no-referrer"),
+    ("Cross-Origin-Opener-Policy", "same-origin"),
+    ("Cross-Origin-Resource-Policy", "same-origin"),
+)
+
+STRANGER: Final = b"This server is not known by that name. Call it by its IP address, or add the name to its hosts.\n"
+
+_log = logging.getLogger("tenure.transport")
+
+
+@final
+@attrs.frozen
+class HttpFile:
+    """A file that browsers may keep, and ask about again."""
+
+    content_type: str
+    body: bytes = attrs.field(repr=False)
+    etag: str = attrs.field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        object.__setattr__(self, "etag", f'"{hashlib.sha256(self.body).hexdigest()[:20]}"')
+
+    def answer(self, request: HttpRequest) -> HttpAnswer:
+        """The file, or 304 if the browser has it."""
+        headers = (("ETag", self.etag), ("Cache-Control", "no-cache"))
+        known = (request.header(b"if-none-match") or b"").decode("latin-1")
+        if self.etag in (tag.strip().removeprefix("W/") for tag in known.split(",")):
+            return HttpAnswer(304, self.content_type, b"", headers)
+        return HttpAnswer(200, self.content_type, self.body, headers)
+
+
+@final
+@attrs.frozen
+class HttpTalk:
+    """A websocket that is accepted: with which headers, and who is to talk."""
+
+    headers: list[tuple[str, str]]
+    run: HttpConversation
+
+
+def _names(hosts: Collection[str]) -> Collection[str]:
+    """In lower case. A text alone is one name: whether others are part of it says nothing."""
+    return frozenset(name.lower() for name in ((hosts,) if isinstance(hosts, str) else hosts))
+
+
+@final
+@attrs.frozen(kw_only=True)
+class HttpSite:
+    """A web application, by its paths. `files` and `views` are read by GET and HEAD; `actions` are done by POST with
+    the admin token and a body of type application/json; `talks` are websockets that speak `subprotocol`.
+
+    Its paths answer to clients that call the server by an IP address, by `localhost`, or by one of the names in
+    `hosts`: others get 421, since a stranger's page could come by its own name (DNS rebinding). Browsers on a page of
+    another origin get 403.
+    """
+
+    files: Mapping[str, HttpFile] = attrs.field(factory=dict[str, HttpFile])
+    views: Mapping[str, HttpView] = attrs.field(factory=dict[str, HttpView])
+    actions: Mapping[str, HttpView] = attrs.field(factory=dict[str, HttpView])
+    talks: Mapping[str, HttpConversation] = attrs.field(factory=dict[str, HttpConversation])
+    subprotocol: str = ""
+    hosts: Collection[str] = attrs.field(default=(), converter=_names)
+
+    def has(self, path: str) -> bool:
+        """Whether the path is one of its own."""
+        return any(path in paths for paths in (self.files, self.views, self.actions, self.talks))
+
+    async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer | HttpTalk:
+        """The answer, or who is to talk over a websocket. Raises nothing but `Cancelled`."""
+        status = self._refused(request)
+        if status == 421:
+            return HttpAnswer(status, "text/plain; charset=utf-8", STRANGER)
+        if status is not None:
+            return refusal(status)
+        talk = self.talks.get(request.path)
+        if talk is not None:
+            headers = accept_headers(request, self.subprotocol)
+            return refusal(400) if headers is None else HttpTalk(headers, talk)
+        answer = await self._answer(request, token)
+        return attrs.evolve(answer, headers=(*answer.headers, *SECURITY))
+
+    def _refused(self, request: HttpRequest) -> int | None:
+        host = (request.header(b"host") or b"").decode("latin-1").strip().lower()
+        name = _name_of(host)
+        if not (name == "localhost" or name in self.hosts or is_ip_address(without_brackets(name))):
+            return 421
+        origin = request.header(b"origin")
+        if origin is not None:
+            asked_by = origin.decode("latin-1").lower().partition("://")[2]
+            if asked_by != host and _name_of(asked_by) not in self.hosts:
+                return 403
+        return None
+
+    async def _answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer:
+        path, reads = request.path, request.method in ("GET", "HEAD")
+        if path in self.files and reads:
+            return self.files[path].answer(request)
+        if path in self.views and reads:
+            return await _made_by(self.views[path], request)
+        if path not in self.actions or request.method != "POST":
+            return refusal(405, (("Allow", "POST" if path in self.actions else "GET, HEAD"),))
+        if token is None:
+            return refusal(403)
+        if not token.admits(request.header(b"authorization")):
+            return refusal(401, (("WWW-Authenticate", "Bearer"),))
+        # No form of another page can send this type.
+        if (request.header(b"content-type") or b"").partition(b";")[0].strip().lower() != b"application/json":
+            return refusal(415)
+        return await _made_by(self.actions[path], request)
+
+
+async def _made_by(view: HttpView, request: HttpRequest) -> HttpAnswer:
+    try:
+        with trio.move_on_after(ANSWER_WITHIN):
+            return await view(request)
+    except Exception:
+        _log.exception("the page %s failed", request.path)
+        return refusal(500)
+    return refusal(503)
+
+
+def _name_of(host: str) -> str:
+    """The host without its port."""
+    name, colon, port = host.rpartition(":")
+    return name if colon and port.isdigit() else host

@@ -1,0 +1,127 @@
+"""How values of one type are sent: packed, and beside that one `bytes` as it is, which no converter touches."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+import msgspec
+
+from lifecycle._util._struct import Struct
+
+from ._hooks import Hooks
+from ._type_check import Kind, Unfit, bare, class_of, field_kinds
+from ._union_tags import TagRemover, UntaggedResolver
+from ._value_check import ValueChecker, check_unchanged
+
+if TYPE_CHECKING:
+    from ._frame import Buffer
+
+Write: TypeAlias = Callable[[Any], tuple[bytes, bytes]]
+Read: TypeAlias = "Callable[[bytes, Buffer], Any]"
+
+
+class Form(Struct, frozen=True):
+    """What writes and reads values of one type."""
+
+    name: str
+    write: Write
+    """The packed value, and the body. Raises whatever it does for a value that is none."""
+    read: Read
+    """The value of both. Raises whatever it does for bytes that are none."""
+    check: Callable[[Any], None]
+    """Raises `InvalidValue` for a value that would arrive changed. Call it before `write`."""
+    untag: Callable[[bytes], bytes]
+    """Removes union tags from fields that are declared as one class here, for a second attempt to `read`."""
+    packs: bool = False
+    """Whether `pack` does all that `write` does."""
+    unpack: Callable[[bytes], Any] | None = None
+    """Does all that `read` does, where msgspec can do it alone."""
+
+
+def make_form(name: str, kind: Kind, untagged: UntaggedResolver) -> Form:
+    """Build the codec for `kind`. Raises `Unfit` for a type that cannot be serialized."""
+    try:
+        # Hooks are not shared, so a codec never depends on what was registered, or rejected, before it.
+        return _make_form(name, kind, Hooks(untagged))
+    except Unfit:
+        raise
+    except Exception as error:
+        raise Unfit(f"unsupported type ({type(error).__name__}: {error})") from error
+
+
+def _make_form(name: str, kind: Kind, hooks: Hooks) -> Form:
+    packs, unpacks = hooks.out.is_simple(kind), hooks.back.is_simple(kind)
+    checker, remover = ValueChecker(kind), TagRemover()
+
+    def untag(data: bytes) -> bytes:
+        return pack(remover.remove(msgspec.msgpack.decode(data), kind))
+
+    if bare(kind) is bytes:
+        return Form(name, _write_body, _read_body, checker.check, untag)
+    bodies = [field for field, of in field_kinds(kind).items() if bare(of) is bytes] if class_of(kind) else []
+    write, read = _with_body(bare(kind), bodies, hooks) if bodies else _without_body(kind, hooks)
+    if checker.has_init_logic:
+        write, packs = _with_trial_decode(write, read), False
+    unpack = msgspec.msgpack.Decoder(kind).decode if unpacks and not bodies else None
+    return Form(name, write, read, checker.check, untag, packs and not bodies, unpack)
+
+
+def _with_trial_decode(write: Write, read: Read) -> Write:
+    def write_verified(value: Any) -> tuple[bytes, bytes]:
+        written = write(value)
+        decoded = read(*written)
+        if write(decoded) != written:  # Equal values may still differ here, for example in the order of a set.
+            check_unchanged(value, decoded)
+        return written
+
+    return write_verified
+
+
+def _without_body(kind: Kind, hooks: Hooks) -> tuple[Write, Read]:
+    write, read = hooks.writer(kind), hooks.reader(kind)
+    unpack = msgspec.msgpack.Decoder(hooks.unpacked(kind)).decode
+    return lambda value: (pack(write(value)), b""), lambda data, _: read(unpack(data), kind)
+
+
+def _with_body(kind: Kind, bodies: list[str], hooks: Hooks) -> tuple[Write, Read]:
+    """An object with fields of `bytes`: the first is the body, and nil stands for it among the fields.
+
+    Whichever field is nil is taken for the body, so that the next version of the class may have them in another order.
+    """
+    write_fields, read_fields = hooks.write_fields(kind), hooks.read_fields(kind)
+    unpack = hooks.unpack_fields(kind, bodies)
+    first = bodies[0]
+
+    def write(value: Any) -> tuple[bytes, bytes]:
+        fields = write_fields(value)
+        body = fields[first]
+        if body.__class__ is not bytes:
+            raise TypeError(f"the field {first!r} holds no bytes, but {body.__class__.__qualname__}")
+        fields[first] = None
+        return pack(fields), body
+
+    def read(data: bytes, body: Buffer) -> Any:
+        fields = unpack(data)
+        for field in bodies:
+            if fields.get(field, b"") is None:
+                fields[field] = bytes(body)
+        return read_fields(fields)
+
+    return write, read
+
+
+def _write_body(value: Any) -> tuple[bytes, bytes]:
+    if value.__class__ is not bytes:
+        raise TypeError(f"this is no bytes, but {value.__class__.__qualname__}")
+    return _NIL, value
+
+
+def _read_body(data: bytes, body: Buffer) -> bytes:
+    _unpack_nothing(data)
+    return bytes(body)
+
+
+pack: Final = msgspec.msgpack.Encoder().encode
+_unpack_nothing: Final = msgspec.msgpack.Decoder(type(None)).decode
+_NIL: Final = b"\xc0"
