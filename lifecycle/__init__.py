@@ -290,7 +290,7 @@ if TYPE_CHECKING:
     from ._budgets._permit import Permit
     from ._budgets._snapshot import BudgetSnapshot
     from ._diagnostics._diagnostics import DiagnosticsOptions, DiagnosticsSnapshot, diagnose
-    from ._diagnostics._errors import DiagnosticsInvalid, MetricsUnavailable
+    from ._diagnostics._errors import DiagnosticsInvalid
     from ._diagnostics._metrics import RuntimeMetrics
     from ._diagnostics._sampler import DiagnosticsSampler
     from ._diagnostics._sections import (
@@ -425,6 +425,8 @@ if TYPE_CHECKING:
         Unobserved,
     )
     from ._metadata._writer import MetadataWriter, RunBlocking
+    from ._metrics._errors import MetricsUnavailable
+    from ._metrics._histogram import Histogram
     from ._metrics._page import metrics_page
     from ._queues._item import BudgetedItem, Pushed, QueueSnapshot, Rejected
     from ._queues._policies import QueuePolicy, Wait, close_slow_consumer, coalesce, coalesce_latest, drop_stale
@@ -449,7 +451,7 @@ if TYPE_CHECKING:
     from ._schedules._run import ScheduleControl
     from ._schedules._schedule import Schedule
     from ._schedules._settings import ScheduleSettings, Trigger
-    from ._schedules._snapshot import Histogram, ScheduleSnapshot, ScheduleState
+    from ._schedules._snapshot import ScheduleSnapshot, ScheduleState
     from ._schedules._trigger import FixedDelay, FixedRate
     from ._service._critical import (
         CriticalFailure,
@@ -495,7 +497,7 @@ else:
         "_budgets._permit": "Permit",
         "_budgets._snapshot": "BudgetSnapshot",
         "_diagnostics._diagnostics": "DiagnosticsOptions DiagnosticsSnapshot diagnose",
-        "_diagnostics._errors": "DiagnosticsInvalid MetricsUnavailable",
+        "_diagnostics._errors": "DiagnosticsInvalid",
         "_diagnostics._metrics": "RuntimeMetrics",
         "_diagnostics._sampler": "DiagnosticsSampler",
         "_diagnostics._sections": (
@@ -551,6 +553,8 @@ else:
             "MetadataWrite Retirement Settled TargetConflict Unobserved"
         ),
         "_metadata._writer": "MetadataWriter RunBlocking",
+        "_metrics._errors": "MetricsUnavailable",
+        "_metrics._histogram": "Histogram",
         "_metrics._page": "metrics_page",
         "_queues._item": "BudgetedItem Pushed QueueSnapshot Rejected",
         "_queues._policies": "QueuePolicy Wait close_slow_consumer coalesce coalesce_latest drop_stale",
@@ -570,7 +574,7 @@ else:
         "_schedules._run": "ScheduleControl",
         "_schedules._schedule": "Schedule",
         "_schedules._settings": "ScheduleSettings Trigger",
-        "_schedules._snapshot": "Histogram ScheduleSnapshot ScheduleState",
+        "_schedules._snapshot": "ScheduleSnapshot ScheduleState",
         "_schedules._trigger": "FixedDelay FixedRate",
         "_service._critical": (
             "CriticalFailure CriticalFailures CriticalKind spawn_critical spawn_critical_service spawn_monitor"

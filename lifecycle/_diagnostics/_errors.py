@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from lifecycle._errors import ContractViolation, OperationalError
+from lifecycle._errors import ContractViolation
 
 
 class DiagnosticsInvalid(ContractViolation):
@@ -14,10 +14,3 @@ class DiagnosticsInvalid(ContractViolation):
 
     def __str__(self) -> str:
         return f"these diagnostics options have {len(self.mistakes)} mistake(s): " + "; ".join(self.mistakes)
-
-
-class MetricsUnavailable(OperationalError):
-    """Metrics were asked for where the package `prometheus-client` is not installed."""
-
-    def __str__(self) -> str:
-        return "metrics need the package prometheus-client, which is not installed: pip install prometheus-client"

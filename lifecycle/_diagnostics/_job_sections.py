@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from lifecycle._schedules._snapshot import BOUNDS, Histogram
+from lifecycle._metrics._histogram import BOUNDS, Histogram
 
 from ._sections import MetadataSection, SchedulesSection
 

@@ -11,8 +11,9 @@ from lifecycle._budgets._snapshot import BudgetSnapshot
 from lifecycle._lanes._snapshot import LaneSnapshot
 from lifecycle._machine._memory import MemorySource
 from lifecycle._metadata._types import MetadataResource, MetadataTargetsStats
+from lifecycle._metrics._histogram import Histogram
 from lifecycle._report._outcomes import Outcomes
-from lifecycle._schedules._snapshot import Histogram, ScheduleSnapshot
+from lifecycle._schedules._snapshot import ScheduleSnapshot
 from lifecycle._service._state import ServiceState
 from lifecycle._tasks._task import TaskKind
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, TypeVar, cast, final
 
 import trio
 
-from lifecycle._schedules._snapshot import Durations
+from lifecycle._metrics._histogram import Durations
 
 from ._admission import LaneAdmission, LaneRule, LaneTicket
 from ._call import Call

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from lifecycle._schedules._snapshot import Histogram
+from lifecycle._metrics._histogram import Histogram
 
 if TYPE_CHECKING:
     from lifecycle._report._report import BlockingState

@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
 import trio
 
-from lifecycle._diagnostics._errors import MetricsUnavailable
-from lifecycle._schedules._snapshot import Histogram
-
+from ._errors import MetricsUnavailable
+from ._histogram import Histogram
 from ._page import MetricsPage
 
 if TYPE_CHECKING:

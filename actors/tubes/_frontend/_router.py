@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
+from actors.tubes._jobs._tube import DEFAULT
 from transport.beanstalk import (
     Bury,
     Delete,
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
 
     from transport.beanstalk import Command
 
-DEFAULT: Final = b"default"
 
 OF_USED: Final[frozenset[type[object]]] = frozenset((Put, PeekReady, PeekDelayed, PeekBuried, Kick))
 OF_JOB: Final[frozenset[type[object]]] = frozenset((Delete, Release, Bury, Touch, Peek, KickJob, ReserveJob, StatsJob))

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from math import inf
-from typing import TYPE_CHECKING, Any, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 if TYPE_CHECKING:
     from ._job import Job
+
+DEFAULT: Final = b"default"
 
 
 @final

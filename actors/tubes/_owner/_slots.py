@@ -9,7 +9,7 @@ from actors.tubes._datadir._directory import open_directory
 from actors.tubes._datadir._fence import files_within
 from actors.tubes._datadir._ids import Numbers
 from actors.tubes._datadir._topology import new_topology
-from actors.tubes._frontend._router import DEFAULT
+from actors.tubes._jobs._tube import DEFAULT
 from actors.tubes._limits import JobMemory
 from actors.tubes._wal._blocking import run_to_its_end
 from actors.tubes._wal._settings import LogSettings
