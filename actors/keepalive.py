@@ -24,7 +24,7 @@ from leases import HubSnapshot, LeaseManagerSnapshot
 from ._core._actor import Actor
 from ._core._handlers import handles
 from ._core._message import Request
-from ._core._shutdown_order import others_end
+from ._core._shutdown_order import wait_for_other_actors
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -130,5 +130,5 @@ async def _outlast_others(
         return
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run)
-        await others_end(context.system, is_used, trio.current_effective_deadline)
+        await wait_for_other_actors(context.system, is_used, trio.current_effective_deadline)
         nursery.cancel_scope.cancel()

@@ -14,7 +14,7 @@ MOST_CAUSES = 256
 
 
 @final
-class QuietLog:
+class RateLimitedLog:
     """What one object has said lately. `area` is the end of the logger's name, and `about` goes into all records.
 
     A cause is a word or the name of an error, with an identity where there are several of it. The next record of a

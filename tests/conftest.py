@@ -47,7 +47,7 @@ SYSTEM_PATHS = (
 SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})
 
 # Parameters that repeat a test on a second etcd version; see tests/leases/_etcd.py.
-ALTERNATE_ETCD = frozenset({"wheel", "etcd-wheel", "etcd_wheel"})
+ALTERNATE_ETCD = frozenset({"alternate", "etcd-alternate", "etcd_alternate"})
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -20,8 +20,8 @@ from actors._mailbox._queue import (
     NO_HANDLERS,
     NO_ITEM,
     NONE_INLINE,
-    Box,
-    Notice,
+    MessageQueue,
+    SystemEnvelope,
     is_abandoned,
     timer_of,
     uncharge,
@@ -37,19 +37,19 @@ if TYPE_CHECKING:
     import contextvars
     from collections.abc import Iterable
 
-    from actors._mailbox._queue import Item
+    from actors._mailbox._queue import MessageEnvelope
     from actors._mailbox._settings import Mailbox
     from actors._supervision._supervisor import Supervisor
     from lifecycle import StopMode, TaskGroup, TaskKind
 
     from ._actor import Actor
     from ._body import Body
-    from ._cell_extras import Links
-    from ._cell_state import InstanceState, LoopSignal, Shortfall, StopOrigin, SupervisionState, Verdict
+    from ._cell_extras import CellExtras
+    from ._cell_state import InstanceState, LoopSignal, Shortfall, StopOrigin, SupervisionState, SupervisorDecision
     from ._cell_state import State as State
     from ._context import ActorContext
     from ._message import DeadReason
-    from ._namespace import Node
+    from ._namespace import ChildNamespace
     from ._reply import Ask, Later
     from ._system import System
 
@@ -73,15 +73,21 @@ class Cell(TaskRecord):
     task: trio.lowlevel.Task | None
 
     def __init__(
-        self, name: str, node: Node, body: Body, spec: Mailbox, supervisor: Supervisor | None, group: TaskGroup
+        self,
+        name: str,
+        node: ChildNamespace,
+        body: Body,
+        spec: Mailbox,
+        supervisor: Supervisor | None,
+        group: TaskGroup,
     ) -> None:
         super().__init__(name, group)
         system = node.system
-        self.node: Node = node
+        self.node: ChildNamespace = node
         self.system: System = system
         self.body: Body = body
         self.supervisor: Supervisor | None = supervisor
-        self.box: Box = make_box(spec, self)
+        self.box: MessageQueue = make_box(spec, self)
         self.ref: Ref[Any] = Ref(self.box)
         self.own: TaskGroup | None = None
         # The state machine; see `_cell_state`.
@@ -90,7 +96,7 @@ class Cell(TaskRecord):
         self.ending: StopMode | None = None
         self.stop_origin: StopOrigin | None = None
         self.supervision: SupervisionState = "undecided"
-        self.verdict: Verdict | None = None
+        self.verdict: SupervisorDecision | None = None
         self.signal: LoopSignal | None = None
         self.shortfall: Shortfall | None = None
         # The current incarnation.
@@ -105,7 +111,7 @@ class Cell(TaskRecord):
         self.outer: int = 0
         """Nurseries that the body has open around its loop."""
         # The message in hand.
-        self.in_hand: Item | None = None
+        self.in_hand: MessageEnvelope | None = None
         self.since: float = 0.0
         self.handled: int = 0
         self.abandoned: int = 0
@@ -121,7 +127,7 @@ class Cell(TaskRecord):
         self.awaited: int = 0
         """How many tasks wait for the end, whether they wait at this moment or are about to look again."""
         self._context: ActorContext[Any] | None = None
-        self._links: Links | None = None
+        self._links: CellExtras | None = None
 
     # -- the state machine
 
@@ -189,16 +195,16 @@ class Cell(TaskRecord):
         return self._context
 
     @property
-    def links(self) -> Links:
+    def links(self) -> CellExtras:
         """Watches, timers, stash, dependents: what most actors have none of."""
         if self._links is None:
-            from ._cell_extras import Links
+            from ._cell_extras import CellExtras
 
-            self._links = Links(self)
+            self._links = CellExtras(self)
         return self._links
 
     @property
-    def linked(self) -> Links | None:
+    def linked(self) -> CellExtras | None:
         """The links, if there are any."""
         return self._links
 
@@ -252,7 +258,7 @@ class Cell(TaskRecord):
         """Whether a drain was requested from outside. The actor then carries out its own restarts."""
         return self.stop_requested and self.ending == "drain"
 
-    def unread(self) -> Iterable[Item]:
+    def unread(self) -> Iterable[MessageEnvelope]:
         """Iterate over the messages in the mailbox and the stash."""
         return chain(self.box.control, self.box.data, () if self._links is None else self._links.stashed)
 
@@ -260,7 +266,9 @@ class Cell(TaskRecord):
         """Count the unread messages that a drain must process: all but notices, timer ticks and abandoned asks."""
         if self._links is None and not self.box.depth:
             return 0
-        return sum(not (isinstance(item, Notice) or timer_of(item) or is_abandoned(item)) for item in self.unread())
+        return sum(
+            not (isinstance(item, SystemEnvelope) or timer_of(item) or is_abandoned(item)) for item in self.unread()
+        )
 
     def check_thread(self) -> None:
         """Raise `WrongThread` unless the caller runs in the thread of the actor's system."""
@@ -336,7 +344,7 @@ class Cell(TaskRecord):
             await self.wait_change()
         return not self.waits
 
-    async def wait_verdict(self) -> Verdict:
+    async def wait_verdict(self) -> SupervisorDecision:
         """Wait for the word of the supervisor, in the actor's own task."""
         self.changed()
         while self.verdict is None:
@@ -434,11 +442,11 @@ class Cell(TaskRecord):
             message, sender, ask = item
             if ask is not None:
                 ask.fail(ActorCrashed(self.path, message, cause))
-            elif not isinstance(item, Notice):
+            elif not isinstance(item, SystemEnvelope):
                 self.dead(message, sender, "crashed")
         return Exit("failed", cause)
 
-    def crashed_inline(self, item: Item, exc: BaseException) -> None:
+    def crashed_inline(self, item: MessageEnvelope, exc: BaseException) -> None:
         """A handler raised on the asker's stack. The crash is dealt with in the actor's own task, before its next
         message. Raises what the asker gets; returns if the message had been put aside, since its answer is still to
         come."""
@@ -527,7 +535,7 @@ class Cell(TaskRecord):
             self.asks = PendingAsks()
         return self.asks
 
-    def refuse(self, item: Item) -> None:
+    def refuse(self, item: MessageEnvelope) -> None:
         """The actor takes no such message: a dead letter with its sender, an error for an asker."""
         self.in_hand = None
         uncharge(item)
@@ -536,7 +544,7 @@ class Cell(TaskRecord):
         if ask is not None:
             ask.fail(MessageRefused(self.path, type(message)))
 
-    def adopt_subclass(self, item: Item) -> bool:
+    def adopt_subclass(self, item: MessageEnvelope) -> bool:
         """A message of a class without a handler: let that of a base class take it, from now on."""
         self.in_hand = None
         message, _, _ = item
@@ -553,12 +561,12 @@ class Cell(TaskRecord):
             self.system.census.dead_letter(self)
         self.system.dead_letters.add(self, message, sender, reason)
 
-    def skip(self, item: Item) -> None:
+    def skip(self, item: MessageEnvelope) -> None:
         """A message whose asker has gone is not handled."""
         self.abandoned += 1
         uncharge(item)
 
-    def give_up(self, item: Item, reason: DeadReason) -> None:
+    def give_up(self, item: MessageEnvelope, reason: DeadReason) -> None:
         """A message of this mailbox that will not be handled."""
         uncharge(item)
         message, sender, ask = item
@@ -566,7 +574,7 @@ class Cell(TaskRecord):
             ask.fail(ActorStopped(self.path, self.exit))
             if ask.abandoned:
                 self.abandoned += 1
-        elif not isinstance(item, Notice):
+        elif not isinstance(item, SystemEnvelope):
             self.dead(message, sender, reason)
 
     # -- the end
@@ -616,7 +624,7 @@ class Cell(TaskRecord):
             self.ending = self.stop_origin = None
             self.box.reopen()
 
-    def decide(self, verdict: Verdict, cause: Exception | None = None) -> None:
+    def decide(self, verdict: SupervisorDecision, cause: Exception | None = None) -> None:
         """The word to an actor that waits between two lives; `cause` is why it is restarted."""
         if self.waits:
             self.verdict = verdict
@@ -685,7 +693,7 @@ def one_of(causes: list[Exception]) -> Exception:
     return causes[0] if len(causes) == 1 else ExceptionGroup("several failures of an actor and its children", causes)
 
 
-def make_box(spec: Mailbox, cell: Cell) -> Box:
+def make_box(spec: Mailbox, cell: Cell) -> MessageQueue:
     """The mailbox of an actor. What a budget needs is loaded only for one that has a budget."""
     system = cell.system
     if system.tracer is not None:
@@ -693,7 +701,7 @@ def make_box(spec: Mailbox, cell: Cell) -> Box:
 
         return traced_box(spec, cell)
     if spec.budget is None:
-        return Box(spec, cell, system.slice, system.control_types)
-    from actors._mailbox._budgeted import ChargedBox
+        return MessageQueue(spec, cell, system.slice, system.control_types)
+    from actors._mailbox._budgeted import BudgetedMessageQueue
 
-    return ChargedBox(spec, spec.budget, cell, system.slice, system.control_types)
+    return BudgetedMessageQueue(spec, spec.budget, cell, system.slice, system.control_types)

@@ -25,19 +25,19 @@ from actors._errors import (
     WrongThread,
     said,
 )
-from actors._mailbox._queue import INLINE, NO_ITEM, Charged, Notice, is_abandoned, uncharge
+from actors._mailbox._queue import INLINE, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_abandoned, uncharge
 
 from ._actor import Actor
 from ._cell import STRENGTH
 from ._current import CURRENT
 from ._message import Terminated
-from ._namespace import Node
+from ._namespace import ChildNamespace
 from ._reply import Ask, Later, ToldRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from actors._mailbox._queue import Item
+    from actors._mailbox._queue import MessageEnvelope
     from lifecycle import StopMode
 
     from ._cell import Cell
@@ -57,7 +57,7 @@ class Crash:
 
 
 @final
-class Links:
+class CellExtras:
     """The rarely used half of a cell."""
 
     __slots__ = (
@@ -68,7 +68,7 @@ class Links:
 
     def __init__(self, cell: Cell) -> None:
         self._cell = cell
-        self.node: Node | None = None
+        self.node: ChildNamespace | None = None
         self.crash: Crash | None = None
         """The last one, for those who look at the actor. It outlives a restart."""
         self.watchers: dict[Cell, object] = {}
@@ -92,7 +92,7 @@ class Links:
         """An upper bound for the number of abandoned asks in the stash."""
         self._original: Actor[Any] | None = None
         self._behaviours: list[Actor[Any]] = []
-        self._stash: deque[Item] = deque()
+        self._stash: deque[MessageEnvelope] = deque()
         self._inline_ask: Ask | None = None
         self._postponed: tuple[StopMode, bool] | None = None
         self._share_runs = False
@@ -105,10 +105,10 @@ class Links:
         """The object that the factory made, whatever behaviours have taken over since: the hooks are its."""
         return self._cell.target if self._original is None else self._original
 
-    def own_node(self) -> Node:
+    def own_node(self) -> ChildNamespace:
         """The node below which this actor's children are spawned."""
         if self.node is None:
-            self.node = Node(self._cell.system, self._cell, transparent=self._cell.body.transparent)
+            self.node = ChildNamespace(self._cell.system, self._cell, transparent=self._cell.body.transparent)
         return self.node
 
     # -- promised answers
@@ -133,7 +133,7 @@ class Links:
         assert ask is not None
         return ask
 
-    def _take_in_hand(self, message: object) -> Item:
+    def _take_in_hand(self, message: object) -> MessageEnvelope:
         cell = self._cell
         item = cell.in_hand
         current, sender, _ = item or NO_ITEM
@@ -144,7 +144,7 @@ class Links:
             cell.handled += 1  # the loop counts those that it has taken itself
         return item
 
-    def _ask_of(self, item: Item) -> Ask:
+    def _ask_of(self, item: MessageEnvelope) -> Ask:
         message, sender, ask = item
         if sender is INLINE:
             ask = self._inline_ask = Ask(message, self.sender_of(item), self._cell)
@@ -168,12 +168,12 @@ class Links:
         if sender is INLINE:
             ask = self._ask_of(item)
             item = (message, ask.sender, ask)
-        elif isinstance(item, Charged):
+        elif isinstance(item, BudgetedEnvelope):
             item.aside = True
         self._stash.append(item)
 
     @property
-    def stashed(self) -> Iterable[Item]:
+    def stashed(self) -> Iterable[MessageEnvelope]:
         """The stashed messages, oldest first."""
         return self._stash
 
@@ -191,7 +191,7 @@ class Links:
             if not is_abandoned(item):
                 self._stash.append(item)
                 continue
-            if isinstance(item, Charged):
+            if isinstance(item, BudgetedEnvelope):
                 item.aside = False
             self._cell.skip(item)
 
@@ -210,11 +210,11 @@ class Links:
         """Nobody will handle what was set aside."""
         while self._stash:
             item = self._stash.popleft()
-            if isinstance(item, Charged):
+            if isinstance(item, BudgetedEnvelope):
                 item.aside = False
             self._cell.give_up(item, "stopped")
 
-    def sender_of(self, item: Item) -> Cell | None:
+    def sender_of(self, item: MessageEnvelope) -> Cell | None:
         """The actor that sent the message in hand."""
         _, sender, _ = item
         return current_task().context.get(CURRENT) if sender is INLINE else sender
@@ -270,7 +270,7 @@ class Links:
         if other.linked is not None:
             other.linked.watchers.pop(self._cell, None)
         self._cell.box.take_notices(other)
-        kept = [item for item in self._stash if not (isinstance(item, Notice) and item.about is other)]
+        kept = [item for item in self._stash if not (isinstance(item, SystemEnvelope) and item.about is other)]
         self._stash = deque(kept)
 
     def _watch_nobody(self) -> None:

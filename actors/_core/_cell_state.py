@@ -60,7 +60,7 @@ SupervisionState = Literal[
     "decided",  # -> halting, or undecided with the next incarnation. The supervisor has handled the exit.
 ]
 
-Verdict = Literal[
+SupervisorDecision = Literal[
     "clear",  # Discard the instance, then wait for the next verdict.
     "restart",
     "resume",  # Continue with the same instance.

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from ._actor import Actor
     from ._cell import Cell
     from ._message import Request, Terminated
-    from ._namespace import Node
+    from ._namespace import ChildNamespace
     from ._ref import AnyRef, Ref
     from ._reply import Later
     from ._system import System
@@ -48,7 +48,7 @@ class ActorContext(Spawner, Generic[M_contra]):
     def __repr__(self) -> str:
         return f"<ActorContext {self.path}>"
 
-    def node_(self) -> Node:
+    def node_(self) -> ChildNamespace:
         return self.cell_.links.own_node()
 
     @property

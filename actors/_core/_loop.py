@@ -13,7 +13,7 @@ import trio
 from trio.lowlevel import checkpoint, current_task, wait_task_rescheduled
 
 if TYPE_CHECKING:
-    from actors._mailbox._queue import Item
+    from actors._mailbox._queue import MessageEnvelope
 
     from ._cell import Cell
 
@@ -28,7 +28,7 @@ async def serve(cell: Cell) -> None:
     slice_ = box.slice
     clock = slice_.clock
     task = current_task()
-    item: Item | None
+    item: MessageEnvelope | None
     cell.started_loop()
     while cell.signal != "leave":
         if box.data or box.control:

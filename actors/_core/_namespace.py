@@ -18,7 +18,7 @@ LONGEST_NAME = 200
 
 
 @final
-class Node:
+class ChildNamespace:
     """The root of a system, or an actor that has children. A transparent one (a supervisor without a name of its own)
     keeps no names: those of its children are taken where the supervisor is."""
 
@@ -32,7 +32,7 @@ class Node:
         self._serial = 0
 
     @property
-    def namespace(self) -> Node:
+    def namespace(self) -> ChildNamespace:
         """The node in which the names of the children are taken."""
         node = self
         while node.transparent and node.cell is not None:
@@ -112,7 +112,7 @@ class Node:
 
     def find(self, path: str) -> Cell | None:
         """The actor at a path that is relative to this node; None if there is none."""
-        node: Node | None = self
+        node: ChildNamespace | None = self
         cell: Cell | None = None
         for name in path.strip("/").split("/"):
             if node is None:

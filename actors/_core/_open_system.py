@@ -48,7 +48,7 @@ class _Leaving:
 
 
 @final
-class _Host:
+class _SystemTasks:
     """The tasks that serve a system from beside its tree: they outlive a cancellation, until the tree has ended."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
@@ -104,7 +104,7 @@ async def open_system(
     leaving: _Leaving | None = None
     stray: BaseException | None = None
     async with trio.open_nursery() as nursery:
-        host = _Host(nursery)
+        host = _SystemTasks(nursery)
         try:
             if context is None:
                 config = RuntimeConfig(name=name, shutdown_within=shutdown_within, signals=False)

@@ -15,7 +15,7 @@ from ._deadlock import Wait, stop_edges
 from ._reply import Ask
 
 if TYPE_CHECKING:
-    from actors._mailbox._queue import Box
+    from actors._mailbox._queue import MessageQueue
 
     from ._cell import Cell
     from ._message import Asked, Exit
@@ -33,8 +33,8 @@ class Ref(Generic[M_contra]):
 
     __slots__ = ("__weakref__", "box_")
 
-    def __init__(self, box: Box, /) -> None:
-        self.box_: Box = box
+    def __init__(self, box: MessageQueue, /) -> None:
+        self.box_: MessageQueue = box
 
     def __repr__(self) -> str:
         return f"<Ref {self.path}>"

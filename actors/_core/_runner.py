@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from ._actor import Actor
     from ._cell import Cell
-    from ._cell_state import Verdict
+    from ._cell_state import SupervisorDecision
 
 EXITS = {"drain": Exit("drained"), "stop": Exit("stopped"), "kill": Exit("killed")}
 FINISHED = Exit("finished")
@@ -150,7 +150,7 @@ def _returned(cell: Cell) -> Exit:
     return FINISHED
 
 
-async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
+async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
     """The life is over. Wait for the supervisor's word, and clear the old life away where a new one follows."""
     if not supervisor.may_resume(cell, exit_):
         exit_ = await _end_old_children(cell, exit_)
@@ -186,7 +186,7 @@ async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Ver
     return "end", EXITS[cell.ending]
 
 
-def _halted(cell: Cell) -> Verdict | None:
+def _halted(cell: Cell) -> SupervisorDecision | None:
     """Whether the supervisor itself has ended the life, in order to restart the child with others."""
     if not cell.halting:
         return None
@@ -196,7 +196,7 @@ def _halted(cell: Cell) -> Verdict | None:
     return "clear"
 
 
-async def _while_draining(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
+async def _while_draining(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
     """Decide what follows an incarnation that ended after a request to stop."""
     if not cell.is_draining or (cell.instance == "inbox_ended" and not cell.backlog()):
         return "end", exit_  # a restart could only hide a failure of the final cleanup
@@ -228,7 +228,7 @@ async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
     return False
 
 
-async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Verdict, Exit]:
+async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
     """Restart or resume the actor without its siblings, if the strategy and the shutdown deadline allow it."""
     if cell.supervision != "decided":
         verdict = supervisor.while_draining(cell, exit_)

@@ -17,7 +17,9 @@ LOOK_EVERY = 0.02
 """Seconds between two looks whether anybody still needs what such an actor runs."""
 
 
-async def others_end(system: System, is_used: Callable[[], bool], until: Callable[[], float], *, rank: int = 2) -> None:
+async def wait_for_other_actors(
+    system: System, is_used: Callable[[], bool], until: Callable[[], float], *, rank: int = 2
+) -> None:
     """Wait while `is_used` says so and other actors are ending, and not quite until the deadline, not to be overdue.
 
     `rank` is what the waiting actor's class has as `outlasts_`, a number: it waits for those with a lower one, or none.

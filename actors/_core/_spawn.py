@@ -24,12 +24,12 @@ if TYPE_CHECKING:
     from actors._supervision._supervisor import Supervisor
     from lifecycle import TaskGroup
 
-    from ._namespace import Node
+    from ._namespace import ChildNamespace
     from ._ref import AnyRef, Ref
 
 
 def start_cell(
-    node: Node,
+    node: ChildNamespace,
     what: Any,
     args: tuple[Any, ...],
     name: str | None = None,
@@ -111,7 +111,7 @@ def _log_failed_start(cell: Cell) -> None:
         cell.system.log_(cell, logging.ERROR, "failed to start: %r", cell.exit.cause, error=cell.exit.cause)
 
 
-async def spawn(node: Node, what: Any, args: tuple[Any, ...], **options: Any) -> Ref[Any]:
+async def spawn(node: ChildNamespace, what: Any, args: tuple[Any, ...], **options: Any) -> Ref[Any]:
     """Start an actor below `node` and return its ref when it is ready. A cancel point, and a schedule point at least
     once per slice."""
     slice_ = node.system.slice

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from actors._supervision._policy import RestartKind, Strategy
 
     from ._actor import Actor
-    from ._namespace import Node
+    from ._namespace import ChildNamespace
     from ._ref import AnyRef, Ref
 
 M = TypeVar("M")
@@ -35,7 +35,7 @@ class Spawner:
 
     __slots__ = ()
 
-    def node_(self) -> Node:
+    def node_(self) -> ChildNamespace:
         raise NotImplementedError
 
     @overload

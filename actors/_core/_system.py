@@ -22,9 +22,9 @@ from ._cell import STRENGTH
 from ._current import current_cell
 from ._deadline import can_read_deadlines
 from ._message import ControlTypes
-from ._namespace import Node
+from ._namespace import ChildNamespace
 from ._spawner import Spawner
-from ._time_slice import Slice
+from ._time_slice import TimeSlice
 from ._timers import Timers
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from actors._telemetry._dump import TreeDump
-    from actors._telemetry._stats import Census
+    from actors._telemetry._stats import ActorStats
     from actors._telemetry._tracing import Tracer
     from lifecycle import ServiceContext, ShutdownDeadline, ShutdownReport, StopMode, TaskGroup
 
@@ -59,13 +59,13 @@ class System(Spawner):
         self.group: TaskGroup = service.group
         self.inline: bool = inline and tracer is None
         self.tracer = tracer
-        self.slice: Slice = Slice(slices)
+        self.slice: TimeSlice = TimeSlice(slices)
         self.control_types: ControlTypes = ControlTypes()
         self.random: random.Random = random.Random(seed)
         self.timers: Timers = Timers()
         self.dead_letters: DeadLetters = DeadLetters()
         """Messages that nobody will handle: counts, the last ones, subscriptions."""
-        self.root: Node = Node(self, None)
+        self.root: ChildNamespace = ChildNamespace(self, None)
         self.interrupts: Interrupts = Interrupts()
         self.crashes: int = 0
         """The number of unhandled exceptions in constructors, handlers, hooks and background tasks."""
@@ -77,7 +77,7 @@ class System(Spawner):
         self.unseen_failures: deque[tuple[str, BaseException]] = deque(maxlen=UNSEEN_KEPT)
         """Supervised actors that have failed for good while nobody watched them or waited for their end: path and cause
         of the last hundred. What is not supervised leaves the block instead."""
-        self.census: Census | None = None
+        self.census: ActorStats | None = None
         """The numbers of the actors by class, if somebody wants them."""
         self.opened_at: float = trio.current_time()
         """When its block was entered, on Trio's clock."""
@@ -100,7 +100,7 @@ class System(Spawner):
     def __repr__(self) -> str:
         return f"<System {self.name} {self.group.state}>"
 
-    def node_(self) -> Node:
+    def node_(self) -> ChildNamespace:
         return self.root
 
     @property

@@ -22,7 +22,7 @@ def _stopped_clock() -> float:
 
 
 @final
-class Slice:
+class TimeSlice:
     """The slice that is being used up on this thread, shared by all actors of a system.
 
     A message loop begins a slice, takes messages until it is used up, and lets others run. An inline ask spends from

@@ -17,7 +17,7 @@ from ._timer_queue import TimerQueue, check_delay, check_period, fixed_rate
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._mailbox._queue import Parked
+    from actors._mailbox._queue import BlockedSend
 
     from ._cell import Cell
     from ._timer_queue import TimerEntry
@@ -46,7 +46,7 @@ class Timer:
         self._first = 0.0
         self._entry: TimerEntry[Callable[[], None]] | None = None
         self._to = to
-        self._blocked: Parked | None = None
+        self._blocked: BlockedSend | None = None
         """The tick that waits for mailbox space."""
         self.missed: int = 0
         """Ticks of a periodic timer that were left out: the one before was still unread, or time had run past them."""

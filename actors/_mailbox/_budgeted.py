@@ -15,9 +15,9 @@ import trio
 from actors._errors import MailboxFull, WrongThread
 from lifecycle import BudgetClosed, BudgetExhausted, Permit
 
-from ._queue import Box, Charged, TimerEnvelope, Told, key_of, uncharge
+from ._queue import BudgetedEnvelope, MessageQueue, TimerEnvelope, TracedEnvelope, key_of, uncharge
 from ._settings import Coalesce, DropStale
-from ._traced import Telling
+from ._traced import TracingMixin
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 
     from actors._core._cell import Cell
     from actors._core._message import ControlTypes
-    from actors._core._time_slice import Slice
+    from actors._core._time_slice import TimeSlice
     from lifecycle import Budget, BudgetRefusal
 
-    from ._queue import Item, Parked
+    from ._queue import BlockedSend, MessageEnvelope
     from ._settings import Mailbox
 
     class Waiting(Protocol):
@@ -39,18 +39,18 @@ if TYPE_CHECKING:
         def withdraw(self) -> None: ...
 
 
-class ChargedBox(Box):
+class BudgetedMessageQueue(MessageQueue):
     """A mailbox with a budget."""
 
     __slots__ = ("_admitting", "_budget", "_exhausted", "_first", "_size", "_turned_away", "_waiter")
 
     charged: ClassVar[bool] = True
 
-    def __init__(self, spec: Mailbox, budget: Budget, cell: Cell, slice_: Slice, is_control: ControlTypes) -> None:
+    def __init__(self, spec: Mailbox, budget: Budget, cell: Cell, slice_: TimeSlice, is_control: ControlTypes) -> None:
         super().__init__(spec, cell, slice_, is_control)
         self._budget: Budget = budget
         self._size: Callable[[Any], int] | None = spec.size
-        self._first: Parked | None = None
+        self._first: BlockedSend | None = None
         self._waiter: Waiting | None = None
         """Waits for a share for `_first`, which has waited longest for room. There only while the limit allows it."""
         self._admitting: bool = False
@@ -61,7 +61,7 @@ class ChargedBox(Box):
 
     # -- putting in
 
-    def offer(self, item: Item) -> bool:
+    def offer(self, item: MessageEnvelope) -> bool:
         if self.slice.thread != get_ident():
             raise WrongThread(self.cell.path)
         if self.closed:
@@ -88,7 +88,7 @@ class ChargedBox(Box):
             self._put_or_drop(item)
         return True
 
-    def offer_quietly(self, item: Item) -> bool:
+    def offer_quietly(self, item: MessageEnvelope) -> bool:
         turned_away = self._turned_away
         try:
             accepted = not self.closed and self.offer(item)
@@ -96,11 +96,11 @@ class ChargedBox(Box):
             return False
         return accepted and self._turned_away == turned_away
 
-    def _put(self, item: Item) -> None:
+    def _put(self, item: MessageEnvelope) -> None:
         self.data.append(item)
         self.wake()
 
-    def _put_or_wait(self, item: Item) -> bool:
+    def _put_or_wait(self, item: MessageEnvelope) -> bool:
         hopeless = self._budget.hopeless_(self._bytes(item))
         if hopeless is not None:
             raise self._no_room(hopeless)
@@ -109,17 +109,17 @@ class ChargedBox(Box):
             self._exhausted = self._budget.path
             return False
         found = self._try_charge(item)
-        if not isinstance(found, Charged):
+        if not isinstance(found, BudgetedEnvelope):
             self._exhausted = _exhausted(found)
             return False
         self._put(found)
         return True
 
-    def _put_or_drop(self, item: Item) -> None:
+    def _put_or_drop(self, item: MessageEnvelope) -> None:
         oldest = self.spec.policy == "drop_oldest"
         if len(self.data) < self.spec.limit:
             found = self._try_charge(item)
-            charged = found if isinstance(found, Charged) else self._charge_instead(item) if oldest else None
+            charged = found if isinstance(found, BudgetedEnvelope) else self._charge_instead(item) if oldest else None
         else:
             charged = self._charge_instead(item) if oldest else None
         if charged is None:
@@ -128,11 +128,11 @@ class ChargedBox(Box):
         else:
             self._put(charged)
 
-    def _charge_instead(self, item: Item) -> Charged | None:
+    def _charge_instead(self, item: MessageEnvelope) -> BudgetedEnvelope | None:
         """Charge the message in the place of the oldest ones, as few as it takes. None if all would not do: then they
         stay."""
         nbytes = self._bytes(item)
-        permits = [old.permit for old in self.data if isinstance(old, Charged)]
+        permits = [old.permit for old in self.data if isinstance(old, BudgetedEnvelope)]
         if not permits or not self._budget.fits_(nbytes, permits):
             return None
         number = 1
@@ -144,7 +144,7 @@ class ChargedBox(Box):
             self._displace(self.data.popleft(), "displaced")
         return _charged(item, permit)
 
-    def _coalesce(self, policy: Coalesce, item: Item) -> None:
+    def _coalesce(self, policy: Coalesce, item: MessageEnvelope) -> None:
         message, _, _ = item
         key = key_of(policy, message)
         place = self._place_of(key)
@@ -152,14 +152,14 @@ class ChargedBox(Box):
             self._put_keyed(key, self._charge_within_limit(item))
             return
         old = self.data[place]
-        assert isinstance(old, Charged)
+        assert isinstance(old, BudgetedEnvelope)
         permit = self._budget.offer_(self._bytes(item), control=False, instead_of=(old.permit,))
         if not isinstance(permit, Permit):
             raise self._no_room(permit)
         self.data[place] = _charged(item, permit)
         self._displace(old, "displaced")
 
-    def _put_timed(self, policy: DropStale, item: Item) -> None:
+    def _put_timed(self, policy: DropStale, item: MessageEnvelope) -> None:
         assert self.times is not None
         now = trio.current_time()
         self._drop_stale(policy, now)
@@ -169,7 +169,7 @@ class ChargedBox(Box):
 
     # -- charging
 
-    def _bytes(self, item: Item) -> int:
+    def _bytes(self, item: MessageEnvelope) -> int:
         if self._size is None:
             return 0
         message, _, _ = item
@@ -178,7 +178,7 @@ class ChargedBox(Box):
         except Exception:
             return 0
 
-    def _try_charge(self, item: Item, control: bool = False) -> Charged | BudgetRefusal:
+    def _try_charge(self, item: MessageEnvelope, control: bool = False) -> BudgetedEnvelope | BudgetRefusal:
         nbytes = self._bytes(item)
         found = self._budget.offer_(nbytes, control)
         if not isinstance(found, Permit) and self.gone:
@@ -186,13 +186,13 @@ class ChargedBox(Box):
             found = self._budget.offer_(nbytes, control)
         return _charged(item, found) if isinstance(found, Permit) else found
 
-    def _charge(self, item: Item, control: bool = False) -> Charged:
+    def _charge(self, item: MessageEnvelope, control: bool = False) -> BudgetedEnvelope:
         found = self._try_charge(item, control)
-        if isinstance(found, Charged):
+        if isinstance(found, BudgetedEnvelope):
             return found
         raise self._no_room(found)
 
-    def _charge_within_limit(self, item: Item) -> Charged:
+    def _charge_within_limit(self, item: MessageEnvelope) -> BudgetedEnvelope:
         if len(self.data) >= self.spec.limit:
             raise self.full()
         return self._charge(item)
@@ -215,7 +215,7 @@ class ChargedBox(Box):
 
     # -- waiting for room
 
-    def _needs_receiver(self, item: Item) -> bool:
+    def _needs_receiver(self, item: MessageEnvelope) -> bool:
         if super()._needs_receiver(item):
             return True
         # Other holders may release their permits, so count only those of the receiver and the blocked sender.
@@ -225,14 +225,14 @@ class ChargedBox(Box):
             held.permit
             for cell in holders
             for held in (cell.in_hand, *cell.box.data)
-            if isinstance(held, Charged) and not held.permit.control_
+            if isinstance(held, BudgetedEnvelope) and not held.permit.control_
         ]
         nbytes = self._bytes(item) + sum(permit.bytes_ for permit in permits)
         return any(
             len(permits) >= node.data_count_limit or nbytes > node.data_bytes_limit for node in self._budget.chain_
         )
 
-    def wait_for_room(self, item: Item, taken: Callable[[], None] | None = None) -> Parked:
+    def wait_for_room(self, item: MessageEnvelope, taken: Callable[[], None] | None = None) -> BlockedSend:
         parked = super().wait_for_room(item, taken)
         self.admit()
         return parked
@@ -314,7 +314,7 @@ class ChargedBox(Box):
 
 
 @final
-class TracedChargedBox(Telling, ChargedBox):
+class TracedChargedBox(TracingMixin, BudgetedMessageQueue):
     """The same in a system with a tracer."""
 
     __slots__ = ()
@@ -330,10 +330,10 @@ def _exhausted(refusal: BudgetRefusal) -> str:
     return refusal.closed if isinstance(refusal, BudgetClosed) else refusal.path
 
 
-def _charged(item: Item, permit: Permit) -> Charged:
-    charged = Charged(item)
+def _charged(item: MessageEnvelope, permit: Permit) -> BudgetedEnvelope:
+    charged = BudgetedEnvelope(item)
     charged.permit = permit
-    if isinstance(item, Told):
+    if isinstance(item, TracedEnvelope):
         charged.trace = item.trace
     elif isinstance(item, TimerEnvelope):
         charged.timer = item.timer

@@ -11,7 +11,7 @@ from actors._core._loop import serve
 from actors._core._reply import Later
 from actors._errors import AlreadyReplied, NoReply, NotInHand
 
-from ._queue import NO_ITEM, Charged, uncharge
+from ._queue import NO_ITEM, BudgetedEnvelope, uncharge
 
 if TYPE_CHECKING:
     from actors._core._actor import Actor
@@ -116,7 +116,7 @@ class Inbox(Generic[M_co]):
             message, _, ask = item
             if ask is not None and not ask.done:
                 ask.fail(NoReply(cell.path, message))
-            if item.__class__ is Charged:
+            if item.__class__ is BudgetedEnvelope:
                 uncharge(item)
 
     def reply(self, msg: Request[R], value: R, /) -> None:

@@ -3,7 +3,7 @@
 A deque and a slot, not a memory channel: the loop that empties it takes many messages for one trip through the
 scheduler. The lanes are made on first use, so that an idle actor costs little. `data` is looked into by `Ref.tell` and
 `Ref.ask` directly; everything that is not the plain case (closed, full, first use, another policy, control) goes
-through `Box.offer`, to which `room = 0` leads.
+through `MessageQueue.offer`, to which `room = 0` leads.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ if TYPE_CHECKING:
     from actors._core._deadlock import Edge
     from actors._core._message import ControlTypes, DeadReason
     from actors._core._reply import Ask
-    from actors._core._time_slice import Slice
+    from actors._core._time_slice import TimeSlice
     from actors._core._timers import Timer
     from actors._telemetry._tracing import TracedMessage
     from lifecycle import Permit
 
     from ._settings import Mailbox
 
-Item: TypeAlias = "tuple[object, Cell | None, Ask | None]"
+MessageEnvelope: TypeAlias = "tuple[object, Cell | None, Ask | None]"
 """A message, the actor that sent it, and the ask that waits for its answer."""
 
-NO_ITEM: Item = (None, None, None)
+NO_ITEM: MessageEnvelope = (None, None, None)
 """A placeholder to unpack when there is no message."""
 
 INLINE: Any = "inline"
@@ -50,18 +50,18 @@ loop."""
 NONE_INLINE: dict[type[object], Any] = {}
 """The same for one that could, were it not switched off."""
 
-_NO_ITEMS: deque[Item] = deque(maxlen=0)
+_NO_ITEMS: deque[MessageEnvelope] = deque(maxlen=0)
 
 
 @final
-class Notice(tuple[object, "Cell | None", "Ask | None"]):
+class SystemEnvelope(tuple[object, "Cell | None", "Ask | None"]):
     """An item of the framework's own. `about` is the actor whose end it tells of, None for other matters."""
 
     about: Cell | None = None
 
 
 @final
-class Told(tuple[object, "Cell | None", "Ask | None"]):
+class TracedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
     """An item that is in a trace, and has no ask to say so."""
 
     trace: TracedMessage
@@ -75,43 +75,43 @@ class TimerEnvelope(tuple[object, "Cell | None", "Ask | None"]):
 
 
 @final
-class Charged(tuple[object, "Cell | None", "Ask | None"]):
+class BudgetedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
     """An item of a mailbox with a budget, and the permit that covers it."""
 
     permit: Permit
     aside: bool = False
     """Whether it is stashed: it is charged on when its turn has ended."""
     trace: TracedMessage | None = None
-    """As that of `Told`."""
+    """As that of `TracedEnvelope`."""
     timer: Timer | None = None
 
 
-def timer_of(item: Item) -> Timer | None:
+def timer_of(item: MessageEnvelope) -> Timer | None:
     """Return the timer that sent this message, if any."""
     return getattr(item, "timer", None)
 
 
-def is_abandoned(item: Item) -> bool:
+def is_abandoned(item: MessageEnvelope) -> bool:
     """Return whether this is an ask whose caller has stopped waiting."""
     _, _, ask = item
     return ask is not None and ask.abandoned
 
 
-def uncharge(item: Item) -> None:
+def uncharge(item: MessageEnvelope) -> None:
     """The item is out of hand."""
-    if isinstance(item, Charged) and not item.aside:
+    if isinstance(item, BudgetedEnvelope) and not item.aside:
         item.permit.release()
 
 
 @final
-class Parked:
+class BlockedSend:
     """A message that waits for room, and the sender's task (None for an ask, which waits for its answer)."""
 
     __slots__ = ("box", "error", "gone", "item", "notify_on_close", "taken", "task")
 
-    def __init__(self, box: Box, item: Item) -> None:
-        self.box: Box = box
-        self.item: Item = item
+    def __init__(self, box: MessageQueue, item: MessageEnvelope) -> None:
+        self.box: MessageQueue = box
+        self.item: MessageEnvelope = item
         self.task: trio.lowlevel.Task | None = None
         self.error: ActorStopped | MailboxFull | None = None
         self.gone: bool = False
@@ -140,29 +140,29 @@ class Parked:
             self.taken()
 
 
-class Box:
+class MessageQueue:
     """One actor's mailbox, as the framework sees it."""
 
     charged: ClassVar[bool] = False
-    """Whether its messages are charged to a budget: a `ChargedBox`."""
+    """Whether its messages are charged to a budget: a `BudgetedMessageQueue`."""
 
     __slots__ = (
         "accepted", "cell", "closed", "control", "data", "data_types", "dropped", "forgotten", "gone", "inline",
         "is_control", "keys", "room", "slice", "spec", "times", "waiter", "waiting",
     )  # fmt: skip
 
-    def __init__(self, spec: Mailbox, cell: Cell, slice_: Slice, is_control: ControlTypes) -> None:
+    def __init__(self, spec: Mailbox, cell: Cell, slice_: TimeSlice, is_control: ControlTypes) -> None:
         self.spec: Mailbox = spec
         self.cell: Cell = cell
-        self.slice: Slice = slice_
+        self.slice: TimeSlice = slice_
         self.is_control: ControlTypes = is_control
         self.data_types: set[type[object]] = is_control.data_types
-        self.data: deque[Item] = _NO_ITEMS
-        self.control: deque[Item] = _NO_ITEMS
+        self.data: deque[MessageEnvelope] = _NO_ITEMS
+        self.control: deque[MessageEnvelope] = _NO_ITEMS
         self.room: int = 0
         self.waiter: trio.lowlevel.Task | None = None
         self.inline: dict[type[object], Any] = NO_HANDLERS
-        self.waiting: deque[Parked] | None = None
+        self.waiting: deque[BlockedSend] | None = None
         self.forgotten: int = 0
         """Of those that wait for room, how many have given up, at most."""
         self.gone: int = 0
@@ -223,11 +223,11 @@ class Box:
     def post(self, message: object, about: Cell | None = None) -> None:
         """A message of the framework's own: into the control lane, whatever its depth, unless the actor has closed."""
         if not self.closed:
-            notice = Notice((message, None, None))
+            notice = SystemEnvelope((message, None, None))
             notice.about = about
             self._put_control(notice)
 
-    def offer(self, item: Item) -> bool:
+    def offer(self, item: MessageEnvelope) -> bool:
         """Accept the message if that needs no waiting. False if it must wait for room; otherwise it is queued, dropped
         by the policy, a dead letter (a tell to a closed mailbox), or an error (`MailboxFull`, `ActorStopped` for an
         ask)."""
@@ -264,7 +264,7 @@ class Box:
             self.data.append(item)
         return True
 
-    def offer_quietly(self, item: Item) -> bool:
+    def offer_quietly(self, item: MessageEnvelope) -> bool:
         """`offer` for senders that neither wait nor make a dead letter of a closed mailbox. False if the message was
         not accepted."""
         dropped = self.dropped
@@ -275,7 +275,7 @@ class Box:
             return False
         return self.dropped == dropped or self.spec.policy != "drop_newest"
 
-    def offer_tick(self, item: Item) -> bool:
+    def offer_tick(self, item: MessageEnvelope) -> bool:
         """Offer a timer's message. Return False if it must wait for space, which it may under every policy."""
         if self.spec.policy == "drop_newest" and not self.closed and self.free() <= 0:
             message, _, _ = item
@@ -312,7 +312,7 @@ class Box:
         """The error for a message that found no room."""
         return MailboxFull(self.cell.path, self.spec.limit, len(self.data) + len(self.waiting or ()))
 
-    async def send(self, item: Item) -> None:
+    async def send(self, item: MessageEnvelope) -> None:
         """Put the message in, waiting for room if the policy says so. A cancel point; suspends only to wait for
         room."""
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -324,8 +324,8 @@ class Box:
                 raise self.full()  # it would wait for itself
             await self._send_when_space(item)
 
-    async def _send_when_space(self, item: Item) -> None:
-        parked: Parked | None = None
+    async def _send_when_space(self, item: MessageEnvelope) -> None:
+        parked: BlockedSend | None = None
 
         def edges() -> list[Edge]:
             is_over = parked is not None and parked.task is None
@@ -339,7 +339,7 @@ class Box:
         if parked.error is not None:
             raise parked.error
 
-    def _needs_receiver(self, item: Item) -> bool:
+    def _needs_receiver(self, item: MessageEnvelope) -> bool:
         """Return whether only the receiver can make space for `item`."""
         return len(self.data) >= self.spec.limit
 
@@ -355,18 +355,18 @@ class Box:
         else:
             self.room = self.spec.limit
 
-    def _put_control(self, item: Item) -> None:
+    def _put_control(self, item: MessageEnvelope) -> None:
         self._control_lane().append(item)
         self.wake()
 
-    def _control_lane(self) -> deque[Item]:
+    def _control_lane(self) -> deque[MessageEnvelope]:
         if self.control is _NO_ITEMS:
             self.control = deque()
         return self.control
 
     # -- the policies that need more than a deque
 
-    def _coalesce(self, policy: Coalesce, item: Item) -> None:
+    def _coalesce(self, policy: Coalesce, item: MessageEnvelope) -> None:
         assert self.keys is not None
         message, _, _ = item
         key = key_of(policy, message)
@@ -386,7 +386,7 @@ class Box:
         number = self.keys.get(key)
         return -1 if number is None else number - (self.accepted - len(self.data))
 
-    def _put_keyed(self, key: Hashable, item: Item) -> None:
+    def _put_keyed(self, key: Hashable, item: MessageEnvelope) -> None:
         assert self.keys is not None
         if len(self.keys) > 2 * self.spec.limit:  # keys of messages that were taken long ago
             taken = self.accepted - len(self.data)
@@ -403,7 +403,7 @@ class Box:
             self.keys = {key_of(policy, message): number for number, (message, _, _) in enumerate(self.data)}
             self.accepted = len(self.data)
 
-    def _put_timed(self, policy: DropStale, item: Item) -> None:
+    def _put_timed(self, policy: DropStale, item: MessageEnvelope) -> None:
         assert self.times is not None
         now = trio.current_time()
         self._drop_stale(policy, now)
@@ -423,11 +423,11 @@ class Box:
 
     # -- taking out
 
-    def taker(self) -> Callable[[], Item | None]:
+    def taker(self) -> Callable[[], MessageEnvelope | None]:
         """The function that takes the next message of the data lane; the caller has seen that there is one."""
         return self.data.popleft if self.times is None else self._take_fresh
 
-    def take(self) -> Item | None:
+    def take(self) -> MessageEnvelope | None:
         """The next message of both lanes, and room for one that waits. None if there is none."""
         if self.control:
             return self.control.popleft()
@@ -438,7 +438,7 @@ class Box:
             self.admit()
         return item
 
-    def _take_fresh(self) -> Item | None:
+    def _take_fresh(self) -> MessageEnvelope | None:
         assert self.times is not None
         policy = self.spec.policy
         assert isinstance(policy, DropStale)
@@ -448,21 +448,21 @@ class Box:
         self.times.popleft()
         return self.data.popleft()
 
-    def put_first(self, item: Item) -> None:
+    def put_first(self, item: MessageEnvelope) -> None:
         """Put back the message that was just taken: it is the next one again."""
         self._control_lane().appendleft(item)
 
-    def put_back(self, items: list[Item]) -> None:
+    def put_back(self, items: list[MessageEnvelope]) -> None:
         """Put messages that were taken ahead of all that is queued in their lanes, in their order. Limits do not hold,
         and what is put back is as fresh as what is put in now."""
         self.open()
-        control: list[Item] = []
-        data: list[Item] = []
+        control: list[MessageEnvelope] = []
+        data: list[MessageEnvelope] = []
         for item in items:
-            if isinstance(item, Charged):
+            if isinstance(item, BudgetedEnvelope):
                 item.aside = False
             message, _, _ = item
-            (control if isinstance(item, Notice) or self.is_control[type(message)] else data).append(item)
+            (control if isinstance(item, SystemEnvelope) or self.is_control[type(message)] else data).append(item)
         if control:
             self._control_lane().extendleft(reversed(control))
         self.data.extendleft(reversed(data))
@@ -473,20 +473,20 @@ class Box:
 
     def has_notice(self, about: Cell) -> bool:
         """Whether a notice of the end of `about` is unread."""
-        return any(isinstance(item, Notice) and item.about is about for item in self.control)
+        return any(isinstance(item, SystemEnvelope) and item.about is about for item in self.control)
 
     def take_notices(self, about: Cell | None = None) -> None:
         """Take out the unread notices of the end of `about`, or of every actor's end."""
         for place in range(len(self.control) - 1, -1, -1):
             item = self.control[place]
-            if isinstance(item, Notice) and item.about is not None and about in (None, item.about):
+            if isinstance(item, SystemEnvelope) and item.about is not None and about in (None, item.about):
                 del self.control[place]
 
     # -- waiting for room
 
-    def wait_for_room(self, item: Item, taken: Callable[[], None] | None = None) -> Parked:
+    def wait_for_room(self, item: MessageEnvelope, taken: Callable[[], None] | None = None) -> BlockedSend:
         """Queue the message behind the full mailbox, first come, first served. `taken` is for one from elsewhere."""
-        parked = Parked(self, item)
+        parked = BlockedSend(self, item)
         parked.taken = taken
         _, _, ask = item
         if ask is not None:
@@ -510,7 +510,7 @@ class Box:
             self._enqueue(parked.item)
             parked.wake()
 
-    def _enqueue(self, item: Item) -> None:
+    def _enqueue(self, item: MessageEnvelope) -> None:
         """Append a message that has waited for space to the data lane."""
         policy = self.spec.policy
         if isinstance(policy, Coalesce):
@@ -525,7 +525,7 @@ class Box:
     def watch_space(self, notify: Callable[[], None]) -> None:
         """Call `notify` once, when there may be space, the actor has restarted or the mailbox closes."""
         # An already withdrawn send: it reserves nothing, and costs the message loop no additional check.
-        parked = Box.wait_for_room(self, NO_ITEM, notify)
+        parked = MessageQueue.wait_for_room(self, NO_ITEM, notify)
         parked.gone = parked.notify_on_close = True
 
     def forget_parked(self) -> None:
@@ -533,7 +533,7 @@ class Box:
         self.forgotten += 1
         if self.waiting and 2 * self.forgotten > len(self.waiting):
             self.forgotten = 0
-            waiting: deque[Parked] = deque()
+            waiting: deque[BlockedSend] = deque()
             for parked in self.waiting:
                 if parked.given_up:
                     self._count_gone(parked)
@@ -552,7 +552,7 @@ class Box:
         """Give the room of abandoned asks to others, those that wait first. In place, since the loop holds the
         deque."""
         self.gone = 0
-        kept: list[Item] = []
+        kept: list[MessageEnvelope] = []
         times: list[float] = []
         since = iter(self.times or ())
         for item in self.data:
@@ -572,7 +572,7 @@ class Box:
         self._number_anew()
         self.admit()
 
-    def _count_gone(self, parked: Parked) -> None:
+    def _count_gone(self, parked: BlockedSend) -> None:
         _, _, ask = parked.item
         if ask is not None:
             self.cell.abandoned += 1
@@ -613,13 +613,13 @@ class Box:
         if self.times is not None:
             self.times.clear()
 
-    def _refuse_closed(self, item: Item) -> None:
+    def _refuse_closed(self, item: MessageEnvelope) -> None:
         message, sender, ask = item
         if ask is not None:
             raise ActorStopped(self.cell.path, self.cell.exit)
         self.cell.dead(message, sender, "stopped")
 
-    def _displace(self, item: Item, reason: DeadReason) -> None:
+    def _displace(self, item: MessageEnvelope, reason: DeadReason) -> None:
         message, sender, ask = item
         uncharge(item)
         if ask is not None and ask.abandoned:

@@ -9,28 +9,28 @@ from typing import TYPE_CHECKING, final
 
 from actors._telemetry._tracing import TracedMessage
 
-from ._queue import Box, Told
+from ._queue import MessageQueue, TracedEnvelope
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
 
-    from ._queue import Item
+    from ._queue import MessageEnvelope
     from ._settings import Mailbox
 
-    _Base = Box
+    _Base = MessageQueue
 else:
     _Base = object
 
 
-class Telling(_Base):
+class TracingMixin(_Base):
     """What any mailbox has beside, under a tracer."""
 
     __slots__ = ()
 
-    def offer(self, item: Item) -> bool:
+    def offer(self, item: MessageEnvelope) -> bool:
         return super().offer(_noted(self.cell, item))
 
-    async def send(self, item: Item) -> None:
+    async def send(self, item: MessageEnvelope) -> None:
         await super().send(_noted(self.cell, item))  # now, in the task of the sender: it may have to wait for room
 
     def open(self) -> None:
@@ -42,7 +42,7 @@ class Telling(_Base):
         self.room = 0
 
 
-def _noted(cell: Cell, item: Item) -> Item:
+def _noted(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
     """The same item, with what the tracer has said of it. It is asked once."""
     message, sender, ask = item
     tracer = cell.system.tracer
@@ -51,19 +51,19 @@ def _noted(cell: Cell, item: Item) -> Item:
     trace = TracedMessage(None if sender is None else sender.path, cell.path, message, is_told=True)
     if not tracer.telling(trace):
         return item
-    told = Told(item)
+    told = TracedEnvelope(item)
     told.trace = trace
     return told
 
 
 @final
-class TracedBox(Telling, Box):
+class TracedBox(TracingMixin, MessageQueue):
     """A mailbox without a budget."""
 
     __slots__ = ()
 
 
-def traced_box(spec: Mailbox, cell: Cell) -> Box:
+def traced_box(spec: Mailbox, cell: Cell) -> MessageQueue:
     """The mailbox of an actor."""
     system = cell.system
     if spec.budget is None:

@@ -12,7 +12,7 @@ from actors._core._message import Lagged
 if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._core._ref import Ref
-    from actors._mailbox._queue import Box
+    from actors._mailbox._queue import MessageQueue
 
 T = TypeVar("T")
 
@@ -94,7 +94,7 @@ class Topic(Generic[T]):
                 subscriber.missed_in_all += 1
         return accepted
 
-    def _tell_lag(self, box: Box, subscriber: _Subscriber, sender: Cell | None) -> bool:
+    def _tell_lag(self, box: MessageQueue, subscriber: _Subscriber, sender: Cell | None) -> bool:
         """Say how many messages were missed, if there is room for that and for the next one; False if not."""
         free = box.free()
         lagged = Lagged(self, subscriber.missed)

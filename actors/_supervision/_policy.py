@@ -123,7 +123,7 @@ class Resume:
 
 
 @attrs.frozen
-class Forget:
+class RemoveChild:
     """The child is gone; the supervisor and its other children go on."""
 
     key: str
@@ -143,7 +143,7 @@ class GiveUp:
     causes: tuple[Exception, ...]
 
 
-Decision: TypeAlias = Restart | Resume | Forget | Escalate | GiveUp
+Decision: TypeAlias = Restart | Resume | RemoveChild | Escalate | GiveUp
 
 
 @attrs.define(eq=False)
@@ -231,7 +231,7 @@ class SupervisionPolicy:
         finished = failure is None and child.restart == "transient"
         if finished or directive == "stop" or child.restart == "temporary":
             self.remove(key)
-            return Forget(key)
+            return RemoveChild(key)
         if directive == "resume" and child.running and resumable:
             return Resume(key)
         cause = ChildEnded(key) if failure is None else failure

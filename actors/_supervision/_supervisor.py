@@ -21,13 +21,13 @@ from actors._core._handlers import handles
 from actors._core._spawn import await_ready, start_cell
 from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered
 
-from ._policy import Escalate, Forget, GiveUp, Restart, Resume, SupervisionPolicy
+from ._policy import Escalate, GiveUp, RemoveChild, Restart, Resume, SupervisionPolicy
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from actors._core._cell import Cell
-    from actors._core._cell_state import Verdict
+    from actors._core._cell_state import SupervisorDecision
     from actors._core._message import Exit
     from actors._core._ref import Ref
     from actors._core._timer_queue import TimerEntry
@@ -156,7 +156,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             and cell.body.can_resume(cell)
         )
 
-    def while_draining(self, cell: Cell, exit_: Exit) -> Verdict:
+    def while_draining(self, cell: Cell, exit_: Exit) -> SupervisorDecision:
         """Decide about a child that went down during a drain. It restarts alone, within the restart limit."""
         if cell not in self._children or _key(cell) not in self._policy:
             return "end"
@@ -169,7 +169,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 return "restart"
             case Resume():
                 return "resume"
-            case Forget():
+            case RemoveChild():
                 cell.supervision = "decided"
                 return "end"
             case Escalate() | GiveUp():
@@ -238,7 +238,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 self._schedule(RestartDue(halted, cause, is_group=True), delay)
             case Resume():
                 cell.decide("resume")
-            case Forget():
+            case RemoveChild():
                 cell.decide("forget")
             case Escalate():
                 cell.decide("forget")

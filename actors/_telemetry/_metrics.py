@@ -10,7 +10,7 @@ from actors._errors import InvalidSetting
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._metric import NAMES, Metric
 
-from ._stats import Census
+from ._stats import ActorStats
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -71,7 +71,7 @@ class ActorMetrics(Collector):
         self._system = system
         if system.census is None:
             group = system.root.group()
-            system.census = Census(system)
+            system.census = ActorStats(system)
             group.spawn_cancellable(system.census.run, every, name="census")
         self._census = system.census
 

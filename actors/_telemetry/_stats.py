@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from actors._core._cell import Cell
-from lifecycle._metrics._label_limit import Names
+from lifecycle._metrics._label_limit import LabelLimiter
 
 if TYPE_CHECKING:
     from actors._core._system import System
@@ -85,12 +85,12 @@ class _Seen:
 
 
 @final
-class Census:
+class ActorStats:
     """The sums of one system, from when it was made. Actors that were there before count with all that they have
     done."""
 
     def __init__(self, system: System) -> None:
-        self._names = Names()
+        self._names = LabelLimiter()
         self._sums: dict[str, ClassCounts] = {}
         self._seen: OrderedDict[Cell, _Seen] = OrderedDict()
         """All that have not ended. Whoever was looked at last is the last."""

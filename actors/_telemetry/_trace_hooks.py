@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from actors._core._handlers import HandlerTable
     from actors._core._reply import Ask
     from actors._mailbox._inbox import Inbox
-    from actors._mailbox._queue import Item
+    from actors._mailbox._queue import MessageEnvelope
 
     from ._tracing import Tracer
 
@@ -29,7 +29,7 @@ async def ask_traced(tracer: Tracer, ask: Ask, answer: Coroutine[Any, Any, Any])
         answer.close()  # a tracer that raises may never have awaited it
 
 
-def trace_of(item: Item | None) -> TracedMessage | None:
+def trace_of(item: MessageEnvelope | None) -> TracedMessage | None:
     """The trace that a message belongs to, if there is one."""
     if item is None:
         return None

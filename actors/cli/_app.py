@@ -40,7 +40,7 @@ def program() -> App:
     app = App(
         name="tenure",
         help_format="plaintext",
-        help_formatter=Page(),
+        help_formatter=HelpFormatter(),
         version_flags=(),
         result_action="return_value",
         suppress_keyboard_interrupt=False,
@@ -53,7 +53,7 @@ def program() -> App:
     return app
 
 
-class Page:
+class HelpFormatter:
     """Lays the help of a command out as that of all others, when its last part is known: the options."""
 
     def __init__(self) -> None:

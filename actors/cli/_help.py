@@ -18,7 +18,7 @@ PASSWORD = re.compile(r"(\w+:/*)[^\s/]\S*@")
 """The part of a URL that may have one."""
 
 
-class Refused(Exception):
+class UsageError(Exception):
     """What a command was given cannot be used. The text says why, and what to do."""
 
 

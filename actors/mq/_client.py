@@ -9,7 +9,7 @@ from weakref import WeakSet
 import trio
 
 from actors._core._current import current_cell
-from actors._core._shutdown_order import LOOK_EVERY, others_end
+from actors._core._shutdown_order import LOOK_EVERY, wait_for_other_actors
 from actors._supervision._child import Child
 
 from .._errors import ActorStopped, StartFailed
@@ -292,7 +292,7 @@ class KvClient:
     async def _wait_for_actors(self) -> None:
         self._stop_deliveries()
         await trio.lowlevel.checkpoint()
-        await others_end(self._system, self._is_needed, lambda: self._system.deadline.work, rank=1)
+        await wait_for_other_actors(self._system, self._is_needed, lambda: self._system.deadline.work, rank=1)
 
     def _stop_deliveries(self) -> None:
         for subscriber in sorted(self._subscribers, key=lambda one: one.attachment.created):

@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 
 import attrs
 
-from leases._rate_limited_log import QuietLog
+from leases._rate_limited_log import RateLimitedLog
 
 from ._limits import TransactionLimits
 
@@ -39,7 +39,7 @@ class Stores:
     convoys: WeakValueDictionary[int, Convoy] = attrs.field(factory=lambda: WeakValueDictionary[int, "Convoy"]())
     """The group committers that this client's producers share, by the channel's lease."""
     random: Random = attrs.field(factory=Random)
-    warnings: QuietLog = attrs.field(factory=lambda: QuietLog(logging.getLogger("tenure.mq")))
+    warnings: RateLimitedLog = attrs.field(factory=lambda: RateLimitedLog(logging.getLogger("tenure.mq")))
 
     @cached_property
     def limits(self) -> TransactionLimits:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import attrs
 
-from lifecycle._metrics._label_limit import Names
+from lifecycle._metrics._label_limit import LabelLimiter
 
 from ._survey_local import ProducerSnapshot
 
@@ -77,7 +77,7 @@ class Figures:
     """The numbers of a client, by the labels of its channels. What has closed is remembered as sums."""
 
     def __init__(self) -> None:
-        self._names = Names()
+        self._names = LabelLimiter()
         self._engines: dict[Engine, None] = {}
         self._past: dict[str, ChannelFigures] = {}
 

@@ -9,7 +9,7 @@ import trio
 from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
-from actors._core._shutdown_order import others_end
+from actors._core._shutdown_order import wait_for_other_actors
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from lifecycle import leaves
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from actors._core._ref import Ref
 
     from ._node import Node
-    from ._remoting._spawn_spec import Recipe
+    from ._remoting._spawn_spec import SpawnSpec
 
 
 @final
@@ -67,11 +67,11 @@ class NodeKeeper(Actor[GetNode]):
             await stopping.wait()
             system = self.context.system
             if self.context.stopping:  # and has not crashed, to be back at once
-                await others_end(system, lambda: bool(self.node.others), lambda: system.deadline.work)
+                await wait_for_other_actors(system, lambda: bool(self.node.others), lambda: system.deadline.work)
                 await self.node.leave()
             nursery.cancel_scope.cancel()
 
-    async def _spawn(self, recipe: Recipe, args: tuple[object, ...], name: str) -> Ref[Any]:
+    async def _spawn(self, recipe: SpawnSpec, args: tuple[object, ...], name: str) -> Ref[Any]:
         return await self._guests.start(Child[Any](recipe.body, *args, name=name or None, restart="temporary"))
 
     @handles(GetNode)

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final, final
 
 from lifecycle._metrics._collector import Collector
-from lifecycle._metrics._label_limit import Names
+from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._metrics._metric import NAMES, Metric
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class NodeMetrics(Collector):
     def __init__(self, node: Node) -> None:
         super().__init__(METRICS)
         self._node = node
-        self._reasons = Names()
+        self._reasons = LabelLimiter()
 
     def samples_(self) -> Iterator[Sample]:
         node, home = self._node, self._node.home_

@@ -15,10 +15,10 @@ from transport.wire import Messages, Operation
 from ._errors import DeliveryUnknown, NodeLost, NodeStopped, NotDelivered
 from ._proxy._remote_proxy import Remote
 from ._remoting._control import Find, Spawn
-from ._remoting._local_node import Home
-from ._remoting._message_types import Vocabulary
-from ._remoting._session import Session
-from ._remoting._session_manager import Switchboard
+from ._remoting._local_node import LocalNode
+from ._remoting._message_types import MessageTypeRegistry
+from ._remoting._session import PeerSession
+from ._remoting._session_manager import SessionManager
 from ._remoting._wire_names import import_path, type_name
 from ._settings import NodeSettings
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from actors._routing._group import Group
     from transport.link import Address
 
-    from ._remoting._admission import Gate
+    from ._remoting._admission import AdmissionPolicy
 
 M = TypeVar("M")
 P = ParamSpec("P")
@@ -58,9 +58,9 @@ class Node:
         self.messages: Messages = Messages() if messages is None else messages
         """The classes that may cross the links. Those of actors that are exported or looked up are added by themselves;
         add others, or give them names of their own, before that."""
-        self._vocabulary = Vocabulary(self.messages)
-        self._home = Home(settings.name, self._vocabulary, settings.grants, imports=settings.imports)
-        self._board = Switchboard(settings, self._home)
+        self._vocabulary = MessageTypeRegistry(self.messages)
+        self._home = LocalNode(settings.name, self._vocabulary, settings.grants, imports=settings.imports)
+        self._board = SessionManager(settings, self._home)
         self._acceptors: list[Acceptor] = []
         self.starts: int = 0
         """How often it has begun to run."""
@@ -94,12 +94,12 @@ class Node:
         return self._board.change
 
     @property
-    def gate(self) -> Gate | None:
+    def gate(self) -> AdmissionPolicy | None:
         """Who else may be linked. A `Cluster` sets it. Processes linked by `carry` are not its business."""
         return self._board.gate
 
     @gate.setter
-    def gate(self, gate: Gate) -> None:
+    def gate(self, gate: AdmissionPolicy) -> None:
         self._board.gate = gate
 
     @property
@@ -113,7 +113,7 @@ class Node:
         return self._home.directory.names()
 
     @property
-    def home_(self) -> Home:
+    def home_(self) -> LocalNode:
         return self._home
 
     # -- actors of this process
@@ -210,7 +210,7 @@ class Node:
         """Wait until this node is in touch with that one. A checkpoint. Raises `NodeStopped`."""
         await self._session(node)
 
-    async def _session(self, node: str) -> Session:
+    async def _session(self, node: str) -> PeerSession:
         if node == self.name:
             raise InvalidSetting(f"{node} is this node: look its actors up in their system")
         await trio.lowlevel.checkpoint()

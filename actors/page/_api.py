@@ -27,7 +27,7 @@ _read_target = msgspec.json.Decoder(Target).decode
 
 
 @final
-class Answers:
+class JsonApi:
     """Answers requests about one system."""
 
     def __init__(self, system: System, index: Index) -> None:

@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl
 import attrs
 
 from ._rows import row_of
-from ._tree_index import Pace
+from ._tree_index import YieldTimer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -72,7 +72,7 @@ async def select(tree: Tree, query: Query) -> tuple[list[Row], int]:
     if query.sort != "path":
         key = SIZES[query.sort]
         places = await by_size(places, lambda place: key(cells[place]))
-    pace = Pace()
+    pace = YieldTimer()
     rows: list[Row] = []
     for place in places[: query.limit]:
         if pace.is_over:
@@ -92,7 +92,7 @@ async def find_places(tree: Tree, under: str, wanted: str) -> list[int]:
     words = wanted.lower().split()
     if not words:
         return list(range(start, end))
-    texts, pace = tree.texts, Pace()
+    texts, pace = tree.texts, YieldTimer()
     places: list[int] = []
     for place in range(start, end):
         if pace.is_over:
@@ -104,7 +104,7 @@ async def find_places(tree: Tree, under: str, wanted: str) -> list[int]:
 
 async def find_unfolded(tree: Tree, is_open: Callable[[int], bool]) -> list[int]:
     """The places, in tree order, of those whose parents are all open."""
-    pace = Pace()
+    pace = YieldTimer()
     places: list[int] = []
     place = 0
     while place < len(tree):
@@ -117,7 +117,7 @@ async def find_unfolded(tree: Tree, is_open: Callable[[int], bool]) -> list[int]
 
 async def by_size(places: Iterable[int], size_of: Callable[[int], float]) -> list[int]:
     """The places, the largest first; equal ones stay in their order."""
-    pace = Pace()
+    pace = YieldTimer()
     sizes: dict[int, float] = {}
     nothing: list[int] = []
     """Those of size 0: mostly nearly all, and not to be sorted."""

@@ -9,17 +9,17 @@ import trio
 from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
-from actors._core._shutdown_order import others_end
+from actors._core._shutdown_order import wait_for_other_actors
 from transport import HttpSettings, HttpSite, HttpSurface, SocketClosed
 from transport._http._probes import Probes
 
-from ._api import Answers
-from ._panels import PageSources, Parts
+from ._api import JsonApi
+from ._panels import PageSources, Panels
 from ._sampler import Sampler
 from ._settings import PageSettings
 from ._static_files import page_files
 from ._view import View
-from ._viewer_session import SUBPROTOCOL, Talk
+from ._viewer_session import SUBPROTOCOL, ViewerSession
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -67,8 +67,8 @@ class LivePage(Actor[GetAddress]):
     async def started(self) -> None:
         settings = self._settings
         self._sampler = Sampler(self.context.system)
-        self._parts = Parts(self._sources)
-        answers = Answers(self.context.system, self._sampler.index)
+        self._parts = Panels(self._sources)
+        answers = JsonApi(self.context.system, self._sampler.index)
         site = HttpSite(
             files=page_files(),
             views={"/tree.json": answers.tree, "/actor.json": answers.actor},
@@ -102,7 +102,7 @@ class LivePage(Actor[GetAddress]):
         await stopping.wait()
         if self.context.stopping and _holds_up_nobody(self.context.cell_):
             system = self.context.system
-            await others_end(system, lambda: self._sampler.viewers > 0, lambda: system.deadline.work, rank=3)
+            await wait_for_other_actors(system, lambda: self._sampler.viewers > 0, lambda: system.deadline.work, rank=3)
         self._surface.close()
 
     @handles(GetAddress)
@@ -116,7 +116,7 @@ class LivePage(Actor[GetAddress]):
         if viewers >= self._settings.viewers:
             raise SocketClosed(1013, f"{viewers} others look at this page already")
         view = View(self._sampler, self._parts, can_order=self._settings.admin_token_file is not None)
-        await Talk(self._sampler, view, socket).run()
+        await ViewerSession(self._sampler, view, socket).run()
 
 
 def _holds_up_nobody(cell: Cell) -> bool:

@@ -71,7 +71,7 @@ class PageSources:
 
 
 @final
-class Parts:
+class Panels:
     """Reads the parts when somebody looks at them."""
 
     def __init__(self, sources: PageSources) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
-from actors._mailbox._queue import Notice
+from actors._mailbox._queue import SystemEnvelope
 from actors._telemetry._dump import cells_of, dump_actor
 from lifecycle._util._struct import Struct
 
@@ -125,6 +125,6 @@ def _queued_classes(cell: Cell) -> dict[str, int]:
     found: dict[str, int] = {}
     items = [*islice(cell.box.control, MOST_NAMES), *islice(cell.box.data, MOST_NAMES)]
     for item in items:
-        name = "(notice)" if isinstance(item, Notice) else type(item[0]).__qualname__
+        name = "(notice)" if isinstance(item, SystemEnvelope) else type(item[0]).__qualname__
         found[name] = found.get(name, 0) + 1
     return found

@@ -17,7 +17,7 @@ import trio
 
 from ._actor_history import Archive
 from ._history import History
-from ._tree_index import Index, Pace, Tree
+from ._tree_index import Index, Tree, YieldTimer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -65,7 +65,7 @@ class Track:
 
 @final
 @attrs.frozen(eq=False)
-class Look:
+class TreeSample:
     """All actors at one moment."""
 
     tree: Tree
@@ -100,7 +100,7 @@ class Sampler:
         bytes of memory."""
         self._archive = Archive()
         self._tracks: dict[Cell, Track] = {}
-        self.last = Look(Tree(), trio.current_time(), 1.0, [], [], 0)
+        self.last = TreeSample(Tree(), trio.current_time(), 1.0, [], [], 0)
         """As of the last look."""
         self.beat = 0
         """Grows each second while somebody looks."""
@@ -153,7 +153,7 @@ class Sampler:
     async def look(self) -> None:
         """Take a sample of everything. A checkpoint at least once per slice."""
         tree = await self.index.refresh()
-        now, began, pace = trio.current_time(), time.perf_counter(), Pace()
+        now, began, pace = trio.current_time(), time.perf_counter(), YieldTimer()
         handled: list[int] = []
         queued: list[int] = []
         for start in range(0, len(tree), PIECE):
@@ -169,7 +169,7 @@ class Sampler:
             self._archive.mark(now, tree, handled, queued)
         last = self.last
         before = self._aligned(tree, handled)
-        self.last = Look(tree, now, max(now - last.at, 1e-3), handled, before, sum(queued))
+        self.last = TreeSample(tree, now, max(now - last.at, 1e-3), handled, before, sum(queued))
         if last.tree.cells:  # otherwise there is no rate yet
             rate, delay = round(self.last.rate, 1), round(self._delay, 5)
             self.history.add((now, rate, self.last.queued, len(tree), delay, memory()))

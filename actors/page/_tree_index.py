@@ -15,7 +15,7 @@ from ._panels import part_of
 if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._core._system import System
-    from actors._mailbox._queue import Box
+    from actors._mailbox._queue import MessageQueue
 
     from ._panels import Found, PartName
 
@@ -27,7 +27,7 @@ SHARE: Final = 50
 
 
 @final
-class Pace:
+class YieldTimer:
     """Says when it is time to let others run."""
 
     __slots__ = ("_until",)
@@ -53,7 +53,7 @@ class Tree:
     as they are; a number that says where an actor is in them is its *place*."""
 
     cells: list[Cell] = attrs.field(factory=list["Cell"])
-    boxes: list[Box] = attrs.field(factory=list["Box"])
+    boxes: list[MessageQueue] = attrs.field(factory=list["MessageQueue"])
     levels: list[int] = attrs.field(factory=list[int])
     paths: list[str] = attrs.field(factory=list[str])
     texts: list[str] = attrs.field(factory=list[str])
@@ -105,7 +105,7 @@ class Index:
 
 async def read_tree(system: System) -> Tree:
     """The tree as it is now; an actor that comes or goes meanwhile may be in it or not."""
-    pace, tree = Pace(), Tree()
+    pace, tree = YieldTimer(), Tree()
     open_: list[int] = []
     """The places of those whose subtree is being read."""
     known: dict[type[object], PartName | None] = {}

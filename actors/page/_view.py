@@ -16,8 +16,8 @@ from ._rows import detail_of, row_of
 if TYPE_CHECKING:
     from actors._core._cell import Cell
 
-    from ._panels import Parts
-    from ._sampler import Look, Sampler
+    from ._panels import Panels
+    from ._sampler import Sampler, TreeSample
     from ._tree_index import Tree
 
 MANY: Final = 100
@@ -29,7 +29,7 @@ MOST_LINES: Final = 400
 Order: TypeAlias = Literal["path", "rate", "queued", "handled", "age", "restarts"]
 
 
-class Wish(Struct, frozen=True, forbid_unknown_fields=True):
+class ViewRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """All that a viewer wants to see, at each change of it."""
 
     first: int = 0
@@ -54,8 +54,8 @@ Line: TypeAlias = "dict[str, Any]"
 class View:
     """The table of one viewer. It remembers what was sent, so that only what has changed is sent again."""
 
-    def __init__(self, sampler: Sampler, parts: Parts, *, can_order: bool = False) -> None:
-        self.wish = Wish()
+    def __init__(self, sampler: Sampler, parts: Panels, *, can_order: bool = False) -> None:
+        self.wish = ViewRequest()
         self._parts = parts
         self._can_order = can_order
         self._sampler = sampler
@@ -68,7 +68,7 @@ class View:
         """The one whose history it has, up to `_samples`."""
         self._samples = 0
 
-    def want(self, wish: Wish) -> None:
+    def want(self, wish: ViewRequest) -> None:
         """Something else is to be shown from now on."""
         if wish.actor != self.wish.actor:
             self._actor = None
@@ -103,7 +103,7 @@ class View:
                 message["line"] = _line_of(wish.actor, look.tree, places)
         return message
 
-    def _head(self, look: Look) -> dict[str, Any]:
+    def _head(self, look: TreeSample) -> dict[str, Any]:
         system = self._sampler.system
         return {
             "system": system.name,
@@ -130,7 +130,7 @@ class View:
 
     # -- which lines there are
 
-    async def _find(self, look: Look) -> list[int]:
+    async def _find(self, look: TreeSample) -> list[int]:
         """The places of all lines, in their order."""
         wish, tree = self.wish, look.tree
         made_for = (tree, wish.filter, wish.sort, wish.unfolded, wish.folded)
@@ -154,7 +154,7 @@ class View:
             return False
         return tree.widths[place] <= MANY or path in self.wish.unfolded
 
-    def _line(self, look: Look, place: int) -> Line:
+    def _line(self, look: TreeSample, place: int) -> Line:
         tree = look.tree
         below = tree.ends[place] - place - 1
         return {

@@ -10,7 +10,7 @@ import trio
 from lifecycle._util._struct import Struct
 from transport import SocketClosed
 
-from ._view import Wish
+from ._view import ViewRequest
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -29,18 +29,18 @@ LEAST_PAUSE: Final = 0.03
 """Seconds between two messages to one viewer, however often it wishes something else."""
 
 
-class Word(Struct, frozen=True, forbid_unknown_fields=True):
+class ViewerMessage(Struct, frozen=True, forbid_unknown_fields=True):
     """What a viewer says: the number of the last message that it has shown, and its wishes if they are others now."""
 
     seen: int = 0
-    wish: Wish | None = None
+    wish: ViewRequest | None = None
 
 
-_read = msgspec.json.Decoder(Word).decode
+_read = msgspec.json.Decoder(ViewerMessage).decode
 
 
 @final
-class Talk:
+class ViewerSession:
     """A conversation with one viewer.
 
     It gets a message when it wishes something else, and when there is news and it has shown the message before. So a

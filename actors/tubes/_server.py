@@ -13,13 +13,13 @@ from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 
 from ._frontend._frontend import Connect, Frontend
-from ._frontend._server_state import Lobby
+from ._frontend._server_state import ServerState
 from ._frontend._stats import ask_all
 from ._limits import LOG_DESCRIPTORS, connection_limit
 from ._listen import close, listen, name_of
 from ._owner._owner import Owner
 from ._owner._slots import open_slots
-from ._server_base import Host
+from ._server_base import ServerBase
 from ._settings import TubeSettings
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class Drain(Request[None]):
     """Refuse new jobs from now on, for good. Everything else goes on."""
 
 
-class TubeServer(Host[Connect | GetAddresses | Drain]):
+class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
     """A work-queue server that any beanstalkd client can use.
 
     It is ready when it accepts connections: every job that was kept is there. Told to end, it ends at once: clients
@@ -91,7 +91,7 @@ class TubeServer(Host[Connect | GetAddresses | Drain]):
         if self._given or self._own:
             reserved = 0 if settings.directory is None else settings.slots * LOG_DESCRIPTORS
             settings = attrs.evolve(settings, max_connections=connection_limit(settings.max_connections, reserved))
-        self._lobby = Lobby(settings, refs, slots.topology.slot_of, self._arrivals)
+        self._lobby = ServerState(settings, refs, slots.topology.slot_of, self._arrivals)
         self._frontend: Ref[Connect] = await family.start(
             Child(frontend, self._lobby, [*self._given, *self._own], name="frontend")
         )

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 M_contra = TypeVar("M_contra", contravariant=True)
 
 
-class Host(Actor[M_contra], Generic[M_contra]):
+class ServerBase(Actor[M_contra], Generic[M_contra]):
     """Derive from it and write `_begin` and `_end`. What `_begin` has started is in `_families` and `_helpers`."""
 
     def __init__(self) -> None:

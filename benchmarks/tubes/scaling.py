@@ -9,10 +9,10 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
-from actors.tubes._datadir._ids import Numbers
-from actors.tubes._jobs._executor import Desk
+from actors.tubes._datadir._ids import IdSequences
+from actors.tubes._jobs._executor import CommandExecutor
 from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import Guest
+from actors.tubes._jobs._tube import ClientState
 from transport import beanstalk as commands
 
 if TYPE_CHECKING:
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
 def steps(jobs: int) -> Iterator[str]:
     """Take `jobs` jobs through every state, and yield the name of each step after it."""
-    store, client = TubeStore(Numbers()), Guest(None)
-    desk = Desk(store)
+    store, client = TubeStore(IdSequences()), ClientState(None)
+    desk = CommandExecutor(store)
 
     def run(*batch: commands.Command) -> None:
         assert desk.answer(client, batch)[-1] not in (b"NOT_FOUND\r\n", b"KICKED 0\r\n")
@@ -52,7 +52,7 @@ def steps(jobs: int) -> Iterator[str]:
     yield each("reserve-with-timeout", lambda _: [commands.ReserveWithTimeout(0)])
     store.leave(client)
     yield "disconnect"
-    client = Guest(None)
+    client = ClientState(None)
     run(commands.Use(b"t"), commands.Watch(b"t"))
     yield each("reserve, bury", lambda n: [commands.Reserve(), commands.Bury(n, 0)])
     yield each("peek-buried, delete", lambda n: [commands.PeekBuried(), commands.Delete(n)])

@@ -29,9 +29,9 @@ from ._wait_queue import Behind, ClaimOrder, First, Gone, Standing, Unseen, key_
 if TYPE_CHECKING:
     from collections import deque
 
-    from leases._keepalive._cleanup import Leftovers
+    from leases._keepalive._cleanup import CleanupQueue
     from leases._keepalive._handle import LeaseHandle
-    from leases._rate_limited_log import QuietLog
+    from leases._rate_limited_log import RateLimitedLog
     from leases._store._protocol import CoordinationStore
     from leases._store._transaction import Answer
     from leases._watch._hub import WatchHub
@@ -62,7 +62,7 @@ class Attempt:
         *,
         value: bytes,
         left: deque[bytes],
-        log: QuietLog,
+        log: RateLimitedLog,
     ) -> None:
         self.name: str = name
         self.key: str = key_of(name, lease.lease_id)
@@ -77,7 +77,7 @@ class Attempt:
         self._lease: LeaseHandle = lease
         self._record: ClaimRecord = ClaimRecord.new(value)
         self._left: deque[bytes] = left
-        self._log: QuietLog = log
+        self._log: RateLimitedLog = log
         self._open: int = 0  # creations that were sent, and may take effect yet
         self._full: bool = False  # the last of them was refused by a full store: it is there, or never will be
         self._prefix: str = prefix_of(name)
@@ -323,7 +323,7 @@ class Attempt:
             self._left.remove(mark)
         return ""
 
-    def leave_to(self, leftovers: Leftovers) -> None:
+    def leave_to(self, leftovers: CleanupQueue) -> None:
         """After a `leave` that has failed: let the key be deleted when it can be, and when it comes."""
         if self.token:
             leftovers.delete(self._store, Compare.created_at(self.key, self.token))

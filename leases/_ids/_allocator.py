@@ -9,7 +9,7 @@ import attrs
 import trio
 
 from leases._errors import ArgumentRefused, IdCounterBound, IdsClosed, IdsContended, OutcomeUnknown
-from leases._rate_limited_log import QuietLog
+from leases._rate_limited_log import RateLimitedLog
 from leases._store._transaction import Get, Put
 from leases._store._validation import check_binding, check_key
 from leases._store._values import NO_LEASE, KeyValue
@@ -112,7 +112,7 @@ class IdAllocator:
         self._conflicts: int = 0
         self._spent: tuple[IdBlock, ...] | None = None  # what the cache is to forget; None: it knows all that we know
         self._closed: bool = False
-        self._log: QuietLog = QuietLog("ids")
+        self._log: RateLimitedLog = RateLimitedLog("ids")
 
     def __repr__(self) -> str:
         state = "closed" if self._closed else f"{self._blocks.left} left"

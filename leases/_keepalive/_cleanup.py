@@ -72,7 +72,7 @@ class _Key:
 
 
 @final
-class Leftovers:
+class CleanupQueue:
     """One for each lease manager, whose `run` runs it."""
 
     __slots__ = ("_lot", "_pending", "marks")

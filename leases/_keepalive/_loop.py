@@ -12,7 +12,7 @@ from leases._errors import StoreUnavailable
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from leases._rate_limited_log import QuietLog
+    from leases._rate_limited_log import RateLimitedLog
 
     from ._registry import Registry
     from ._registry_entry import Renewal
@@ -43,7 +43,7 @@ class Keepalive:
 
     __slots__ = ("_clock", "_log", "_look_every", "_lot", "_registry")
 
-    def __init__(self, registry: Registry, clock: LeaseClock, log: QuietLog, *, look_every: float) -> None:
+    def __init__(self, registry: Registry, clock: LeaseClock, log: RateLimitedLog, *, look_every: float) -> None:
         self._registry = registry
         self._clock = clock
         self._log = log

@@ -17,10 +17,10 @@ from leases._errors import (
     StoreFull,
     StoreUnavailable,
 )
-from leases._rate_limited_log import QuietLog
+from leases._rate_limited_log import RateLimitedLog
 from leases._store._validation import check_lease_id, check_ttl
 
-from ._cleanup import Leftovers
+from ._cleanup import CleanupQueue
 from ._handle import LeaseHandle
 from ._loop import Keepalive, LeaseClock
 from ._probe import Probes
@@ -70,13 +70,13 @@ class LeaseManager:
         self.settings: KeepaliveSettings = KeepaliveSettings() if settings is None else settings
         self._random = SystemRandom() if seed is None else Random(seed)
         self._clock = LeaseClock(SuspendMeter() if suspended is None else suspended)
-        self._log = QuietLog("keepalive", manager=name)
+        self._log = RateLimitedLog("keepalive", manager=name)
         jitter = Random(seed)
         self._registry = Registry(self.settings, jitter, name=name, on_lost=self._lost)
         self._releases = Releases(self._registry, self._registry.collect)
         self._probes = Probes(self.settings, self._registry.pace, self._clock)
         self._keepalive = Keepalive(self._registry, self._clock, self._log, look_every=self.settings.look_every)
-        self.leftovers: Leftovers = Leftovers()
+        self.leftovers: CleanupQueue = CleanupQueue()
         """What is to be taken back, also of the claims and members that use this manager."""
         self._started = trio.Event()
         self._closed = False

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from ._loop import LeaseClock
     from ._settings import KeepaliveSettings
-    from ._timing import Pace
+    from ._timing import RenewalTiming
 
 FINAL = (CertificateRefused, LoginRefused, NotAStore, PermissionRefused)
 """Errors of a store that another try does not change."""
@@ -35,7 +35,7 @@ class Probes:
 
     __slots__ = ("_clock", "_in_flight", "_pace", "_settings")
 
-    def __init__(self, settings: KeepaliveSettings, pace: Pace, clock: LeaseClock) -> None:
+    def __init__(self, settings: KeepaliveSettings, pace: RenewalTiming, clock: LeaseClock) -> None:
         self._settings = settings
         self._pace = pace
         self._clock = clock

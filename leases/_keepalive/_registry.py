@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, final
 from leases._errors import HandlesExhausted, StoreUnavailable, TtlMismatch
 
 from ._registry_entry import Contribution, LeaseEntry
-from ._scheduler import SLACK, Lines
+from ._scheduler import SLACK, RenewalScheduler
 from ._snapshot import MOST_LABELS, KeptLease, LeaseManagerSnapshot
-from ._timing import Pace
+from ._timing import RenewalTiming
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -40,12 +40,12 @@ class Registry:
         name: str = "leases",
         on_lost: Callable[[LeaseEntry, LossReason], None] = lambda entry, reason: None,
     ) -> None:
-        self.pace: Pace = Pace(settings, random)
+        self.pace: RenewalTiming = RenewalTiming(settings, random)
         self.name: str = name
         self._settings = settings
         self._on_lost = on_lost
         self._entries: dict[tuple[str, int], LeaseEntry] = {}
-        self._lines: Lines = Lines(settings, self.pace)
+        self._lines: RenewalScheduler = RenewalScheduler(settings, self.pace)
         self._released: deque[Contribution] = deque()
         self._generation = 0
         self._handles = 0

@@ -24,7 +24,7 @@ LossReason = Literal["gone", "expired", "unkept"]
 
 
 @attrs.define(eq=False)
-class Source:
+class BackendClient:
     """One object that a backend can be reached by. There may be several of one uid: clients of the same store."""
 
     backend: LeaseBackend
@@ -33,7 +33,7 @@ class Source:
 
 
 @attrs.define(eq=False)
-class Line:
+class BackendState:
     """The leases of one backend, and how it has behaved lately.
 
     `calls` are those in flight, `failures` those that failed since the last one that did not, `not_before` the time
@@ -42,7 +42,7 @@ class Line:
 
     uid: str
     batch: int
-    sources: list[Source] = attrs.field(factory=list[Source])
+    sources: list[BackendClient] = attrs.field(factory=list[BackendClient])
     waiting: DueHeap[LeaseEntry] = attrs.field(factory=lambda: DueHeap[LeaseEntry]())
     deadlines: DeadlineHeap[LeaseEntry] = attrs.field(factory=lambda: DeadlineHeap[LeaseEntry]())
     leases: int = 0
@@ -50,18 +50,18 @@ class Line:
     failures: int = 0
     not_before: float = -inf
 
-    def find(self, backend: LeaseBackend) -> Source | None:
+    def find(self, backend: LeaseBackend) -> BackendClient | None:
         """The source of this very object."""
         for source in self.sources:
             if source.backend is backend:
                 return source
         return None
 
-    def source_of(self, backend: LeaseBackend) -> Source:
+    def source_of(self, backend: LeaseBackend) -> BackendClient:
         """The same, made if it is new."""
         source = self.find(backend)
         if source is None:
-            source = Source(backend)
+            source = BackendClient(backend)
             self.sources.append(source)
         return source
 
@@ -70,11 +70,11 @@ class Line:
         first = self.deadlines.first()
         return inf if first is None else first.deadline - now
 
-    def current(self) -> Source:
+    def current(self) -> BackendClient:
         """Whom to ask next."""
         return next((source for source in self.sources if not source.closed), self.sources[0])
 
-    def blame(self, source: Source, error: Exception) -> bool:
+    def blame(self, source: BackendClient, error: Exception) -> bool:
         """Ask another one next, if there is one. Whether it may be asked at once, since this one was closed."""
         if source in self.sources and len(self.sources) > 1:
             self.sources.remove(source)
@@ -94,7 +94,7 @@ class LeaseEntry:
     answered one; `deadline` is when the lease is lost, unless it is renewed before.
     """
 
-    line: Line
+    line: BackendState
     lease_id: int
     ttl: int
     generation: int
@@ -125,7 +125,7 @@ class Contribution:
     """What one handle contributes. It outlives its handle, and knows nothing of it."""
 
     entry: LeaseEntry
-    source: Source
+    source: BackendClient
     label: str
     reason: LossReason | None = None
     released: bool = False
@@ -166,8 +166,8 @@ class Renewal:
     """A call to be made: these leases, by this object, within `limit` seconds. It is `troubled` if the last one to
     this backend failed."""
 
-    line: Line
-    source: Source
+    line: BackendState
+    source: BackendClient
     entries: tuple[LeaseEntry, ...]
     limit: float
     troubled: bool = False

@@ -7,29 +7,29 @@ from typing import TYPE_CHECKING
 
 from leases._errors import StoreBusy, StoreUnavailable
 
-from ._registry_entry import Line, Renewal
+from ._registry_entry import BackendState, Renewal
 from ._snapshot import KeptBackend
 from ._timing import SOONEST
 
 if TYPE_CHECKING:
     from ._registry_entry import LeaseEntry
     from ._settings import KeepaliveSettings
-    from ._timing import Pace
+    from ._timing import RenewalTiming
 
 SLACK = 1e-6
 """Seconds. What is so near counts as reached: a wait may end a rounding error early."""
 
 
-class Lines:
+class RenewalScheduler:
     """All backends that have leases, or calls in flight. A backend whose last call failed is *troubled*: it is asked by
     one call at a time, after a pause, and all that are have half of the calls that there may be."""
 
     __slots__ = ("_lines", "_pace", "_settings", "_troubled", "calls", "in_flight")
 
-    def __init__(self, settings: KeepaliveSettings, pace: Pace) -> None:
+    def __init__(self, settings: KeepaliveSettings, pace: RenewalTiming) -> None:
         self._settings = settings
         self._pace = pace
-        self._lines: dict[str, Line] = {}
+        self._lines: dict[str, BackendState] = {}
         self._troubled = 0
         self.in_flight: int = 0
         self.calls: int = 0
@@ -37,14 +37,14 @@ class Lines:
     def __len__(self) -> int:
         return len(self._lines)
 
-    def get(self, uid: str) -> Line:
+    def get(self, uid: str) -> BackendState:
         """The line of a backend, made if it is new."""
         line = self._lines.get(uid)
         if line is None:
-            line = self._lines[uid] = Line(uid, self._settings.batch)
+            line = self._lines[uid] = BackendState(uid, self._settings.batch)
         return line
 
-    def drop(self, line: Line) -> None:
+    def drop(self, line: BackendState) -> None:
         """Forget a backend without leases, once nothing of it is in flight: its calls count against its bound."""
         if not line.leases and not line.calls and self._lines.get(line.uid) is line:
             del self._lines[line.uid]
@@ -97,12 +97,12 @@ class Lines:
                     found, since = line, ready
         return None if found is None else self._renewal(found, now)
 
-    def _has_room(self, line: Line) -> bool:
+    def _has_room(self, line: BackendState) -> bool:
         if not line.failures:
             return line.calls < self._settings.per_backend
         return not line.calls and self._troubled < self._settings.concurrency // 2
 
-    def _renewal(self, line: Line, now: float) -> Renewal:
+    def _renewal(self, line: BackendState, now: float) -> Renewal:
         """What is due, and what may be done early with it."""
         entries: list[LeaseEntry] = []
         shortest = inf
@@ -152,7 +152,7 @@ class Lines:
                 line.not_before = min(line.not_before, now + SOONEST)
             self._resize(line, grow=False)
 
-    def _resize(self, line: Line, *, grow: bool) -> None:
+    def _resize(self, line: BackendState, *, grow: bool) -> None:
         """A call of which only a part was answered, or that was refused for what is in it, is followed by smaller ones:
         so one lease that cannot be asked for does not spoil the others."""
         line.batch = min(self._settings.batch, line.batch * 2) if grow else max(1, line.batch // 2)

@@ -16,7 +16,7 @@ SOONEST = 0.05
 MOST_DOUBLINGS = 30
 
 
-class Pace:
+class RenewalTiming:
     """Answers in seconds."""
 
     __slots__ = ("_jitter", "_least", "_random", "_settings")

@@ -12,7 +12,7 @@ from leases._errors import KeyExists, LeasesError, OutcomeUnknown, StoreError, S
 from leases._store._transaction import Compare, Delete
 
 if TYPE_CHECKING:
-    from leases._keepalive._cleanup import Leftovers
+    from leases._keepalive._cleanup import CleanupQueue
     from leases._keepalive._handle import LeaseHandle
     from leases._store._protocol import CoordinationStore
 
@@ -29,7 +29,7 @@ PAUSE = 0.1
 
 
 async def publish(
-    store: CoordinationStore, handle: LeaseHandle, key: str, record: bytes, leftovers: Leftovers | None
+    store: CoordinationStore, handle: LeaseHandle, key: str, record: bytes, leftovers: CleanupQueue | None
 ) -> tuple[int, bool]:
     """Write the record of a new member, which no other is equal to: its incarnation, and whether another try was sent
     that may take effect later, when the key is gone. Raises KeyExists if the key is another's. What was sent and is not

@@ -21,7 +21,7 @@ TransactionCall = Literal["put", "create", "delete", "delete_prefix", "count", "
 """The calls of a store that are transactions."""
 
 
-class Conveniences(ABC):
+class StoreBase(ABC):
     """A base for stores. A backend gives `uid`, `limits` and `_transact`, and gets from here all calls of
     `CoordinationStore` that can be said as one transaction; it may override each.
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 import trio
 
 from leases._errors import HubAlreadyRunning
-from leases._rate_limited_log import QuietLog
+from leases._rate_limited_log import RateLimitedLog
 from leases._store._validation import check_prefix
 
-from ._prefix_watcher import Hearsay, Line
+from ._prefix_watcher import HubState, PrefixWatcher
 from ._settings import HubSettings
 from ._snapshot import HubCounts, HubSnapshot, PrefixSnapshot
 from ._view import PrefixView
@@ -50,9 +50,9 @@ class WatchHub:
         self.name: str = name
         self._store = store
         self._counts = HubCounts()
-        self._log = QuietLog("hub", hub=name)
-        self._shared = Hearsay(store, self.settings, random.Random(seed), self._counts, self._log)
-        self._lines: dict[str, Line] = {}
+        self._log = RateLimitedLog("hub", hub=name)
+        self._shared = HubState(store, self.settings, random.Random(seed), self._counts, self._log)
+        self._lines: dict[str, PrefixWatcher] = {}
         self._nursery: trio.Nursery | None = None
         self._busy = False
 
@@ -125,19 +125,19 @@ class WatchHub:
         cluster = self._shared.cluster
         return HubSnapshot(self.name, self._nursery is not None, cluster, copy(self._counts), tuple(prefixes))
 
-    def _line(self, prefix: str) -> Line:
+    def _line(self, prefix: str) -> PrefixWatcher:
         line = self._lines.get(prefix)
         if line is None or line.refusal is not None:
-            line = self._lines[prefix] = Line(prefix, self._shared)
+            line = self._lines[prefix] = PrefixWatcher(prefix, self._shared)
             if self._nursery is not None:
                 self._nursery.start_soon(line.run)
         return line
 
-    def _end(self, line: Line) -> None:
+    def _end(self, line: PrefixWatcher) -> None:
         line.end()
         if self._lines.get(line.prefix) is line:
             del self._lines[line.prefix]
 
-    def _waits(self, line: Line) -> None:
+    def _waits(self, line: PrefixWatcher) -> None:
         why = "the hub does not run" if self._nursery is None else "the store gives no list"
         self._log.warning(f"waits: {why}", "a view of %r waits: %s", line.prefix, why, prefix=line.prefix)

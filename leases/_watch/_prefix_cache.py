@@ -37,7 +37,7 @@ class Difference:
 
 
 @attrs.define
-class Mirror:
+class PrefixCache:
     """What a prefix held at `revision` in the store `cluster`. `filled` once the first list is in.
 
     `items` is one dictionary for the life of the mirror; it is in no order.

@@ -23,13 +23,13 @@ from leases._errors import (
 )
 from leases._store._direct_watch import DirectStream
 
-from ._prefix_cache import Listing, Mirror
+from ._prefix_cache import Listing, PrefixCache
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Awaitable, Callable
 
-    from leases._rate_limited_log import QuietLog
+    from leases._rate_limited_log import RateLimitedLog
     from leases._store._protocol import CoordinationStore, WatchStream
     from leases._store._values import Batch, Change, StoreStatus
 
@@ -45,34 +45,39 @@ REFUSALS = (LoginRefused, PermissionRefused, NotAStore, CertificateRefused, Leas
 LOUD = 3  # failures in a row from which on they are worth a warning
 
 
-class Hearsay:
+class HubState:
     """What the lines of one hub share: the store that was seen last, what is counted, chance, and the log."""
 
     def __init__(
-        self, store: CoordinationStore, settings: HubSettings, rng: random.Random, counts: HubCounts, log: QuietLog
+        self,
+        store: CoordinationStore,
+        settings: HubSettings,
+        rng: random.Random,
+        counts: HubCounts,
+        log: RateLimitedLog,
     ) -> None:
         self.store: CoordinationStore = store
         self.settings: HubSettings = settings
         self.rng: random.Random = rng
         self.counts: HubCounts = counts
-        self.log: QuietLog = log
+        self.log: RateLimitedLog = log
         self.cluster: str = ""
 
 
-class _Displaced(Exception):
+class _RelistRequired(Exception):
     """The store is not the one that was listed, or was seen to be behind it: list it anew."""
 
 
-class Line:
+class PrefixWatcher:
     """A list and watch. `run` it in a nursery of the hub; it ends when `end` is called, or at a first refusal.
 
     Whatever is listed or resumed counts only after the stream that follows it is open and the store has said, by a
     decision of its own, that it is the same one and not behind: so a store that is swapped at any point is noticed.
     """
 
-    def __init__(self, prefix: str, shared: Hearsay) -> None:
+    def __init__(self, prefix: str, shared: HubState) -> None:
         self.prefix: str = prefix
-        self.mirror: Mirror = Mirror()
+        self.mirror: PrefixCache = PrefixCache()
         self.views: list[PrefixView] = []
         self.first: trio.Event = trio.Event()  # the first list is in, or `refusal` says why there is none
         self.refusal: LeasesError | None = None
@@ -134,7 +139,7 @@ class Line:
             self._anew = True
             self._shared.cluster = ""
             await self._list_again()
-        except _Displaced:
+        except _RelistRequired:
             await self._list_again()
         except REFUSALS as error:
             self.failure = error
@@ -250,16 +255,16 @@ class Line:
         """The stream goes on after the last change: that is the truth if the store is the same."""
         if status.cluster != self.mirror.cluster or status.revision < self.mirror.revision:
             self._anew = True
-            raise _Displaced
+            raise _RelistRequired
         self._shared.counts.resumes += 1
 
     def _accept(self, listing: Listing, before: str, status: StoreStatus) -> None:
         """A list is in and followed: make it the truth."""
         if status.cluster != before or status.revision < listing.revision:
-            raise _Displaced
+            raise _RelistRequired
         same = status.cluster == self.mirror.cluster and not self._anew
         if same and listing.revision < self.mirror.revision <= status.revision:
-            raise _Displaced  # an old list of the same store
+            raise _RelistRequired  # an old list of the same store
         first, audit = not self.mirror.filled, not self._list
         pinned = audit and listing.revision == self.mirror.revision
         difference = self.mirror.replace(listing, status.cluster, anew=self._anew)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from leases._store._values import KeyValue
 
-    from ._prefix_cache import Mirror
+    from ._prefix_cache import PrefixCache
 
 Listener = Callable[[tuple[Change, ...], "bool | None"], None]
 """Called with changes, and with None, or, if changes were passed over, with whether revisions begin anew."""
@@ -35,7 +35,7 @@ class Followed(Protocol):
         ...
 
     @property
-    def mirror(self) -> Mirror:
+    def mirror(self) -> PrefixCache:
         """What it holds."""
         ...
 

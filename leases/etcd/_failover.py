@@ -25,7 +25,7 @@ class _State:
     until: float = 0.0
 
 
-class Rotation:
+class EndpointSelector:
     """The endpoints of one store. Calls stay with one until it fails, and then stay with another.
 
     Endpoints that failed are left alone for a while, unless all have: then the one comes first whose time is up first.

@@ -18,7 +18,7 @@ class TooLong(NotObjects):
     """An object is over the limit."""
 
 
-class Objects:
+class JsonSplitter:
     """Cuts a stream of bytes into objects, wherever its pieces begin and end. At most `limit` bytes are kept."""
 
     def __init__(self, limit: int) -> None:

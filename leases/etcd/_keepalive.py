@@ -11,13 +11,13 @@ import trio
 from .._errors import StoreError, StoreUnavailable
 from ._json_stream import NotObjects, objects_of
 from ._rpc_client import ENDPOINT_FAILED
-from ._wire import Found, Header
+from ._wire import Header, RangeResponse
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
     from .._net._endpoint import Endpoint
-    from ._rpc_client import Calls
+    from ._rpc_client import RpcClient
 
 BODY_LIMIT = 512
 """Bytes of one body. Of a longer one etcd's gateway silently loses leases: it reads the rest of a body only until it
@@ -47,10 +47,10 @@ class _Answer(msgspec.Struct):
 
 
 _ANSWER = msgspec.json.Decoder(_Answer, strict=False)
-_PROOF = msgspec.json.Decoder(Found, strict=False)
+_PROOF = msgspec.json.Decoder(RangeResponse, strict=False)
 
 
-async def keep_alive(calls: Calls, ids: Collection[int], *, quorum_key: bytes) -> dict[int, float]:
+async def keep_alive(calls: RpcClient, ids: Collection[int], *, quorum_key: bytes) -> dict[int, float]:
     """Give leases their whole TTL again: `LeaseBackend.keep_alive` for an etcd, over any transport.
 
     Each answer counts only with a proof that came after it: a read of `quorum_key` through the same endpoint that
@@ -98,7 +98,7 @@ def bodies(ids: Sequence[int]) -> Iterator[tuple[frozenset[int], bytes]]:
 class _Beat:
     """One attempt at one endpoint."""
 
-    calls: Calls
+    calls: RpcClient
     endpoint: Endpoint
     quorum_key: bytes
     _kept: dict[int, _Kept] = attrs.field(factory=dict, init=False)

@@ -1,8 +1,8 @@
 """What carries calls to an etcd: the protocol of a transport, and the ways in which a call may fail.
 
 A transport knows nothing of etcd but HTTP: it sends a body to a path of one endpoint and gives back the body of the
-answer. It repeats nothing and chooses nothing; `Calls` does. What it must tell exactly is whether bytes of a call have
-left, since only that decides whether a write may be repeated.
+answer. It repeats nothing and chooses nothing; `RpcClient` does. What it must tell exactly is whether bytes of a call
+have left, since only that decides whether a write may be repeated.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
-from leases._rate_limited_log import QuietLog
+from leases._rate_limited_log import RateLimitedLog
 
 from .._errors import CertificateRefused, LoginRefused, NotAStore, OutcomeUnknown, ServerError, StoreUnavailable
 from .._net._credentials import Credentials
@@ -17,7 +17,7 @@ from .._net._errors import NotSent
 from .._net._limiter import CallLimiter
 from ._auth import Login
 from ._error_mapping import error_of
-from ._failover import Rotation
+from ._failover import EndpointSelector
 from ._protocol import AnswerTooLarge, HttpAnswer, SentUnanswered
 
 if TYPE_CHECKING:
@@ -94,7 +94,7 @@ class _Call:
         return self.kind in _REPEATABLE
 
 
-class Calls:
+class RpcClient:
     """Calls to the endpoints of one store, through a transport.
 
     A call goes to the endpoint that answered last. If it fails there, the endpoint is left alone for a while, and the
@@ -123,9 +123,9 @@ class Calls:
         self.login: Login | None = None if credentials is None else Login(store, credentials, self._authenticate)
         self._transport: Transport = transport
         self._rng: random.Random = random.Random(seed)
-        self._rotation: Rotation = Rotation(endpoints, self._rng)
+        self._rotation: EndpointSelector = EndpointSelector(endpoints, self._rng)
         self._slots = {kind: CallLimiter(store, limit) for kind, limit in concurrency(self.settings).items()}
-        self._log: QuietLog = QuietLog("etcd", store=store)
+        self._log: RateLimitedLog = RateLimitedLog("etcd", store=store)
 
     def endpoints(self) -> list[Endpoint]:
         """All endpoints, in the order in which they are tried now."""

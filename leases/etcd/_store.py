@@ -11,7 +11,7 @@ import attrs
 import msgspec
 import trio
 
-from leases._store._base import Conveniences, changes_something
+from leases._store._base import StoreBase, changes_something
 from leases._store._transaction import Get, List, Put, TransactionResult
 from leases._store._validation import (
     check_binding,
@@ -40,11 +40,11 @@ from .._errors import (
 )
 from ._error_mapping import EXISTS, NOT_FOUND, out_of_range
 from ._keepalive import keep_alive
-from ._rpc_client import Calls, CallSettings, concurrency
+from ._rpc_client import CallSettings, RpcClient, concurrency
 from ._transport import open_transport
 from ._url import EtcdUrl
 from ._watch import Clusters, Watched, open_watch
-from ._wire import Done, Found, Granted, Lasting, Namespace, Response, Version
+from ._wire import Granted, LeaseTimeToLiveResponse, Namespace, RangeResponse, Response, TxnResponse, Version
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
@@ -68,7 +68,7 @@ _log = logging.getLogger("tenure.leases.etcd")
 _Answer = TypeVar("_Answer", bound=msgspec.Struct)
 
 
-class EtcdStore(Conveniences):
+class EtcdStore(StoreBase):
     """A `CoordinationStore` on an etcd cluster, 3.4.23 or newer, by its JSON gateway. Use it in an `async with` block.
 
     See `EtcdUrl` for the URL. Entering the block asks the cluster for a decision, and so raises what is wrong with the
@@ -87,7 +87,7 @@ class EtcdStore(Conveniences):
         self._settings: CallSettings = attrs.evolve(settings or CallSettings(), timeout=self.url.timeout)
         self._uid: str = self.url.uid
         self._names: Namespace = Namespace(self.url.prefix)
-        self._calls: Calls | None = None
+        self._calls: RpcClient | None = None
         self._clusters: Clusters = Clusters()
         self._version: str = ""
 
@@ -175,7 +175,7 @@ class EtcdStore(Conveniences):
             if error.code != NOT_FOUND:
                 raise
             raise LeaseNotFound(self.uid, await self._missing((*then, *otherwise))) from error
-        done = self._decoded(answer, Done, operation)
+        done = self._decoded(answer, TxnResponse, operation)
         actions = then if done.succeeded else otherwise
         responses = done.responses or [Response()] * len(actions)
         answers = tuple(map(self._names.answer, actions, responses))
@@ -236,7 +236,7 @@ class EtcdStore(Conveniences):
         check_lease_id(lease_id)
         body = msgspec.json.encode({"ID": lease_id, "keys": keys})
         answer = await self._open().invoke("/v3/lease/timetolive", body, kind="read", operation="time_to_live")
-        lasting = self._decoded(answer, Lasting, "time_to_live")
+        lasting = self._decoded(answer, LeaseTimeToLiveResponse, "time_to_live")
         if lasting.ttl < 0:
             raise LeaseNotFound(self.uid, lease_id)
         names = sorted(self._names.name(key) for key in lasting.keys if key.startswith(self._names.root))
@@ -272,7 +272,7 @@ class EtcdStore(Conveniences):
 
     async def __aenter__(self) -> Self:
         if self._calls is None:
-            self._calls = Calls(
+            self._calls = RpcClient(
                 await open_transport(self.url, concurrency(self._settings)),
                 self.url.endpoints,
                 store=self.uid,
@@ -321,14 +321,14 @@ class EtcdStore(Conveniences):
             return ""
         return self._decoded(answer, Version, "status").version
 
-    def _open(self) -> Calls:
+    def _open(self) -> RpcClient:
         if self._calls is None:
             raise StoreClosed(self.uid)
         return self._calls
 
     async def _range(
         self, request: Mapping[str, object], operation: str, revision: int = 0, deadline: float | None = None
-    ) -> Found:
+    ) -> RangeResponse:
         body = msgspec.json.encode({**request, "revision": revision})
         try:
             answer = await self._open().invoke(
@@ -336,13 +336,15 @@ class EtcdStore(Conveniences):
             )
         except ServerError as error:
             raise out_of_range(error, revision) from error
-        return self._decoded(answer, Found, operation)
+        return self._decoded(answer, RangeResponse, operation)
 
     def _decoded(self, answer: bytes, expected: type[_Answer], operation: str) -> _Answer:
         try:
             found = msgspec.json.decode(answer, type=expected, strict=False)
         except msgspec.MsgspecError:
             raise NotAStore(self.uid, f"its answer to {operation} is not that of an etcd") from None
-        if isinstance(found, (Found, Done)) and not found.header.cluster_id:  # other programs answer in JSON too
+        if (
+            isinstance(found, (RangeResponse, TxnResponse)) and not found.header.cluster_id
+        ):  # other programs answer in JSON too
             raise NotAStore(self.uid, f"its answer to {operation} is not that of an etcd")
         return found

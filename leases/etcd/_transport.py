@@ -32,11 +32,11 @@ async def open_transport(url: EtcdUrl, limits: Mapping[CallKind, int]) -> Transp
 
     threads = Etcd3Py(tls=url.tls, limits=limits)
     await threads.load()
-    return threads if url.rpc == "etcd3py" else Both(threads, native)
+    return threads if url.rpc == "etcd3py" else HybridTransport(threads, native)
 
 
 @attrs.frozen
-class Both:
+class HybridTransport:
     """Control calls by etcd3-py; watches, keepalives and gathered commits by the native gateway client."""
 
     control: Transport

@@ -15,10 +15,10 @@ from leases._store._values import Batch, Changed, KeyValue, Removed
 
 from .._errors import Compacted, NotAStore, PermissionRefused, RevisionNotReached, StoreUnavailable, WatchLost
 from ._error_mapping import error_of
-from ._json_stream import NotObjects, Objects, TooLong
+from ._json_stream import JsonSplitter, NotObjects, TooLong
 from ._protocol import SentUnanswered
 from ._rpc_client import ENDPOINT_FAILED
-from ._wire import Found, Header, Item
+from ._wire import Header, Item, RangeResponse
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from .._errors import LeasesError, StoreError
     from .._net._endpoint import Endpoint
     from ._protocol import Chunks
-    from ._rpc_client import Calls
+    from ._rpc_client import RpcClient
 
 MESSAGE_LIMIT = 64 << 20
 """Bytes of one message of a watch. A longer one ends it, as changes do that can no longer be had."""
@@ -68,7 +68,7 @@ class _Message(msgspec.Struct):
 
 
 _MESSAGE = msgspec.json.Decoder(_Message, strict=False)
-_READ = msgspec.json.Decoder(Found, strict=False)
+_READ = msgspec.json.Decoder(RangeResponse, strict=False)
 
 
 @attrs.frozen
@@ -99,7 +99,7 @@ class Clusters:
 
 
 @asynccontextmanager
-async def open_watch(calls: Calls, watched: Watched, clusters: Clusters) -> AsyncGenerator[EtcdWatch, None]:
+async def open_watch(calls: RpcClient, watched: Watched, clusters: Clusters) -> AsyncGenerator[EtcdWatch, None]:
     """A stream of changes, entered when etcd has said that it watches. See `CoordinationStore.watch`.
 
     A read through the same endpoint goes before: it needs a quorum and a valid token, neither of which a watch does,
@@ -110,7 +110,7 @@ async def open_watch(calls: Calls, watched: Watched, clusters: Clusters) -> Asyn
         yield await _opened(stack, calls, watched, clusters)
 
 
-async def _opened(stack: AsyncExitStack, calls: Calls, watched: Watched, clusters: Clusters) -> EtcdWatch:
+async def _opened(stack: AsyncExitStack, calls: RpcClient, watched: Watched, clusters: Clusters) -> EtcdWatch:
     last: StoreError | None = None
     for endpoint in calls.endpoints():
         async with AsyncExitStack() as attempt:
@@ -126,7 +126,7 @@ async def _opened(stack: AsyncExitStack, calls: Calls, watched: Watched, cluster
 
 
 async def _open_at(
-    endpoint: Endpoint, stack: AsyncExitStack, calls: Calls, watched: Watched, clusters: Clusters
+    endpoint: Endpoint, stack: AsyncExitStack, calls: RpcClient, watched: Watched, clusters: Clusters
 ) -> EtcdWatch:
     operation = f"watching {watched.shown!r}"
     body = msgspec.json.encode({"key": watched.key, "limit": 1, "keys_only": True})
@@ -157,13 +157,13 @@ class EtcdWatch:
     """The `WatchStream` of an etcd. All events of a revision are in one batch, since etcd takes revisions apart only
     for those who ask it to."""
 
-    def __init__(self, chunks: Chunks, calls: Calls, watched: Watched, operation: str) -> None:
+    def __init__(self, chunks: Chunks, calls: RpcClient, watched: Watched, operation: str) -> None:
         self._chunks: Chunks = chunks
-        self._calls: Calls = calls
+        self._calls: RpcClient = calls
         self._watched: Watched = watched
         self._operation: str = operation
         self._revision: int = watched.after  # the last that was received
-        self._objects: Objects = Objects(MESSAGE_LIMIT)
+        self._objects: JsonSplitter = JsonSplitter(MESSAGE_LIMIT)
         self._waiting: deque[bytes] = deque()
 
     async def begun(self) -> None:

@@ -49,7 +49,7 @@ class Item(msgspec.Struct):
     lease: int = 0
 
 
-class Found(msgspec.Struct):
+class RangeResponse(msgspec.Struct):
     """The answer to a range."""
 
     header: Header = msgspec.field(default_factory=Header)
@@ -58,7 +58,7 @@ class Found(msgspec.Struct):
     count: int = 0
 
 
-class Gone(msgspec.Struct):
+class DeleteRangeResponse(msgspec.Struct):
     """The answer to a deletion."""
 
     deleted: int = 0
@@ -67,11 +67,11 @@ class Gone(msgspec.Struct):
 class Response(msgspec.Struct):
     """The answer to one operation of a transaction; a put has none worth reading."""
 
-    response_range: Found | None = None
-    response_delete_range: Gone | None = None
+    response_range: RangeResponse | None = None
+    response_delete_range: DeleteRangeResponse | None = None
 
 
-class Done(msgspec.Struct):
+class TxnResponse(msgspec.Struct):
     """The answer to a transaction."""
 
     header: Header = msgspec.field(default_factory=Header)
@@ -86,7 +86,7 @@ class Granted(msgspec.Struct):
     ttl: int = msgspec.field(name="TTL", default=0)
 
 
-class Lasting(msgspec.Struct):
+class LeaseTimeToLiveResponse(msgspec.Struct):
     """What is left of a lease: a `ttl` below 0 if there is none."""
 
     ttl: int = msgspec.field(name="TTL", default=0)
@@ -128,7 +128,7 @@ class Namespace:
             self.name(item.key), item.value, item.create_revision, item.mod_revision, item.version, item.lease
         )
 
-    def page(self, found: Found, revision: int = 0) -> Page:
+    def page(self, found: RangeResponse, revision: int = 0) -> Page:
         """What a prefix holds, at the revision that was asked for, if one was."""
         items = tuple(self.item(item) for item in found.kvs)
         return Page(items, found.more, found.count, revision or found.header.revision)
@@ -164,7 +164,7 @@ class Namespace:
         """What an action of it is answered by."""
         if isinstance(action, (Delete, DeletePrefix)):
             return 0 if response.response_delete_range is None else response.response_delete_range.deleted
-        found = response.response_range or Found()
+        found = response.response_range or RangeResponse()
         if isinstance(action, List):
             return self.page(found)
         return self.item(found.kvs[0]) if found.kvs else None

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from leases._store._base import Conveniences, changes_something, succeeded
+from leases._store._base import StoreBase, changes_something, succeeded
 from leases._store._validation import (
     check_binding,
     check_key,
@@ -22,7 +22,7 @@ from leases._store._validation import (
 from leases._store._values import StoreStatus
 
 from ._faults import check_span
-from ._network import Call, Link
+from ._network import Call, SimulatedNetwork
 from ._watch import MemoryWatch
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ ROOM = 8 * 1024**2
 """Bytes: if there is less room, a writer has to see for each write whether there is some."""
 
 
-class MemoryClient(Conveniences):
+class MemoryClient(StoreBase):
     """A `CoordinationStore` on the data of a `MemoryStore`, which plays a process of its own: it has its own watches,
     its own faults, and can be cut off from the store. Made by `MemoryStore.client`.
 
@@ -56,7 +56,7 @@ class MemoryClient(Conveniences):
     def __init__(self, server: Server, name: str, faults: MemoryFaults) -> None:
         self._server = server
         self._name = name
-        self._link = Link(server, name, faults)
+        self._link = SimulatedNetwork(server, name, faults)
 
     @property
     def uid(self) -> str:

@@ -7,7 +7,7 @@ from collections import deque
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from ._key_index import Names
+from ._key_index import KeyIndex
 
 if TYPE_CHECKING:
     from leases._store._values import KeyValue
@@ -16,7 +16,7 @@ _Version = tuple[int, "KeyValue"]
 """What a key held, behind the revision at which that ended: it was written over, or deleted."""
 
 
-class Past:
+class VersionHistory:
     """The versions of keys that are no longer so. `size` is what they count for.
 
     They are kept as they ended, and found by their keys only once somebody has asked for the past: few do.
@@ -27,7 +27,7 @@ class Past:
         self._versions: deque[_Version] = deque()
         self._found: int = 0  # how many of them, from the oldest on, are in _by_key
         self._by_key: dict[str, list[_Version]] = {}
-        self._names = Names()  # of _by_key
+        self._names = KeyIndex()  # of _by_key
 
     def __len__(self) -> int:
         return len(self._versions)

@@ -7,7 +7,7 @@ from bisect import bisect_left, insort
 _FEW = 64  # changes that are made one by one: each moves what is behind it
 
 
-class Names:
+class KeyIndex:
     """Distinct keys. What comes and goes is only noted, and put in its place when somebody looks: messages are written
     and deleted far more often than listed."""
 

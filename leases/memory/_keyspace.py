@@ -11,8 +11,8 @@ from leases._store._values import Changed, KeyValue, Page, Removed
 from lifecycle._util._struct import replace
 
 from .._errors import ArgumentRefused, Compacted, RevisionNotReached
-from ._history import Past
-from ._key_index import Names, bounds
+from ._history import VersionHistory
+from ._key_index import KeyIndex, bounds
 
 if TYPE_CHECKING:
     from leases._store._values import Change
@@ -48,8 +48,8 @@ class Keyspace:
         self._retention = retention
         self._longest = retention.revisions + retention.revisions // 8 + 1  # of the log
         self.items: dict[str, KeyValue] = {}  # the present; others only read it
-        self._names = Names()  # of the items
-        self._past = Past()
+        self._names = KeyIndex()  # of the items
+        self._past = VersionHistory()
         self._pending: list[Change] = []
         self._log: list[tuple[Change, ...]] = []  # of every revision from _first on
         self._first: int = 2

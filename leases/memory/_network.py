@@ -32,7 +32,7 @@ class Call(Struct, Generic[_Result], frozen=True):
     shortened: Callable[[float], _Result] | None = None
 
 
-class Link:
+class SimulatedNetwork:
     """Carries calls to the store. A call has its effect at one moment after its first checkpoint: one that is
     cancelled before has none."""
 

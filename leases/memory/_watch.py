@@ -16,13 +16,13 @@ if TYPE_CHECKING:
     from leases._store._values import Batch
 
     from ._cursor import Cursor
-    from ._network import Link
+    from ._network import SimulatedNetwork
 
 
 class MemoryWatch:
     """An open watch of a client. It waits for the next change or for the next lease to end, whichever is first."""
 
-    def __init__(self, link: Link, prefix: str, after: int) -> None:
+    def __init__(self, link: SimulatedNetwork, prefix: str, after: int) -> None:
         self._link = link
         self._server = link.server
         self._prefix = prefix

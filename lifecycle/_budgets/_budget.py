@@ -11,10 +11,10 @@ from trio.lowlevel import checkpoint_if_cancelled
 from ._errors import AmountInvalid, BudgetClosed, BudgetInvalid, BudgetKeyInUse, BudgetKeysExhausted
 from ._key import BudgetKey
 from ._limits import BudgetLimits, Rate, Reserve, check_limits, check_name
-from ._node import Node, closed_node, commit, give_back, impossible, note_refusal, obstacle, refusal, take_again
+from ._node import BudgetNode, closed_node, commit, give_back, impossible, note_refusal, obstacle, refusal, take_again
 from ._permit import Permit
 from ._snapshot import BudgetSnapshot
-from ._tree import Tree
+from ._tree import BudgetTree
 from ._waiters import Acquirer, CallbackWaiter
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ class Budget:
 
     __slots__ = ("chain_",)
 
-    def __init__(self, node: Node, /) -> None:
+    def __init__(self, node: BudgetNode, /) -> None:
         self.chain_: Chain = node.chain
 
     @classmethod
@@ -58,7 +58,7 @@ class Budget:
         name = name.strip()
         check_name(name, name)
         check_limits(name, limits, None)
-        return cls(Node(Tree(clock, key_capacity), None, name, limits))
+        return cls(BudgetNode(BudgetTree(clock, key_capacity), None, name, limits))
 
     def child(
         self,
@@ -109,7 +109,7 @@ class Budget:
         self._node.children[node.name] = node
         return BudgetKey(Budget(node))
 
-    def _new_node(self, name: str, limits: BudgetLimits, generation: int) -> Node:
+    def _new_node(self, name: str, limits: BudgetLimits, generation: int) -> BudgetNode:
         parent = self._node
         name = name.strip()
         path = f"{parent.path}/{name}"
@@ -118,7 +118,7 @@ class Budget:
         found = closed_node(self.chain_)
         if found is not None:
             raise BudgetClosed(path, found[0].path)
-        return Node(parent.tree, parent, name, limits, generation)
+        return BudgetNode(parent.tree, parent, name, limits, generation)
 
     # -- what it is
 
@@ -126,7 +126,7 @@ class Budget:
         return f"<Budget {self.path!r}>"
 
     @property
-    def _node(self) -> Node:
+    def _node(self) -> BudgetNode:
         return self.chain_[-1]
 
     @property

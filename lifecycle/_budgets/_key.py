@@ -10,7 +10,7 @@ import trio
 
 if TYPE_CHECKING:
     from ._budget import Budget
-    from ._node import Node
+    from ._node import BudgetNode
 
 
 @attrs.frozen
@@ -36,7 +36,7 @@ class BudgetKey:
 
     def __init__(self, budget: Budget, /) -> None:
         self._budget = budget
-        self._node: Node = budget.chain_[-1]
+        self._node: BudgetNode = budget.chain_[-1]
 
     def __repr__(self) -> str:
         return f"<BudgetKey {self._node.path!r}, generation {self._node.generation}>"

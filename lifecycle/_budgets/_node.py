@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
     from ._errors import Dimension
     from ._limits import BudgetLimits
-    from ._tree import Tree
+    from ._tree import BudgetTree
     from ._waiters import Waiter
 
 UNLIMITED = 1 << 60
 
 
 @final
-class Node:
+class BudgetNode:
     """One level of the tree of budgets."""
 
     __slots__ = (
@@ -35,16 +35,18 @@ class Node:
         "parent", "path", "rate", "rejected", "throttled", "tree", "used",
     )  # fmt: skip
 
-    def __init__(self, tree: Tree, parent: Node | None, name: str, limits: BudgetLimits, generation: int = 0) -> None:
-        self.tree: Tree = tree
-        self.parent: Node | None = parent
+    def __init__(
+        self, tree: BudgetTree, parent: BudgetNode | None, name: str, limits: BudgetLimits, generation: int = 0
+    ) -> None:
+        self.tree: BudgetTree = tree
+        self.parent: BudgetNode | None = parent
         self.name: str = name
         self.path: str = name if parent is None else f"{parent.path}/{name}"
         self.generation: int = generation
         self.limits: BudgetLimits = limits
         self.in_force: BudgetLimits = limits if parent is None else limits.under(parent.in_force)
         self.chain: Chain = (self,) if parent is None else (*parent.chain, self)
-        self.children: dict[str, Node] = {}
+        self.children: dict[str, BudgetNode] = {}
         reserve = limits.control_reserve
         self.count_limit: int = UNLIMITED if limits.count is None else limits.count
         self.bytes_limit: int = UNLIMITED if limits.bytes is None else limits.bytes
@@ -104,8 +106,8 @@ class Node:
         return self.control_waiters if control else self.data_waiters
 
 
-Chain: TypeAlias = "tuple[Node, ...]"
-Obstacle: TypeAlias = "tuple[Node, Dimension | Literal['closed']]"
+Chain: TypeAlias = "tuple[BudgetNode, ...]"
+Obstacle: TypeAlias = "tuple[BudgetNode, Dimension | Literal['closed']]"
 """Where something was refused, and why."""
 
 
@@ -171,7 +173,7 @@ def free(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
         tree.settle(nodes)
 
 
-def note_refusal(asked: Node, found: Obstacle) -> None:
+def note_refusal(asked: BudgetNode, found: Obstacle) -> None:
     """Count a refusal where it was met and where it was asked."""
     node, why = found
     for level in (node,) if node is asked else (node, asked):
@@ -181,7 +183,7 @@ def note_refusal(asked: Node, found: Obstacle) -> None:
 
 
 def refusal(
-    asked: Node, found: Obstacle, count: int, nbytes: int, control: bool, policy: str = "reject"
+    asked: BudgetNode, found: Obstacle, count: int, nbytes: int, control: bool, policy: str = "reject"
 ) -> BudgetRefusal:
     """The error for a refusal."""
     node, why = found

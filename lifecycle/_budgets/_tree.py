@@ -14,7 +14,7 @@ from ._waiters import expired
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from ._node import Chain, Node
+    from ._node import BudgetNode, Chain
     from ._waiters import Waiter
 
 Share: TypeAlias = "tuple[Chain, int, int, bool]"
@@ -22,7 +22,7 @@ Share: TypeAlias = "tuple[Chain, int, int, bool]"
 
 
 @final
-class Tree:
+class BudgetTree:
     """The state that belongs to no single level."""
 
     __slots__ = (
@@ -41,7 +41,7 @@ class Tree:
         """Tasks that wait for a level to be empty."""
         self._ticket: int = 0
         self._waiting: dict[Waiter, None] = {}
-        self._due: list[tuple[Node, bool]] = []
+        self._due: list[tuple[BudgetNode, bool]] = []
         self._serving: bool = False
         self._lost: deque[Share] = deque()
         self._token: trio.lowlevel.TrioToken | None = None
@@ -73,7 +73,7 @@ class Tree:
 
     def _serve(self) -> None:
         front: Waiter | None = None
-        lines: list[tuple[Node, bool]] = []
+        lines: list[tuple[BudgetNode, bool]] = []
         for place in self._due:
             line = place[0].waiters(place[1])
             if line and place not in lines:
@@ -125,13 +125,13 @@ class Tree:
             self.settle((line,))
         self.note_busy()
 
-    def close(self, node: Node) -> None:
+    def close(self, node: BudgetNode) -> None:
         """A level has been closed: nobody waits for it any more."""
         for waiter in [waiter for waiter in self._waiting if node in waiter.chain]:
             if not waiter.done:
                 self.fail(waiter, BudgetClosed(waiter.chain[-1].path, node.path))
 
-    def waiting_for(self, node: Node) -> int:
+    def waiting_for(self, node: BudgetNode) -> int:
         """How many wait for a share of this level."""
         return sum(node in waiter.chain for waiter in self._waiting)
 
@@ -144,7 +144,7 @@ class Tree:
             self._leave(waiter)
             waiter.failed(error)
             return True
-        blocked: Node | None = None
+        blocked: BudgetNode | None = None
         seconds: float | None = None
         for node in waiter.chain:
             if _has_before(node, waiter):
@@ -170,7 +170,7 @@ class Tree:
         waiter.granted()
         return True
 
-    def _stand(self, waiter: Waiter, node: Node, seconds: float | None) -> bool:
+    def _stand(self, waiter: Waiter, node: BudgetNode, seconds: float | None) -> bool:
         moved = waiter.line is not node
         if moved:
             self._leave_line(waiter)
@@ -183,12 +183,12 @@ class Tree:
         waiter.blocked_until(float("inf") if seconds is None else seconds)
         return moved
 
-    def _leave(self, waiter: Waiter) -> Node | None:
+    def _leave(self, waiter: Waiter) -> BudgetNode | None:
         waiter.done = True
         self._waiting.pop(waiter, None)
         return self._leave_line(waiter)
 
-    def _leave_line(self, waiter: Waiter) -> Node | None:
+    def _leave_line(self, waiter: Waiter) -> BudgetNode | None:
         line, waiter.line = waiter.line, None
         if line is not None:
             line.waiters(waiter.control).remove(waiter)
@@ -214,7 +214,7 @@ class Tree:
             free(chain, count, nbytes, control)
 
 
-def _has_before(node: Node, waiter: Waiter) -> bool:
+def _has_before(node: BudgetNode, waiter: Waiter) -> bool:
     """Whether somebody stands in line at this level whose turn is before the waiter's."""
     line = node.waiters(waiter.control)
     if line and line[0].ticket < waiter.ticket:

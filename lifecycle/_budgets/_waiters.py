@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ._errors import BudgetRefusal
-    from ._node import Chain, Node
+    from ._node import BudgetNode, Chain
 
 
 class Waiter:
@@ -37,7 +37,7 @@ class Waiter:
         self.deadline: float = deadline
         self.fails_on_rate: bool = False
         self.ticket: int = -1
-        self.line: Node | None = None
+        self.line: BudgetNode | None = None
         """The level whose line it stands in."""
         self.paused: bool = False
         """Whether it keeps its place but cannot take anything now."""

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from ._admission import Place
     from ._policy import LaneKind
-    from ._pool import LaneBoard, LanePool
+    from ._pool import LaneCounters, LanePool
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -57,7 +57,7 @@ class CallPlan:
 
     def __init__(
         self,
-        board: LaneBoard,
+        board: LaneCounters,
         name: str,
         kind: LaneKind,
         queue_timeout: float | None,
@@ -87,7 +87,7 @@ class CallPlan:
         return other
 
 
-def make_call(pool: LanePool, board: LaneBoard, plan: CallPlan, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> Call[T]:
+def make_call(pool: LanePool, board: LaneCounters, plan: CallPlan, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> Call[T]:
     """The record of a call that is made now. Raises `LongRunningRefused`."""
     if plan.kind == "long_running":
         board.rejected += 1
@@ -132,7 +132,7 @@ class Call(LaneTicket, Generic[T]):
     def __init__(
         self,
         pool: LanePool,
-        board: LaneBoard,
+        board: LaneCounters,
         fn: Callable[[*Ts], T],
         args: tuple[*Ts],
         name: str,
@@ -144,7 +144,7 @@ class Call(LaneTicket, Generic[T]):
         self.arrival = 0
         self.since: float = 0.0
         self.pool: LanePool = pool
-        self.board: LaneBoard = board
+        self.board: LaneCounters = board
         self.id: int = pool.next_id()
         self.name: str = name
         self.kind: LaneKind = kind

@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 @final
-class ForeignCall(Generic[T]):
+class CrossThreadCall(Generic[T]):
     """One call. `start` makes it in the owner's loop; with `after_close` also when its scope takes no more tasks."""
 
     __slots__ = ("_after_close", "_call", "_deliver", "_done", "_error", "_gone", "_lane", "_scope", "_start", "_task")

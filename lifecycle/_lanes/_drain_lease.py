@@ -10,7 +10,7 @@ import trio
 from lifecycle._tasks._group import name_of
 
 from ._call import CallPlan, make_call
-from ._cross_thread import ForeignCall
+from ._cross_thread import CrossThreadCall
 from ._errors import LaneMisused, LeaseExhausted, LeaseExpired
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from ._call import Call
     from ._policy import LaneKind
-    from ._pool import LaneBoard, LanePool
+    from ._pool import LaneCounters, LanePool
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -35,7 +35,9 @@ class DrainLease:
 
     __slots__ = ("_allowance", "_board", "_deadline", "_left", "_pool", "_scope")
 
-    def __init__(self, pool: LanePool, board: LaneBoard, scope: TaskGroup, deadline: float, allowance: int, /) -> None:
+    def __init__(
+        self, pool: LanePool, board: LaneCounters, scope: TaskGroup, deadline: float, allowance: int, /
+    ) -> None:
         if allowance < 1 or isnan(deadline):
             raise LaneMisused(board.name, "a drain lease is for at least one call, and its deadline must be a number")
         self._pool = pool
@@ -93,12 +95,12 @@ class DrainLease:
         del fn, args
         return await self._run(call, plan)
 
-    def _foreign(self, plan: CallPlan, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> ForeignCall[T]:
+    def _foreign(self, plan: CallPlan, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> CrossThreadCall[T]:
         def start() -> Awaitable[T]:
             there = plan.moved(now)
             return self._run(make_call(self._pool, self._board, there, fn, args), there)
 
-        return ForeignCall(self._board.name, plan.name, self._scope, start, after_close=True)
+        return CrossThreadCall(self._board.name, plan.name, self._scope, start, after_close=True)
 
     async def _run(self, call: Call[T], plan: CallPlan) -> T:
         if call.called_at >= self.deadline:

@@ -10,7 +10,7 @@ import trio
 from lifecycle._tasks._group import name_of
 
 from ._call import CallPlan, make_call
-from ._cross_thread import ForeignCall
+from ._cross_thread import CrossThreadCall
 from ._drain_lease import DrainLease
 from ._errors import LaneClosed, LaneManaged, LaneMisused
 from ._snapshot import snapshot
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from lifecycle._tasks._group import TaskGroup
 
     from ._policy import LaneKind, LanePolicy
-    from ._pool import LaneBoard, LanePool
+    from ._pool import LaneCounters, LanePool
     from ._snapshot import LaneSnapshot
 
 T = TypeVar("T")
@@ -37,7 +37,7 @@ class Lane:
 
     __slots__ = ("_board", "_pool", "_scope")
 
-    def __init__(self, pool: LanePool, board: LaneBoard, scope: TaskGroup, /) -> None:
+    def __init__(self, pool: LanePool, board: LaneCounters, scope: TaskGroup, /) -> None:
         self._pool = pool
         self._board = board
         self._scope = scope
@@ -139,11 +139,11 @@ class Lane:
         """Raises `LaneManaged`: only isolated lanes can be closed by one of their users."""
         raise LaneManaged(self.name)
 
-    def _foreign(self, plan: CallPlan, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> ForeignCall[T]:
+    def _foreign(self, plan: CallPlan, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> CrossThreadCall[T]:
         """A call for the owner's loop. The deadline of `plan` is on the clock that gave `now`."""
 
         def start() -> Awaitable[T]:
             there = plan.moved(now)
             return self._pool.perform(make_call(self._pool, self._board, there, fn, args), self._scope, there)
 
-        return ForeignCall(self.name, plan.name, self._scope, start, after_close=False)
+        return CrossThreadCall(self.name, plan.name, self._scope, start, after_close=False)

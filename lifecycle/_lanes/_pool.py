@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 
 @final
-class LaneBoard:
+class LaneCounters:
     """What is counted of one lane."""
 
     __slots__ = (
@@ -76,8 +76,8 @@ class LanePool:
 
     def __init__(self, name: str, capacity: int, lanes: Sequence[tuple[str, LanePolicy]]) -> None:
         self.name: str = name
-        self.boards: tuple[LaneBoard, ...] = tuple(
-            LaneBoard(index, lane, policy) for index, (lane, policy) in enumerate(lanes)
+        self.boards: tuple[LaneCounters, ...] = tuple(
+            LaneCounters(index, lane, policy) for index, (lane, policy) in enumerate(lanes)
         )
         self.admission: LaneAdmission = LaneAdmission(
             capacity, [LaneRule(policy.max_concurrency, policy.max_queue, policy.reserved) for _, policy in lanes]

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from lifecycle._report._report import BlockingState
 
     from ._policy import LaneKind
-    from ._pool import LaneBoard, LanePool
+    from ._pool import LaneCounters, LanePool
 
 
 @attrs.frozen
@@ -101,7 +101,7 @@ class LanesSnapshot:
         raise KeyError(name)
 
 
-def snapshot(pool: LanePool, board: LaneBoard) -> LaneSnapshot:
+def snapshot(pool: LanePool, board: LaneCounters) -> LaneSnapshot:
     """One lane of `pool`. Outside the owner's loop elapsed times are real ones, and queue waits are not known."""
     now = pool.now()
     admission = pool.admission

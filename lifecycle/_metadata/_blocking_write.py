@@ -26,7 +26,7 @@ State = Literal["waiting", "running", "done", "withdrawn"]
 
 
 @final
-class Job:
+class BlockingWrite:
     """One write. Called once, in a thread."""
 
     __slots__ = ("_data", "_error", "_generation", "_lock", "_path", "_state", "_store", "_tell", "digest", "work")

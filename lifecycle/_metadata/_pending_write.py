@@ -28,7 +28,7 @@ Tell = Callable[["MetadataOutcome"], object]
 
 
 @final
-class Desk:
+class WaiterCount:
     """Counts who waits at one writer."""
 
     __slots__ = ("limit", "waiters", "writer")
@@ -40,24 +40,24 @@ class Desk:
 
 
 @final
-class Slot:
+class PendingWrite:
     """One pending write. While it is queued, generation and data may be replaced by newer ones."""
 
     __slots__ = (
         "charge", "data", "desk", "elders", "fallback", "generation", "older", "own", "resource", "watchers",
     )  # fmt: skip
 
-    def __init__(self, resource: str, generation: int, data: bytes, desk: Desk) -> None:
+    def __init__(self, resource: str, generation: int, data: bytes, desk: WaiterCount) -> None:
         self.resource: str = resource
         self.generation: int = generation
         self.data: bytes = data
-        self.desk: Desk = desk
+        self.desk: WaiterCount = desk
         self.charge: Permit | None = None
         self.own: MetadataOutcome | None = None
         self.older: MetadataOutcome | None = None
         self.fallback: MetadataOutcome | None = None
         """The failure that this slot falls back to when the heir that it follows fails too."""
-        self.elders: list[Slot] | None = None
+        self.elders: list[PendingWrite] | None = None
         """The slots that follow this one."""
         self.watchers: dict[object, tuple[int, Tell]] | None = None
 
@@ -92,7 +92,7 @@ class Slot:
 
         return take_back
 
-    def inherit(self, elder: Slot) -> None:
+    def inherit(self, elder: PendingWrite) -> None:
         """Let what is open of `elder` follow this slot, and what followed `elder` too. Its content is not kept."""
         elder.data = b""
         followers, elder.elders = elder.elders, None
@@ -101,7 +101,7 @@ class Slot:
         self.elders.append(elder)
         self.elders += followers or ()
 
-    def settle(self, outcome: MetadataOutcome, *, durable: bool, heir: Slot | None) -> None:
+    def settle(self, outcome: MetadataOutcome, *, durable: bool, heir: PendingWrite | None) -> None:
         """The write has ended. With a failure and an `heir`, the older generations stay open and follow that."""
         elders, self.elders = self.elders, None
         self.own = outcome
@@ -109,7 +109,7 @@ class Slot:
         for elder in elders or ():
             elder._older(outcome, durable, heir)
 
-    def _older(self, outcome: MetadataOutcome, durable: bool, heir: Slot | None) -> None:
+    def _older(self, outcome: MetadataOutcome, durable: bool, heir: PendingWrite | None) -> None:
         """What was not written itself hears how the write ended that was to stand for it."""
         if durable or heir is None or self.fallback is not None:
             self.older = outcome if durable or self.fallback is None else self.fallback

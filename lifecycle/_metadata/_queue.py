@@ -24,7 +24,7 @@ from ._errors import (
     MetadataRequestInvalid,
     MetadataUnreadable,
 )
-from ._pending_write import Desk, Slot
+from ._pending_write import PendingWrite, WaiterCount
 from ._receipt import MetadataReceipt
 from ._resource import digest_of
 from ._types import (
@@ -39,7 +39,7 @@ from ._types import (
 if TYPE_CHECKING:
     from lifecycle._budgets._budget import Budget
 
-    from ._resource import History
+    from ._resource import ResourceState
     from ._targets import MetadataTargets
     from ._types import MetadataOutcome, MetadataSettings, Retirement
 
@@ -48,8 +48,8 @@ if TYPE_CHECKING:
 class Work:
     """A write that is to be done now. `settle` or `withdraw` ends it."""
 
-    history: History
-    slot: Slot
+    history: ResourceState
+    slot: PendingWrite
 
 
 @final
@@ -78,13 +78,13 @@ class MetadataQueue:
         self.coalesced = 0
         self.written = 0
         self.failed = 0
-        self.desk = Desk(name, settings.waiters)
+        self.desk = WaiterCount(name, settings.waiters)
         self._max_bytes = settings.max_bytes
         self._budget = budget
         self._on_ready = on_ready
         self._on_idle = on_idle
-        self.known: dict[str, History] = {}
-        self._ready: deque[History] = deque()
+        self.known: dict[str, ResourceState] = {}
+        self._ready: deque[ResourceState] = deque()
 
     # -- admission
 
@@ -138,7 +138,7 @@ class MetadataQueue:
         if not 0 < request.generation <= LAST_GENERATION:
             raise MetadataRequestInvalid(request.resource, f"its generation must be from 1 to {LAST_GENERATION}")
 
-    def find(self, request: MetadataWrite) -> History | TargetConflict:
+    def find(self, request: MetadataWrite) -> ResourceState | TargetConflict:
         """The history of the request's resource at the request's target."""
         resource = request.resource
         if not self.accepting:
@@ -156,7 +156,7 @@ class MetadataQueue:
             raise MetadataClosed(self.name, resource)
         return history
 
-    def _join(self, history: History, request: MetadataWrite) -> MetadataReceipt:
+    def _join(self, history: ResourceState, request: MetadataWrite) -> MetadataReceipt:
         generation = request.generation
         durable = history.durable
         if durable is not None and generation <= durable:
@@ -174,7 +174,7 @@ class MetadataQueue:
             raise GenerationConflict(history.resource, generation)
         return MetadataReceipt(generation, slot)
 
-    def _enqueue(self, history: History, generation: int, data: bytes) -> MetadataReceipt:
+    def _enqueue(self, history: ResourceState, generation: int, data: bytes) -> MetadataReceipt:
         if history.fence:
             raise MetadataFenced(history.resource, max(history.fence))
         if self.operations >= self.settings.max_operations:
@@ -182,7 +182,7 @@ class MetadataQueue:
         total = self.bytes + len(data)
         if total > self._max_bytes:
             raise MetadataBytesExceeded(self.name, total, self._max_bytes)
-        slot = Slot(history.resource, generation, data, self.desk)
+        slot = PendingWrite(history.resource, generation, data, self.desk)
         if self._budget is not None:
             slot.charge = self._budget.reserve(len(data))
         history.queued = slot
@@ -250,14 +250,14 @@ class MetadataQueue:
         self._ready.appendleft(history)
         self._on_ready()
 
-    def _give_back(self, slot: Slot) -> None:
+    def _give_back(self, slot: PendingWrite) -> None:
         self.operations -= 1
         self.bytes -= len(slot.data)
         charge, slot.charge = slot.charge, None
         if charge is not None:
             charge.release()
 
-    def tidy(self, history: History) -> None:
+    def tidy(self, history: ResourceState) -> None:
         """Forget a resource of which there is nothing to remember, so that names that fail do not pile up."""
         if history.empty and not history.closed:
             self.targets.forget_(history)

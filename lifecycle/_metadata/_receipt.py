@@ -13,7 +13,7 @@ from ._types import CommitOutcomeUnknown, Durable, Settled, Unobserved
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from ._pending_write import Slot
+    from ._pending_write import PendingWrite
     from ._types import MetadataObservation, MetadataOutcome
 
 
@@ -28,7 +28,7 @@ class MetadataReceipt:
 
     __slots__ = ("_slot", "generation")
 
-    def __init__(self, generation: int, slot: Slot, /) -> None:
+    def __init__(self, generation: int, slot: PendingWrite, /) -> None:
         self.generation: int = generation
         """The generation that was submitted."""
         self._slot = slot

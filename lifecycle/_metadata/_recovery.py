@@ -5,17 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ._errors import FenceStands, MetadataTargetTaken
-from ._pending_write import Slot
+from ._pending_write import PendingWrite
 from ._types import LAST_GENERATION, Durable, MetadataWrite, TargetConflict
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from ._queue import MetadataQueue
-    from ._resource import History
+    from ._resource import ResourceState
 
 
-def begin_load(queue: MetadataQueue, resource: str, target: Path) -> History:
+def begin_load(queue: MetadataQueue, resource: str, target: Path) -> ResourceState:
     """Bind a resource for a read of its target. `end_read` lets go. Raises what `submit` raises, and
     `MetadataTargetTaken`."""
     found = queue.find(MetadataWrite(resource, LAST_GENERATION, target, b""))
@@ -25,7 +25,7 @@ def begin_load(queue: MetadataQueue, resource: str, target: Path) -> History:
     return found
 
 
-def begin_clearing(queue: MetadataQueue, resource: str) -> History | None:
+def begin_clearing(queue: MetadataQueue, resource: str) -> ResourceState | None:
     """Bind a fenced resource for a re-read, also when admission has ended. None if it has no fence."""
     history = queue.targets.get_(resource)
     if history is None or not history.fence:
@@ -41,20 +41,20 @@ def begin_clearing(queue: MetadataQueue, resource: str) -> History | None:
     return history
 
 
-def end_read(queue: MetadataQueue, history: History) -> None:
+def end_read(queue: MetadataQueue, history: ResourceState) -> None:
     """The read has ended, in whatever way."""
     history.reads -= 1
     queue.tidy(history)
 
 
-def loaded(queue: MetadataQueue, history: History, generation: int, digest: bytes) -> None:
+def loaded(queue: MetadataQueue, history: ResourceState, generation: int, digest: bytes) -> None:
     """The target holds this, on the disk. Counts only while nothing is pending or unknown."""
     pending = history.in_flight or history.queued
     if not (history.fence or pending or generation <= (history.durable or 0)):
         _confirm(queue, history, generation, digest)
 
 
-def clear(queue: MetadataQueue, history: History, found: tuple[int, bytes] | None) -> bool:
+def clear(queue: MetadataQueue, history: ResourceState, found: tuple[int, bytes] | None) -> bool:
     """The target of a fenced resource holds `found`, generation and digest, on the disk, or there is none. True if that
     is what one of its writes left, and the fence is gone; otherwise it stays."""
     if found is None:
@@ -68,7 +68,7 @@ def clear(queue: MetadataQueue, history: History, found: tuple[int, bytes] | Non
     return True
 
 
-def _confirm(queue: MetadataQueue, history: History, generation: int, digest: bytes) -> None:
-    slot = Slot(history.resource, generation, b"", queue.desk)
+def _confirm(queue: MetadataQueue, history: ResourceState, generation: int, digest: bytes) -> None:
+    slot = PendingWrite(history.resource, generation, b"", queue.desk)
     slot.settle(Durable(generation), durable=True, heir=None)
     history.confirm(generation, digest, slot)

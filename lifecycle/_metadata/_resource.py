@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol, final
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ._pending_write import Slot
+    from ._pending_write import PendingWrite
 
 
 class Owner(Protocol):
@@ -26,7 +26,7 @@ def digest_of(data: bytes) -> bytes:
 
 
 @final
-class History:
+class ResourceState:
     """One resource: its target, its durable generation, what is pending for it, what is unknown about it."""
 
     __slots__ = (
@@ -46,10 +46,10 @@ class History:
         self.durable: int | None = None
         self.digest: bytes = b""
         """Of the durable content."""
-        self.last: Slot | None = None
+        self.last: PendingWrite | None = None
         """The slot of the durable write: the receipt of all that came too late."""
-        self.in_flight: Slot | None = None
-        self.queued: Slot | None = None
+        self.in_flight: PendingWrite | None = None
+        self.queued: PendingWrite | None = None
         self.highest: int = 0
         """The newest generation that is durable or pending: only a newer one needs a write."""
         self.fence: dict[int, bytes] = {}
@@ -74,16 +74,16 @@ class History:
         """Whether there is nothing to be remembered: nothing durable, nothing pending, nothing unknown."""
         return self.durable is None and not self.fence and not self.unreadable and not self.working
 
-    def handed_to(self, owner: Owner) -> History:
+    def handed_to(self, owner: Owner) -> ResourceState:
         """What a successor goes on with. The one before it keeps an object of its own, in which nothing happens."""
-        history = History(self.resource, self.target, self.path, owner)
+        history = ResourceState(self.resource, self.target, self.path, owner)
         history.durable, history.digest, history.last = self.durable, self.digest, self.last
         history.highest = self.highest
         history.fence = self.fence.copy()
         history.unreadable = self.unreadable
         return history
 
-    def confirm(self, generation: int, digest: bytes, slot: Slot) -> None:
+    def confirm(self, generation: int, digest: bytes, slot: PendingWrite) -> None:
         """`generation` is durable; `slot` is what receipts that come too late are given."""
         self.durable, self.digest, self.last = generation, digest, slot
         self.refresh()

@@ -8,7 +8,7 @@ from ._types import MetadataResource, MetadataSnapshot
 
 if TYPE_CHECKING:
     from ._queue import MetadataQueue
-    from ._resource import History
+    from ._resource import ResourceState
 
 
 def snapshot(queue: MetadataQueue) -> MetadataSnapshot:
@@ -35,7 +35,7 @@ def resources(queue: MetadataQueue) -> tuple[MetadataResource, ...]:
     return tuple(_view(history) for name, history in known if queue.targets.get_(name) is history)
 
 
-def _view(history: History) -> MetadataResource:
+def _view(history: ResourceState) -> MetadataResource:
     in_flight, queued = history.in_flight, history.queued
     return MetadataResource(
         resource=history.resource,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, final
 from lifecycle._errors import ConfigInvalid
 
 from ._errors import MetadataTargetsFull
-from ._resource import History
+from ._resource import ResourceState
 from ._types import MetadataTargetsStats
 
 if TYPE_CHECKING:
@@ -42,8 +42,8 @@ class MetadataTargets:
         self.last_generation: int = 0
         """The last one that `submit_next` gave out, over all resources. There is no way back."""
         self._resolve = resolve
-        self._resources: dict[str, History] = {}
-        self._paths: dict[Path, History] = {}
+        self._resources: dict[str, ResourceState] = {}
+        self._paths: dict[Path, ResourceState] = {}
 
     def __repr__(self) -> str:
         return f"<MetadataTargets {len(self._resources)} of {self.capacity}>"
@@ -68,11 +68,11 @@ class MetadataTargets:
 
     # -- for writers
 
-    def get_(self, resource: str) -> History | None:
+    def get_(self, resource: str) -> ResourceState | None:
         """What is known of a resource."""
         return self._resources.get(resource)
 
-    def bind_(self, resource: str, target: Path, owner: Owner) -> History | ConflictWhy:
+    def bind_(self, resource: str, target: Path, owner: Owner) -> ResourceState | ConflictWhy:
         """The history of a resource at this target, for `owner`; or why it cannot have it. `MetadataTargetsFull`.
 
         Looks up symbolic links, so that two names of one file are one target.
@@ -84,7 +84,7 @@ class MetadataTargets:
                 return "the target belongs to another resource"
             if len(self._resources) >= self.capacity:
                 raise MetadataTargetsFull(resource, self.capacity)
-            history = History(resource, target, path, owner)
+            history = ResourceState(resource, target, path, owner)
             self._resources[resource] = self._paths[path] = history
         elif history.path != path:
             return "the resource has another target"
@@ -96,7 +96,7 @@ class MetadataTargets:
         history.target = target
         return history
 
-    def forget_(self, history: History) -> None:
+    def forget_(self, history: ResourceState) -> None:
         """Let the name and the target be free."""
         if self._resources.get(history.resource) is history:
             del self._resources[history.resource]

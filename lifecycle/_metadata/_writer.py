@@ -15,7 +15,7 @@ from lifecycle._files._errors import EnvelopeCorrupt, EnvelopeUnreadable
 from lifecycle._lanes._draining import DrainingLane
 from lifecycle._tasks._task import WatchedTask
 
-from ._blocking_write import Job
+from ._blocking_write import BlockingWrite
 from ._errors import (
     FenceReason,
     FenceStands,
@@ -238,7 +238,7 @@ class MetadataWriter:
             error = MetadataUnreadable(work.history.resource, work.history.unreadable)
             self._record(work, FailedBeforeCommit(work.slot.generation, NEVER_BEGUN, error))
             return
-        job = Job(work, self._store)
+        job = BlockingWrite(work, self._store)
         refusal: Exception | None = None
         try:
             await self._run_blocking(job)
@@ -250,7 +250,7 @@ class MetadataWriter:
         outcome = FailedBeforeCommit(work.slot.generation, NEVER_BEGUN, refusal)
         self._leave(job, lambda: self._record(work, outcome))
 
-    def _leave(self, job: Job, withdrawn: Callable[[], None]) -> None:
+    def _leave(self, job: BlockingWrite, withdrawn: Callable[[], None]) -> None:
         """Nobody waits for the job's thread any more."""
         state = job.leave(partial(self._tell_late, trio.lowlevel.current_trio_token(), job))
         if state == "done":
@@ -258,14 +258,14 @@ class MetadataWriter:
         elif state == "withdrawn":
             withdrawn()
 
-    def _tell_late(self, token: trio.lowlevel.TrioToken, job: Job) -> None:
+    def _tell_late(self, token: trio.lowlevel.TrioToken, job: BlockingWrite) -> None:
         """In the thread of a late job, at its end."""
         try:
             token.run_sync_soon(self._settle, job)
         except trio.RunFinishedError:
             pass  # the program has ended; nobody is left to be told
 
-    def _settle(self, job: Job) -> None:
+    def _settle(self, job: BlockingWrite) -> None:
         self._record(job.work, job.outcome(), job.digest)
 
     def _record(self, work: Work, outcome: MetadataOutcome, digest: bytes = b"") -> None:

@@ -12,7 +12,7 @@ REST: Final = "other"
 
 
 @final
-class Names:
+class LabelLimiter:
     """Gives the first ones a value of their own, for good; the others share one."""
 
     __slots__ = ("_given",)

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
     from lifecycle._budgets._budget import Budget
     from lifecycle._budgets._errors import BudgetRefusal
-    from lifecycle._budgets._node import Chain, Node, Obstacle
-    from lifecycle._budgets._tree import Tree
+    from lifecycle._budgets._node import BudgetNode, Chain, Obstacle
+    from lifecycle._budgets._tree import BudgetTree
 
     from ._policies import QueuePolicy
     from ._waiters import PushWaiter
@@ -50,7 +50,7 @@ class QueueState(Generic[T]):
     def __init__(self, budget: Budget, policy: QueuePolicy, size: Callable[[T], int] | None) -> None:
         chain = budget.chain_
         self._chain: Chain = chain
-        self._tree: Tree = chain[0].tree
+        self._tree: BudgetTree = chain[0].tree
         self._size: Callable[[T], int] | None = size
         self._items: deque[Entry[T]] = deque()
         self._receivers: dict[trio.lowlevel.Task, bool] = {}
@@ -85,7 +85,7 @@ class QueueState(Generic[T]):
         self._expired: int = 0
 
     @property
-    def _leaf(self) -> Node:
+    def _leaf(self) -> BudgetNode:
         return self._chain[-1]
 
     # -- putting in

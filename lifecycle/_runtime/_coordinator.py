@@ -21,7 +21,7 @@ from lifecycle._report._report import RemainingTask, ShutdownReport
 from lifecycle._tasks._deadline import reserve
 from lifecycle._tasks._deadline_scope import scope_until
 from lifecycle._tasks._group import TaskGroup, last_turns
-from lifecycle._tasks._shared_state import Tree
+from lifecycle._tasks._shared_state import TaskTreeState
 from lifecycle._tasks._stack import task_stack
 from lifecycle._util._exceptions import leaves, split_cancelled
 from lifecycle._util._logs import place
@@ -58,7 +58,7 @@ class RuntimeHandle:
 
     __slots__ = ("_conductor",)
 
-    def __init__(self, conductor: Conductor, /) -> None:
+    def __init__(self, conductor: RuntimeCoordinator, /) -> None:
         self._conductor = conductor
 
     def __repr__(self) -> str:
@@ -141,13 +141,13 @@ class _Body:
 
 
 @final
-class Conductor:
+class RuntimeCoordinator:
     """Owns the tree of one runtime and its way from `opened` to `report`."""
 
     def __init__(self, config: RuntimeConfig, on_overrun: OnOverrun, resources: RuntimeResources) -> None:
         self.config = config
         self.resources = resources
-        self.tree: Tree = Tree(config.shutdown_within, self._task_failed)
+        self.tree: TaskTreeState = TaskTreeState(config.shutdown_within, self._task_failed)
         self.root: TaskGroup = TaskGroup(config.name, None, self.tree)
         self.context: ServiceContext = ServiceContext(self.root, RuntimeHandle(self))
         self.report: ShutdownReport | None = None

@@ -13,7 +13,7 @@ from lifecycle._report._publish import publish
 from lifecycle._report._report import ShutdownReport
 
 from ._config import RuntimeConfig, RuntimePlan
-from ._coordinator import Conductor, RuntimeHandle
+from ._coordinator import RuntimeCoordinator, RuntimeHandle
 from ._resources import RuntimeResources
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class Runtime:
         if self._ran:
             raise AlreadyRun(self._config.name)
         self._ran = True
-        conductor = Conductor(self._config, self._config.on_overrun or "exit", self._resources)
+        conductor = RuntimeCoordinator(self._config, self._config.on_overrun or "exit", self._resources)
 
         async def program() -> ShutdownReport:
             async with conductor.opened() as context:
@@ -91,6 +91,6 @@ async def open_runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[Se
     "exit". Raises `ConfigInvalid`, and what `RuntimePlan.build` raises.
     """
     plan = Runtime.plan(RuntimeConfig(signals=False) if config is None else config)
-    conductor = Conductor(plan.config, plan.config.on_overrun or "wait", RuntimeResources(plan.config))
+    conductor = RuntimeCoordinator(plan.config, plan.config.on_overrun or "wait", RuntimeResources(plan.config))
     async with conductor.opened() as context:
         yield context

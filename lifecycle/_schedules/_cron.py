@@ -18,7 +18,7 @@ import attrs
 from lifecycle._util._validation import is_number
 
 from ._errors import CronUnavailable, InvalidSchedule
-from ._trigger import Last, Look, Now, Tick, offset
+from ._trigger import Now, Tick, TriggerResult, TriggerState, offset
 
 RECHECK = 30.0
 """Seconds of Trio's clock after which the wall clock is looked at again, at the latest: it may have been set."""
@@ -81,8 +81,8 @@ class Cron:
             )
             raise InvalidSchedule("Cron", problem)
 
-    def look(self, last: Last, now: Now, name: str, active: int) -> Look:
-        """See `Look`."""
+    def look(self, last: TriggerState, now: Now, name: str, active: int) -> TriggerResult:
+        """See `TriggerResult`."""
         tick = last.tick
         number, mark = (-1, last.begun.wall) if tick is None else (tick.number, tick.wall)
         if mark - now.wall > (SET_BACK_FIXED if self._fixed else SET_BACK_REPEATING):
@@ -102,11 +102,11 @@ class Cron:
         expected = now.time - (now.wall - self._start(mark, name))
         left = self._start(upcoming, name) - now.wall
         # A millisecond at least: the two clocks do not agree to the last digit.
-        return Look(due, tick, expected, now.time + left, now.time + min(max(left, 0.001), RECHECK))
+        return TriggerResult(due, tick, expected, now.time + left, now.time + min(max(left, 0.001), RECHECK))
 
-    def take_over(self, last: Last, now: Now) -> Last:
+    def take_over(self, last: TriggerState, now: Now) -> TriggerState:
         """What to go on from where this trigger replaces another: the time that it is."""
-        return Last(now, None, last.ended)
+        return TriggerState(now, None, last.ended)
 
     def after(self, wall: float) -> float:
         """The first tick after an instant, both in seconds since 1970; `inf` when there is none in fifty years."""

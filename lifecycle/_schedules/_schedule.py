@@ -17,8 +17,8 @@ from ._backlog import Backlog, MissedTicks, RunNowAnswer
 from ._errors import InvalidSchedule, ScheduleInUse, ScheduleNotRunning
 from ._run import ScheduledRun
 from ._settings import OnFailure, ScheduleSettings, Trigger
-from ._snapshot import Accounts, ScheduleSnapshot, ScheduleState
-from ._trigger import Last, Now
+from ._snapshot import ScheduleCounters, ScheduleSnapshot, ScheduleState
+from ._trigger import Now, TriggerState
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -87,7 +87,7 @@ class Schedule:
         self._settings = ScheduleSettings(trigger, max_active, missed, max_run_time, on_failure)
         self._wall_clock = wall_clock
         self._backlog = Backlog(max_active, missed)
-        self._last: Last | None = None
+        self._last: TriggerState | None = None
         self._upcoming = inf
         self._driven = False
         self._paused = False
@@ -95,7 +95,7 @@ class Schedule:
         self._failure: Exception | None = None
         self._poked = False
         self._sleep: trio.Event | None = None
-        self._accounts = Accounts()
+        self._accounts = ScheduleCounters()
         self._runs: set[ScheduledRun] = set()
         self._wall_offset: float | None = None
         self.driver_: TaskHandle[None] | None = None
@@ -243,7 +243,7 @@ class Schedule:
     async def _drive(self, start: Start) -> None:
         await trio.lowlevel.checkpoint()
         if self._last is None:
-            self._last = Last(self._now())
+            self._last = TriggerState(self._now())
         while True:
             # Before each turn: whoever is cancelled and due at the same instant starts nothing.
             await trio.lowlevel.checkpoint_if_cancelled()

@@ -68,7 +68,7 @@ class ScheduleSnapshot:
 
 
 @final
-class Accounts:
+class ScheduleCounters:
     """What a schedule counts beside its backlog."""
 
     __slots__ = ("ends", "passed_over", "run_times", "start_delays")

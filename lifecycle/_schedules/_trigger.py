@@ -1,7 +1,7 @@
 """Triggers: when a schedule is due, as pure functions of what was last and of the clock.
 
-A trigger keeps nothing. It is given what it said last time (the `Last`, with the tick that was taken then) and what the
-clocks say now, and answers with a `Look`: how many ticks have come due since, and when to ask again.
+A trigger keeps nothing. It is given what it said last time (the `TriggerState`, with the tick that was taken then) and
+what the clocks say now, and answers with a `TriggerResult`: how many ticks have come due since, and when to ask again.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Tick:
 
 
 @attrs.frozen
-class Last:
+class TriggerState:
     """What a trigger needs to know of the past."""
 
     begun: Now
@@ -55,7 +55,7 @@ class Last:
 
 
 @attrs.frozen
-class Look:
+class TriggerResult:
     """What a trigger says."""
 
     due: int
@@ -88,18 +88,18 @@ class FixedDelay:
     def __attrs_post_init__(self) -> None:
         _check_times(self)
 
-    def look(self, last: Last, now: Now, name: str, active: int) -> Look:
-        """See `Look`. While a run is active nothing is due."""
+    def look(self, last: TriggerState, now: Now, name: str, active: int) -> TriggerResult:
+        """See `TriggerResult`. While a run is active nothing is due."""
         number = 0 if last.tick is None else last.tick.number + 1
         start = last.begun.time + self.initial_delay if last.ended is None else last.ended + self.period
         start += offset(name, number, self.jitter)
         if active:
-            return Look(0, last.tick, start, math.inf, math.inf)
+            return TriggerResult(0, last.tick, start, math.inf, math.inf)
         if now.time < start:
-            return Look(0, last.tick, start, start, start)
-        return Look(1, Tick(number, start), start, math.inf, math.inf)
+            return TriggerResult(0, last.tick, start, start, start)
+        return TriggerResult(1, Tick(number, start), start, math.inf, math.inf)
 
-    def take_over(self, last: Last, now: Now) -> Last:
+    def take_over(self, last: TriggerState, now: Now) -> TriggerState:
         """What to go on from where this trigger replaces another: the end of the last run, or the beginning."""
         return attrs.evolve(last, tick=None)
 
@@ -127,8 +127,8 @@ class FixedRate:
                 self.__class__.__name__, "jitter must not be longer than period, ticks keep their order"
             )
 
-    def look(self, last: Last, now: Now, name: str, active: int) -> Look:
-        """See `Look`."""
+    def look(self, last: TriggerState, now: Now, name: str, active: int) -> TriggerResult:
+        """See `TriggerResult`."""
         tick = last.tick
         anchor, number = (last.begun.time + self.initial_delay, -1) if tick is None else (tick.anchor, tick.number)
         reached = max(number, self._reached(anchor, now.time))
@@ -136,18 +136,18 @@ class FixedRate:
             reached -= 1  # its jitter is not over; that of the one before is, being a period at most
         upcoming = self._start(anchor, reached + 1, name)
         if reached == number:
-            return Look(0, tick, upcoming, upcoming, upcoming)
+            return TriggerResult(0, tick, upcoming, upcoming, upcoming)
         taken = Tick(reached, anchor + reached * self.period, anchor)
-        return Look(reached - number, taken, self._start(anchor, reached, name), upcoming, upcoming)
+        return TriggerResult(reached - number, taken, self._start(anchor, reached, name), upcoming, upcoming)
 
-    def take_over(self, last: Last, now: Now) -> Last:
+    def take_over(self, last: TriggerState, now: Now) -> TriggerState:
         """What to go on from where this trigger replaces another: a period after the last tick, or now."""
         if last.tick is None:
             first = last.begun.time + self.initial_delay
         else:
             first = last.tick.time + self.period
         begun = attrs.evolve(now, time=max(first, now.time) - self.initial_delay)
-        return Last(begun, None, last.ended)
+        return TriggerState(begun, None, last.ended)
 
     def _reached(self, anchor: float, now: float) -> int:
         """The number of the last point of the grid that is not after `now`; below 0 before the first."""

@@ -24,8 +24,8 @@ from lifecycle._util._logs import place
 from ._deadline import ShutdownDeadline
 from ._deadline_scope import scope_until
 from ._group_report import build_report
-from ._history import Ended
-from ._shared_nursery import Crew
+from ._history import CompletionHistory
+from ._shared_nursery import SharedNursery
 from ._task import CancellableTask, GroupTask, StopMode, TaskHandle, TaskKind, TaskRecord, enclosing_tasks
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from lifecycle._report._report import ShutdownReport
 
     from ._operation import Operation
-    from ._shared_state import Tree
+    from ._shared_state import TaskTreeState
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -82,24 +82,26 @@ class TaskGroup:
         "tree",
     )
 
-    def __init__(self, name: str, parent: TaskGroup | None, tree: Tree, owner: TaskRecord | None = None) -> None:
+    def __init__(
+        self, name: str, parent: TaskGroup | None, tree: TaskTreeState, owner: TaskRecord | None = None
+    ) -> None:
         self.id: int = tree.next_id()
         self.name: str = name
         self.parent: TaskGroup | None = parent
-        self.tree: Tree = tree
+        self.tree: TaskTreeState = tree
         self.owner: TaskRecord | None = owner
         self.level: int = 0 if parent is None else parent.level + 1
         self.state: State = "open"
         self.cause: Exception | None = None
         self.stop_requested: bool = parent is not None and parent.stop_requested
         self.killed: bool = False
-        self.ended: Ended = Ended()
+        self.ended: CompletionHistory = CompletionHistory()
         self._members: dict[TaskRecord, None] = {}
         self._children: dict[TaskGroup, None] = {}
         self._nursery: trio.Nursery | None = None
         self._pending: list[tuple[Callable[..., Awaitable[object]], tuple[object, ...], Context]] | None = None
         self._companion: trio.Event | None = None
-        self._crew: Crew | None = None
+        self._crew: SharedNursery | None = None
         self._stopping: trio.Event | None = None
         self._empty: trio.Event | None = None
         self._over = False
@@ -209,7 +211,7 @@ class TaskGroup:
         self._members[task] = None
         crew = self._crew
         if crew is None or crew.over:
-            crew = self._crew = Crew()
+            crew = self._crew = SharedNursery()
             self._start(crew.keep, ())
         crew.start(task.run, (fn, args), task.name)
 

@@ -12,7 +12,7 @@ MAX_NOTES = 256
 
 
 @final
-class Ended:
+class CompletionHistory:
     """The accounts of one group. While it is open, only totals and a bounded number of failures are kept."""
 
     __slots__ = ("counts", "notes", "omitted")
@@ -29,7 +29,7 @@ class Ended:
             outcomes += note.totals()
         return outcomes
 
-    def absorb(self, other: Ended) -> None:
+    def absorb(self, other: CompletionHistory) -> None:
         """Take over the totals of a group that has ended, and the lines that name its failures."""
         self.counts.merge(other.counts)
         for note in other.notes:
@@ -46,17 +46,19 @@ class Ended:
             self.omitted += 1
             self.counts.merge(report.totals())
 
-    def note_task(self, name: str, outcome: Outcome, timed_out: bool, own: Ended | None, end: str, took: float) -> None:
+    def note_task(
+        self, name: str, outcome: Outcome, timed_out: bool, own: CompletionHistory | None, end: str, took: float
+    ) -> None:
         """Keep a line for a task that failed or ended during shutdown. `own` are the accounts of the group it had."""
         counts = own.counts if own is not None else OutcomeCounts()
         counts.add(outcome, timed_out)
         self._note(name, counts, own, end, took)
 
-    def note_group(self, name: str, ended: Ended, took: float) -> None:
+    def note_group(self, name: str, ended: CompletionHistory, took: float) -> None:
         """Keep a line for a child group that ended after the gate was closed."""
         self._note(name, ended.counts, ended, "closed", took)
 
-    def _note(self, name: str, counts: OutcomeCounts, ended: Ended | None, end: str, took: float) -> None:
+    def _note(self, name: str, counts: OutcomeCounts, ended: CompletionHistory | None, end: str, took: float) -> None:
         # Beyond the bound only the totals are kept; what is wrong finds room for longer.
         healthy = counts.is_healthy() and (ended is None or all(note.is_healthy() for note in ended.notes))
         room = MAX_NOTES if healthy else MAX_NOTES + MAX_REMAINING

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 @final
-class Crew:
+class SharedNursery:
     """Made at a group's first task of that kind. One cancel scope for all of them is what makes them cheap."""
 
     __slots__ = ("_nursery", "_waiting", "done", "over")

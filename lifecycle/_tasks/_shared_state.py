@@ -24,7 +24,7 @@ _log = logging.getLogger("tenure.lifecycle")
 
 
 @final
-class Tree:
+class TaskTreeState:
     """One deadline, one place for failures to go, one count of things that every group may do wrong."""
 
     __slots__ = (

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.examples.programs import many_files, plain_count, python
-from tests.leases._etcd import find_etcd, require_etcd
+from tests.leases._etcd import require_etcd
 from tests.leases.payload._redis import require_redis
 
 REPORT = re.compile(r"^shutdown of (\w+): (healthy|NOT HEALTHY), (\w+) in [\d.]+ s", re.MULTILINE)
@@ -101,7 +101,7 @@ def test_leases_live_as_long_as_they_are_held() -> None:
 @pytest.mark.parametrize("options", [["--embedded"], []])
 def test_the_next_in_line_leads_with_a_higher_token(options: list[str]) -> None:
     if not options:
-        require_etcd("wheel" if find_etcd("wheel") else "debian")
+        require_etcd("alternate")
     status, output, errors = python("-m", "examples.leader", *options)
     assert status == 0, errors
     tokens = [int(token) for token in re.findall(r"leads with token (\d+)", output)]
@@ -120,7 +120,7 @@ def test_a_channel_loses_nothing_when_a_consumer_crashes() -> None:
 
 @pytest.mark.slow
 def test_frames_flow_between_processes_of_which_some_are_killed() -> None:
-    require_etcd("wheel" if find_etcd("wheel") else "debian")
+    require_etcd("alternate")
     require_redis()
     status, output, errors = python("-m", "examples.cluster", "--frames", "300")
     assert status == 0, errors

@@ -23,7 +23,7 @@ LIMITS = StoreLimits(min_ttl=2)
 """The least that a real etcd grants, so that what expires can be waited for."""
 
 MEMORY = ("memory", "memory-client")
-ETCD = ("etcd-gateway", "etcd-etcd3py", "etcd-wheel")
+ETCD = ("etcd-gateway", "etcd-etcd3py", "etcd-alternate")
 
 
 class Backend:

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     from ._certificates import Certificates
 
-Binary = Literal["debian", "wheel"]
+Binary = Literal["default", "alternate"]
 
 READY = 30.0  # seconds; the bound of each wait for a server
 # Below the ports that connections are given: nobody takes one while its server is down. Each worker has its own.
@@ -47,7 +47,7 @@ _PORTS = range(20000 + 1000 * _WORKER, 21000 + 1000 * _WORKER)
 
 def find_etcd(binary: Binary) -> Path | None:
     """Return the etcd executable, or None. If no alternate binary is configured, return the default one."""
-    alternate = os.environ.get("TENURE_TEST_ETCD_ALTERNATE") if binary == "wheel" else None
+    alternate = os.environ.get("TENURE_TEST_ETCD_ALTERNATE") if binary == "alternate" else None
     name = alternate or os.environ.get("TENURE_TEST_ETCD") or "etcd"
     for folder in os.get_exec_path():
         if found := shutil.which(name, path=folder):
@@ -99,7 +99,7 @@ class EtcdServer(Questions):
 
     def __init__(
         self,
-        binary: Binary = "debian",
+        binary: Binary = "default",
         *arguments: str,
         tls: Certificates | None = None,
         client_certificates: bool = False,
@@ -281,7 +281,7 @@ class EtcdServer(Questions):
 class EtcdCluster:
     """Several members on one machine."""
 
-    def __init__(self, size: int = 3, binary: Binary = "debian", *arguments: str) -> None:
+    def __init__(self, size: int = 3, binary: Binary = "default", *arguments: str) -> None:
         self.members = [EtcdServer(binary, *arguments, name=f"member-{n}") for n in range(size)]
         ports = iter(free_ports(3 * size))
         for member in self.members:

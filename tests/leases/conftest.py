@@ -20,16 +20,16 @@ if TYPE_CHECKING:
 
 
 @pytest.fixture(scope="session")
-def etcd_debian() -> Iterator[EtcdServer]:
+def etcd_default() -> Iterator[EtcdServer]:
     """The default etcd, started when the first test needs it. A test that breaks it starts one of its own."""
-    with EtcdServer("debian", name="debian") as server:
+    with EtcdServer("default", name="default") as server:
         yield server
 
 
 @pytest.fixture(scope="session")
-def etcd_wheel() -> Iterator[EtcdServer]:
+def etcd_alternate() -> Iterator[EtcdServer]:
     """A second server, on the alternate etcd binary if one is configured."""
-    with EtcdServer("wheel", name="wheel") as server:
+    with EtcdServer("alternate", name="alternate") as server:
         yield server
 
 
@@ -40,7 +40,9 @@ def backend(request: pytest.FixtureRequest) -> Backend:
         # The nearest mark says how pytest-trio runs the test; a clock among its arguments would have to be named there.
         request.node.add_marker(pytest.mark.trio(run=_run_virtual), append=False)
         return Backend(request.param)
-    server: EtcdServer = request.getfixturevalue("etcd_wheel" if request.param == "etcd-wheel" else "etcd_debian")
+    server: EtcdServer = request.getfixturevalue(
+        "etcd_alternate" if request.param == "etcd-alternate" else "etcd_default"
+    )
     if not hasattr(importlib.import_module("leases.etcd"), "EtcdStore"):
         pytest.skip("leases.etcd has no store yet")
     return Backend(request.param, server)

@@ -82,9 +82,9 @@ async def test_the_proxy_passes_and_cuts(echo: str, connect: Connect) -> None:
 
 
 async def test_the_proxy_loses_one_answer_after_the_server_did_the_work(
-    etcd_debian: EtcdServer, connect: Connect
+    etcd_default: EtcdServer, connect: Connect
 ) -> None:
-    async with open_proxy(etcd_debian.endpoint) as proxy:
+    async with open_proxy(etcd_default.endpoint) as proxy:
         request = b'{"key":"cHJveHk=","value":"YQ=="}'
         head = b"POST /v3/kv/put HTTP/1.1\r\nHost: test\r\nContent-Length: %d\r\n\r\n" % len(request)
         cut = proxy.cut_answer(request=b"/v3/kv/put")
@@ -93,7 +93,7 @@ async def test_the_proxy_loses_one_answer_after_the_server_did_the_work(
             await stream.send_all(head + request)
             await stream.receive_some()
         assert cut.done.is_set()
-        assert (await etcd_debian.call("/v3/kv/range", {"key": "cHJveHk="}))["count"] == "1"
+        assert (await etcd_default.call("/v3/kv/range", {"key": "cHJveHk="}))["count"] == "1"
         await other.send_all(head + request)  # once only, and not on the connections of others
         assert b"200 OK" in await other.receive_some()
 

@@ -9,7 +9,7 @@ import pytest
 from leases import Compare, HeldClaim
 from leases._claims._attempt import Attempt
 from leases._keepalive._registry import Registry
-from leases._keepalive._timing import Pace
+from leases._keepalive._timing import RenewalTiming
 from tests.soak._run import soak
 
 
@@ -25,7 +25,7 @@ def test_every_promise_is_kept() -> None:
     [
         (Registry, "_wait", lambda registry, entry, due: None),  # forgets renewals
         (Registry, "release", lambda registry, contribution: None),  # goes on with them
-        (Pace, "margin", lambda pace, ttl: -1.0),  # tells of losses too late
+        (RenewalTiming, "margin", lambda pace, ttl: -1.0),  # tells of losses too late
         (Attempt, "_confirmed", AsyncMock(return_value=True)),  # asks nobody whether it is its turn
         (HeldClaim, "compare", lambda held: Compare.absent("nothing")),
     ],

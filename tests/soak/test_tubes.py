@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from actors.tubes._jobs._store import TubeStore
-from actors.tubes._wal._buffer import Notes
+from actors.tubes._wal._buffer import WalBuffer
 from tests.soak._tubes import soak_tubes
 
 if TYPE_CHECKING:
-    from actors.tubes._jobs._tube import Guest
+    from actors.tubes._jobs._tube import ClientState
 
 SEED = 5
 
@@ -24,7 +24,7 @@ def test_every_job_is_accounted_for() -> None:
     assert ledger.counts["jobs: put"] > 1000
 
 
-def leave_with_jobs(store: TubeStore, guest: Guest) -> None:
+def leave_with_jobs(store: TubeStore, guest: ClientState) -> None:
     """What a guest has is nobody's afterwards."""
     guest.reserved.clear()
     leave(store, guest)
@@ -37,7 +37,7 @@ leave = TubeStore.leave
     ("place", "name", "mutant"),
     [
         (TubeStore, "leave", leave_with_jobs),
-        (Notes, "change", lambda notes, job: None),  # a job is as it was put
+        (WalBuffer, "change", lambda notes, job: None),  # a job is as it was put
     ],
 )
 def test_a_broken_promise_is_noticed(monkeypatch: pytest.MonkeyPatch, place: type, name: str, mutant: object) -> None:

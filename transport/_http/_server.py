@@ -23,7 +23,7 @@ from ._settings import HttpSettings
 if TYPE_CHECKING:
     from trio.abc import HalfCloseableStream
 
-    from ._site import HttpSite, HttpTalk
+    from ._site import HttpSite, WebSocketUpgrade
 
 LINGER_SECONDS = 1.0
 LINGER_BYTES = 65536
@@ -209,7 +209,7 @@ class HttpSurface:
         if not scope.cancelled_caught:
             await self._linger(stream)
 
-    async def _talk(self, stream: HalfCloseableStream, exchange: HttpExchange, talk: HttpTalk) -> None:
+    async def _talk(self, stream: HalfCloseableStream, exchange: HttpExchange, talk: WebSocketUpgrade) -> None:
         from ._websocket import HttpSocket  # a server without a site needs no websockets
 
         begin, trailing = exchange.switch(talk.headers)

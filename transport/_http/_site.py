@@ -76,7 +76,7 @@ class HttpFile:
 
 @final
 @attrs.frozen
-class HttpTalk:
+class WebSocketUpgrade:
     """A websocket that is accepted: with which headers, and who is to talk."""
 
     headers: list[tuple[str, str]]
@@ -110,7 +110,7 @@ class HttpSite:
         """Whether the path is one of its own."""
         return any(path in paths for paths in (self.files, self.views, self.actions, self.talks))
 
-    async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer | HttpTalk:
+    async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer | WebSocketUpgrade:
         """The answer, or who is to talk over a websocket. Raises nothing but `Cancelled`."""
         status = self._refused(request)
         if status == 421:
@@ -120,7 +120,7 @@ class HttpSite:
         talk = self.talks.get(request.path)
         if talk is not None:
             headers = accept_headers(request, self.subprotocol)
-            return refusal(400) if headers is None else HttpTalk(headers, talk)
+            return refusal(400) if headers is None else WebSocketUpgrade(headers, talk)
         answer = await self._answer(request, token)
         return attrs.evolve(answer, headers=(*answer.headers, *SECURITY))
 

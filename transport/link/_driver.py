@@ -11,8 +11,8 @@ import trio
 from ..wire import BundleRefused
 from ._errors import AlreadyLinked, HandshakeFailed, HandshakeTimedOut, PeerGarbled, TlsFailed, Why
 from ._handshake import told
-from ._heartbeat import Watchdog
-from ._metered_stream import Tap
+from ._heartbeat import FailureDetector
+from ._metered_stream import MeteredStream
 from ._state import REFUSED
 from ._websocket import Websocket
 
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ..wire import Frame
-    from ._handshake import Greeting
+    from ._handshake import Handshake
     from ._inbound import Inbound
     from ._outbox import Outbox
     from ._settings import LinkSettings
-    from ._state import Fate
+    from ._state import LinkState
 
 _log = logging.getLogger("tenure.transport")
 
@@ -33,7 +33,7 @@ GATHER: Final = 1e-3
 
 
 @final
-class Wire:
+class LinkDriver:
     """Runs one websocket from its first byte to its last. Only the writer touches the stream to write, and the reader
     waits for nothing but bytes. `fate` says when to end; its methods without an underscore are what `Websocket` calls.
     """
@@ -41,10 +41,10 @@ class Wire:
     def __init__(
         self,
         stream: trio.abc.Stream,
-        greeting: Greeting,
+        greeting: Handshake,
         outbox: Outbox,
         inbound: Inbound,
-        fate: Fate,
+        fate: LinkState,
         settings: LinkSettings,
         *,
         address: str,
@@ -65,7 +65,7 @@ class Wire:
         self._up = up
         self._expired = expired
         self._roomy = roomy
-        self._tap = Tap(stream, settings.handshake_bytes)
+        self._tap = MeteredStream(stream, settings.handshake_bytes)
         self._websocket = Websocket(self._tap, self, dials=dials, mask=mask, host="node")
         self._parted = trio.Event()
         """Nothing more comes."""
@@ -227,7 +227,7 @@ class Wire:
     async def _beat(self) -> None:
         settings, tap = self._settings, self._tap
         heard = trio.current_time()
-        watchdog = Watchdog(heard, step=settings.beat, suspect=settings.suspect, dead=settings.dead)
+        watchdog = FailureDetector(heard, step=settings.beat, suspect=settings.suspect, dead=settings.dead)
         wait = settings.beat
         while not watchdog.dead:
             self._inbound.beat_due = True

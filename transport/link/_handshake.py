@@ -61,7 +61,7 @@ def told(address: str, code: str) -> HandshakeFailed:
 
 
 @final
-class Greeting:
+class Handshake:
     """One side of the handshake. `admit` sees the peer once it has proven itself, and may raise `HandshakeFailed`."""
 
     __slots__ = ("_address", "_admit", "_dials", "_hello", "_me", "_names", "_theirs", "peer")

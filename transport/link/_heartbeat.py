@@ -15,7 +15,7 @@ _MICRO: Final = 1_000_000
 
 
 @final
-class Watchdog:
+class FailureDetector:
     """Counts the silence of a peer, while this process is awake.
 
     Whoever was paused has heard nothing, and must not blame others: the time before a look that comes too late does not

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
-from ._driver import Wire
+from ._driver import LinkDriver
 from ._errors import FrameTooLarge, LinkLost, OutboxFull, Why
-from ._handshake import Greeting
+from ._handshake import Handshake
 from ._inbound import Inbound
 from ._outbox import Lane, Outbox, item_of
 from ._settings import LinkSettings
-from ._state import Fate
+from ._state import LinkState
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -100,15 +100,15 @@ class Link:
         self._opened = opened
         self._on_expired = expired
         self._on_roomy = roomy
-        self._greeting = Greeting(me, settings.window, dials=dials, address=address, names=names, admit=admit)
+        self._greeting = Handshake(me, settings.window, dials=dials, address=address, names=names, admit=admit)
         self._outbox = Outbox(
             control=settings.control_queue, bulk=settings.bulk_queue, message=1 << 16, chunk=settings.chunk
         )
         self._inbound = Inbound(partial(receive, self), window=settings.window, largest=settings.bulk_frame)
-        self._fate = Fate(address)
+        self._fate = LinkState(address)
         self._dials = dials
         self._mask = mask
-        self._wire: Wire | None = None
+        self._wire: LinkDriver | None = None
         self._since = math.inf
         self._until: float | None = None
 
@@ -323,7 +323,7 @@ class Link:
         Raises `HandshakeFailed` if it never came up. Started by `nursery.start`, it is up when that returns. Cancelling
         it cuts the connection at once. The stream is closed in every case. May be called once.
         """
-        self._wire = wire = Wire(
+        self._wire = wire = LinkDriver(
             self._stream,
             self._greeting,
             self._outbox,

@@ -9,7 +9,7 @@ import trio
 from ._address import names_of
 from ._errors import Why
 from ._link import Link
-from ._peer_table import Seats
+from ._peer_table import PeerTable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -57,7 +57,7 @@ class Links:
         self._on_expired = expired
         self._on_roomy = roomy
         self._on_closed = closed
-        self._seats = Seats(me.node)
+        self._seats = PeerTable(me.node)
         self._links: dict[str, Link] = {}
         self._change = trio.Event()
 

@@ -11,7 +11,7 @@ DEAF: Final = 1 << 20
 
 
 @final
-class Tap(trio.abc.Stream):
+class MeteredStream(trio.abc.Stream):
     """Reads for the websocket."""
 
     def __init__(self, stream: trio.abc.Stream, allowance: int) -> None:

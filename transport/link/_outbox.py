@@ -60,7 +60,7 @@ def item_of(frame: Frame, now: float) -> Item:
 
 
 @final
-class Place:
+class BlockedFrame:
     """A frame that waits for room in a lane."""
 
     __slots__ = ("_admitted", "frame", "number")
@@ -98,7 +98,7 @@ class Queue:
         """The number of the last frame that was dropped, or of which anything was written."""
         self.refused = False
         """Whether a frame found no room since there was plenty."""
-        self.waiting: deque[Place] = deque()
+        self.waiting: deque[BlockedFrame] = deque()
 
     def post(self, frame: Item, preamble: Item | None = None) -> int:
         """Take the frame and give its number; 0 if there is no room, or others wait for it. A lane that is empty has
@@ -122,13 +122,13 @@ class Queue:
         self.refused = False
         return True
 
-    def stand(self, frame: Item, admitted: Callable[[], None]) -> Place:
+    def stand(self, frame: Item, admitted: Callable[[], None]) -> BlockedFrame:
         """Let the frame wait for room, behind those that do. `admitted` is called once it has been taken."""
-        place = Place(frame, admitted)
+        place = BlockedFrame(frame, admitted)
         self.waiting.append(place)
         return place
 
-    def leave(self, place: Place) -> None:
+    def leave(self, place: BlockedFrame) -> None:
         """A frame that waits is not to be sent any more."""
         self.waiting.remove(place)
         self.admit()

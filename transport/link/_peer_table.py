@@ -16,7 +16,7 @@ RUNS: Final = 16
 
 
 @final
-class Seats:
+class PeerTable:
     """One seat for each other node.
 
     Two nodes that dial each other have two connections for a moment. Both sides keep the one that was dialed by the

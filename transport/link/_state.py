@@ -13,7 +13,7 @@ REFUSED: Final = 4000
 
 
 @final
-class Fate:
+class LinkState:
     """What is known about the end of one link."""
 
     __slots__ = ("_address", "code", "decided", "detail", "failure", "is_up", "reason", "settled", "why")

@@ -10,7 +10,7 @@ import msgspec
 from lifecycle._util._struct import Struct
 
 from ._hooks import Hooks
-from ._type_check import Kind, Unfit, bare, class_of, field_kinds
+from ._type_check import Kind, UnsupportedType, bare, class_of, field_kinds
 from ._union_tags import TagRemover, UntaggedResolver
 from ._value_check import ValueChecker, check_unchanged
 
@@ -21,7 +21,7 @@ Write: TypeAlias = Callable[[Any], tuple[bytes, bytes]]
 Read: TypeAlias = "Callable[[bytes, Buffer], Any]"
 
 
-class Form(Struct, frozen=True):
+class TypeCodec(Struct, frozen=True):
     """What writes and reads values of one type."""
 
     name: str
@@ -39,18 +39,18 @@ class Form(Struct, frozen=True):
     """Does all that `read` does, where msgspec can do it alone."""
 
 
-def make_form(name: str, kind: Kind, untagged: UntaggedResolver) -> Form:
-    """Build the codec for `kind`. Raises `Unfit` for a type that cannot be serialized."""
+def make_form(name: str, kind: Kind, untagged: UntaggedResolver) -> TypeCodec:
+    """Build the codec for `kind`. Raises `UnsupportedType` for a type that cannot be serialized."""
     try:
         # Hooks are not shared, so a codec never depends on what was registered, or rejected, before it.
         return _make_form(name, kind, Hooks(untagged))
-    except Unfit:
+    except UnsupportedType:
         raise
     except Exception as error:
-        raise Unfit(f"unsupported type ({type(error).__name__}: {error})") from error
+        raise UnsupportedType(f"unsupported type ({type(error).__name__}: {error})") from error
 
 
-def _make_form(name: str, kind: Kind, hooks: Hooks) -> Form:
+def _make_form(name: str, kind: Kind, hooks: Hooks) -> TypeCodec:
     packs, unpacks = hooks.out.is_simple(kind), hooks.back.is_simple(kind)
     checker, remover = ValueChecker(kind), TagRemover()
 
@@ -58,13 +58,13 @@ def _make_form(name: str, kind: Kind, hooks: Hooks) -> Form:
         return pack(remover.remove(msgspec.msgpack.decode(data), kind))
 
     if bare(kind) is bytes:
-        return Form(name, _write_body, _read_body, checker.check, untag)
+        return TypeCodec(name, _write_body, _read_body, checker.check, untag)
     bodies = [field for field, of in field_kinds(kind).items() if bare(of) is bytes] if class_of(kind) else []
     write, read = _with_body(bare(kind), bodies, hooks) if bodies else _without_body(kind, hooks)
     if checker.has_init_logic:
         write, packs = _with_trial_decode(write, read), False
     unpack = msgspec.msgpack.Decoder(kind).decode if unpacks and not bodies else None
-    return Form(name, write, read, checker.check, untag, packs and not bodies, unpack)
+    return TypeCodec(name, write, read, checker.check, untag, packs and not bodies, unpack)
 
 
 def _with_trial_decode(write: Write, read: Read) -> Write:

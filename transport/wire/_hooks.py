@@ -16,7 +16,17 @@ from cattrs import Converter
 from cattrs.fns import identity
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
-from ._type_check import Kind, Shapes, Unfit, arguments_of, class_of, field_kinds, members, origin_of, required
+from ._type_check import (
+    Kind,
+    TypeChecker,
+    UnsupportedType,
+    arguments_of,
+    class_of,
+    field_kinds,
+    members,
+    origin_of,
+    required,
+)
 from ._union_tags import UntaggedResolver
 
 Writer: TypeAlias = Callable[[Any], Any]
@@ -31,12 +41,12 @@ class WrongChoice(ValueError):
 
 @final
 class Hooks:
-    """What writes and reads each type, made once for it. Raises `Unfit` for a type that cannot be sent."""
+    """What writes and reads each type, made once for it. Raises `UnsupportedType` for a type that cannot be sent."""
 
     def __init__(self, untagged: UntaggedResolver) -> None:
         self._untagged = untagged
-        self.out = Shapes(reading=False)
-        self.back = Shapes(reading=True)
+        self.out = TypeChecker(reading=False)
+        self.back = TypeChecker(reading=True)
         self._converter = Converter(detailed_validation=False)
         self._writers: dict[Kind, Writer] = {}
         self._readers: dict[Kind, Reader] = {}
@@ -220,7 +230,7 @@ def _by_name(hooks: dict[str, Any]) -> Any:
     """For the functions of cattrs, which take two arguments more."""
     for name in ("cl", "converter"):
         if name in hooks:
-            raise Unfit("a class that msgspec cannot handle alone cannot have a field of this name", name)
+            raise UnsupportedType("a class that msgspec cannot handle alone cannot have a field of this name", name)
     return hooks
 
 

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, final
 import msgspec
 
 from ._atoms import HEAD, head_of
-from ._codec import Form, make_form, pack
+from ._codec import TypeCodec, make_form, pack
 from ._errors import ClassNotAdded, ClassUnfit, ClassUnknown, MessageRefused, MessageUnfit
 from ._frame import LONGEST_NAME
 from ._hooks import explain
-from ._type_check import Unfit, class_of
+from ._type_check import UnsupportedType, class_of
 from ._union_tags import UntaggedResolver
 
 if TYPE_CHECKING:
@@ -43,9 +43,9 @@ class Messages:
             raise ValueError(f"longest must be 1 to {MOST} bytes, not {longest}")
         self._longest = longest
         self._untagged = UntaggedResolver()
-        self._forms: dict[type[Any], Form] = {}
-        self._named: dict[str, Form] = {}
-        self._answers: dict[type[Any], Form] = {}
+        self._forms: dict[type[Any], TypeCodec] = {}
+        self._named: dict[str, TypeCodec] = {}
+        self._answers: dict[type[Any], TypeCodec] = {}
 
     def __repr__(self) -> str:
         return f"<Messages, {len(self._named)} classes>"
@@ -80,11 +80,11 @@ class Messages:
             raise ClassUnfit(name[:100], "", f"a name has 1 to {LONGEST_NAME} bytes")
         try:
             form = make_form(name, message, self._untagged)
-        except Unfit as unfit:
+        except UnsupportedType as unfit:
             raise ClassUnfit(name, ".".join(unfit.path), unfit.problem) from unfit
         try:
             answers = make_form(name, answer, self._untagged)
-        except Unfit as unfit:
+        except UnsupportedType as unfit:
             raise ClassUnfit(name, ".".join(("(answer)", *unfit.path)), unfit.problem) from unfit
         self._untagged.register(message, answer)
         self._forms[message] = self._named[name] = form
@@ -157,7 +157,7 @@ class Messages:
     def _no_answer(self, message: type[object]) -> NoReturn:
         raise ClassNotAdded(message.__qualname__)
 
-    def _read_head(self, meta: bytes, names: NamesReceived) -> tuple[Form, bytes]:
+    def _read_head(self, meta: bytes, names: NamesReceived) -> tuple[TypeCodec, bytes]:
         """The class and the fields of a message: of the first one of its class, or as anybody may pack it."""
         try:
             number, fields = _unpack_pair(meta)
@@ -171,15 +171,15 @@ class Messages:
             names.heads[meta[:HEAD]] = name
         return form, bytes(fields)
 
-    def _too_long(self, form: Form, fields: bytes) -> MessageUnfit:
+    def _too_long(self, form: TypeCodec, fields: bytes) -> MessageUnfit:
         problem = f"{len(fields)} bytes of packed fields, where {self._longest} are allowed"
         return MessageUnfit(form.name, f"{problem}; put large data into a field of bytes, or set `longest`")
 
-    def _refused_as_too_long(self, form: Form, fields: bytes) -> MessageRefused:
+    def _refused_as_too_long(self, form: TypeCodec, fields: bytes) -> MessageRefused:
         return MessageRefused(form.name, f"{len(fields)} bytes of packed fields, where {self._longest} are allowed")
 
 
-def _read_without_tags(form: Form, data: bytes, body: Buffer, error: Exception, prefix: str = "") -> object:
+def _read_without_tags(form: TypeCodec, data: bytes, body: Buffer, error: Exception, prefix: str = "") -> object:
     """Retry after `error`, in case the sender has widened a field to a union. Raises `MessageRefused` for `error`."""
     with suppress(Exception):  # The first error describes the data as it was sent.
         if b"\x92" in data and (untagged := form.untag(data)) != data:  # A tag is an array of two.

@@ -29,7 +29,7 @@ Kind: TypeAlias = Any
 """A type as an annotation names it: `int`, `list[int]`, `int | None`."""
 
 
-class Unfit(Exception):
+class UnsupportedType(Exception):
     """A type cannot be sent. Becomes a `ClassUnfit`."""
 
     def __init__(self, problem: str, *path: str) -> None:
@@ -67,17 +67,18 @@ def _is_alias(kind: Kind) -> bool:
 
 
 def _check_alias(kind: Kind, enclosing: tuple[Kind, ...]) -> None:
-    """Raise `Unfit` for a type alias that cannot be evaluated, or contains itself without a class in between."""
+    """Raise `UnsupportedType` for a type alias that cannot be evaluated, or contains itself without a class in
+    between."""
     if not _is_alias(kind):
         for argument in arguments_of(kind):
             _check_alias(argument, enclosing)
         return
     if kind in enclosing:
-        raise Unfit(f"the type alias {kind} is recursive; use a class that refers to itself")
+        raise UnsupportedType(f"the type alias {kind} is recursive; use a class that refers to itself")
     try:
         value = kind.__value__
     except Exception as error:
-        raise Unfit(f"the type alias {kind} cannot be evaluated at run time ({error})") from error
+        raise UnsupportedType(f"the type alias {kind} cannot be evaluated at run time ({error})") from error
     _check_alias(value, (*enclosing, kind))
 
 
@@ -100,12 +101,12 @@ def class_of(kind: Kind) -> Any:
 
 
 def field_kinds(kind: Kind) -> dict[str, Kind]:
-    """The type of each field that is sent, by its name. Raises `Unfit` for one that cannot be told."""
+    """The type of each field that is sent, by its name. Raises `UnsupportedType` for one that cannot be told."""
     hints = _hints(bare(kind))
     for field in _fields(kind):
         if field.init and field.name not in hints:
             if field.type is None:
-                raise Unfit("the field has no type annotation", field.name)
+                raise UnsupportedType("the field has no type annotation", field.name)
             hints[field.name] = _evaluate(field.name, field.type, class_of(kind))  # attr.ib(type=...)
     return {name: hints[name] for name in sent_fields(kind)}
 
@@ -147,7 +148,7 @@ def _evaluate(name: str, annotation: object, cls: type[object]) -> Kind:
     try:
         return evaluate(annotation, cls)
     except Exception as error:
-        raise Unfit(f"the annotation cannot be evaluated at run time ({error})", name) from error
+        raise UnsupportedType(f"the annotation cannot be evaluated at run time ({error})", name) from error
 
 
 def _filled(hint: Any, filling: dict[Any, Kind]) -> Kind:
@@ -160,7 +161,7 @@ def _filled(hint: Any, filling: dict[Any, Kind]) -> Kind:
 
 
 @final
-class Shapes:
+class TypeChecker:
     """Looks at types, for writing or for reading their values, and remembers what it found."""
 
     def __init__(self, *, reading: bool) -> None:
@@ -172,7 +173,8 @@ class Shapes:
         """Classes that hold themselves: one at least of each circle."""
 
     def is_simple(self, kind: Kind) -> bool:
-        """Whether msgspec alone writes, or reads, `kind` as it should be. Raises `Unfit` for what cannot be sent."""
+        """Whether msgspec alone writes, or reads, `kind` as it should be. Raises `UnsupportedType` for what cannot be
+        sent."""
         kinds = members(kind)
         if len(kinds) > 1:
             return self._is_simple_union(kind, kinds)
@@ -196,7 +198,7 @@ class Shapes:
         if origin is Literal or (isinstance(kind, type) and issubclass(kind, Enum) and not issubclass(kind, Flag)):
             _check_by_msgspec(kind)
             return True
-        raise Unfit(_why_not(kind))
+        raise UnsupportedType(_why_not(kind))
 
     def _is_simple_union(self, whole: Kind, kinds: list[Kind]) -> bool:
         simple = [self.is_simple(one) for one in kinds]
@@ -209,11 +211,11 @@ class Shapes:
             return False
         for one in others:
             if not self.is_simple(one) or origin_of(one) is dict:
-                raise Unfit(f"{_text(one)} cannot be told from the other types of the union")
+                raise UnsupportedType(f"{_text(one)} cannot be told from the other types of the union")
             if len(classes) > 1 and origin_of(one) is not None and origin_of(one) is not Literal:
-                raise Unfit(f"{_text(one)} cannot be told from the classes of the union")
+                raise UnsupportedType(f"{_text(one)} cannot be told from the classes of the union")
         if len({cls.__name__ for cls in classes if cls is not None}) < len(classes):
-            raise Unfit("two classes of the union have the same name")
+            raise UnsupportedType("two classes of the union have the same name")
         if others:
             _check_by_msgspec(Union[tuple(others)])  # noqa: UP007
         return False
@@ -224,7 +226,7 @@ class Shapes:
             return False
         if kind not in self._simple:
             if sum(class_of(one) is class_of(kind) for one in self._open) > _MAX_GENERIC_NESTING:
-                raise Unfit("the generic class contains itself with ever larger type arguments")
+                raise UnsupportedType("the generic class contains itself with ever larger type arguments")
             self._open.add(kind)
             try:
                 self._simple[kind] = self._look_at_class(kind)
@@ -237,16 +239,16 @@ class Shapes:
         hints = _hints(kind)
         for name, hint in hints.items():
             if hint is dataclasses.InitVar or isinstance(hint, dataclasses.InitVar):
-                raise Unfit("an InitVar is not stored, so it cannot be serialized", name)
+                raise UnsupportedType("an InitVar is not stored, so it cannot be serialized", name)
         # msgspec writes whatever is in a __dict__, leaves out names with an underscore, and calls no __init__.
         simple = self._reading or bool(cls.__dictoffset__ == 0)
         for name, field in field_kinds(kind).items():
             try:
                 simple &= self.is_simple(field)
-            except Unfit as unfit:
-                raise Unfit(unfit.problem, name, *unfit.path) from unfit
+            except UnsupportedType as unfit:
+                raise UnsupportedType(unfit.problem, name, *unfit.path) from unfit
             except Exception as error:
-                raise Unfit(f"unsupported type ({error})", name) from error
+                raise UnsupportedType(f"unsupported type ({error})", name) from error
             simple &= name in hints  # msgspec does not see attr.ib(type=...).
         for field in _fields(kind):
             has_own_way = (
@@ -259,7 +261,7 @@ class Shapes:
         for one in members(kind):
             origin = origin_of(one) or one
             if getattr(origin, "__hash__", None) is None:
-                raise Unfit(f"{_text(one)} has no hash, so that a set cannot hold it")
+                raise UnsupportedType(f"{_text(one)} has no hash, so that a set cannot hold it")
             if origin is tuple:
                 for item in arguments_of(one):
                     self._check_hashable(item)
@@ -268,23 +270,23 @@ class Shapes:
         for one in members(kind):
             is_enum = isinstance(one, type) and issubclass(one, Enum)
             if one not in KEYS and not is_enum and origin_of(one) is not Literal:
-                raise Unfit(
+                raise UnsupportedType(
                     f"a dict with keys of {_text(one)}; keys are int, str, bytes, datetime, date, UUID or an enum"
                 )
         self.is_simple(kind)
 
 
 def _check_arguments(kind: Kind) -> None:
-    """Raise `Unfit` unless a container type names its item types."""
+    """Raise `UnsupportedType` unless a container type names its item types."""
     origin, arguments = origin_of(kind), arguments_of(kind)
     if not hasattr(kind, "__args__"):  # `typing.Tuple`, as opposed to `tuple[()]`.
-        raise Unfit(_why_not(origin))
+        raise UnsupportedType(_why_not(origin))
     if origin is not tuple:
         valid = len(arguments) == (2 if origin is dict else 1)
     else:
         valid = Ellipsis not in arguments or (len(arguments) == 2 and arguments[0] is not Ellipsis)
     if not valid or getattr(kind, "__unpacked__", False):
-        raise Unfit(f"unsupported type arguments in {kind}")
+        raise UnsupportedType(f"unsupported type arguments in {kind}")
 
 
 def has_init_logic(cls: Any) -> bool:
@@ -323,7 +325,7 @@ def _check_by_msgspec(kind: Kind) -> None:
     try:
         msgspec.msgpack.Decoder(kind)
     except TypeError as error:
-        raise Unfit(str(error).partition("\n")[0]) from error
+        raise UnsupportedType(str(error).partition("\n")[0]) from error
 
 
 def _text(kind: Kind) -> str:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any, final
 
-from ._type_check import Kind, Unfit, arguments_of, class_of, field_kinds, members, origin_of, sent_fields
+from ._type_check import Kind, UnsupportedType, arguments_of, class_of, field_kinds, members, origin_of, sent_fields
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Set
@@ -71,7 +71,7 @@ class UntaggedResolver:
                 for cls in set(classes) - expanded:
                     expanded.add(cls)
                     pending += [*getattr(cls, "__orig_bases__", ()), *field_kinds(cls).values()]
-            except Unfit:
+            except UnsupportedType:
                 continue  # The peer cannot have registered this type either.
 
 

@@ -10,7 +10,7 @@ from difflib import get_close_matches
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from actors.cli._help import Refused
+from actors.cli._help import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 SHAPE = "a topology is an `async def` that takes a `System` or a `ServiceContext`"
 
 
-class TopologyRefused(Refused):
+class TopologyRefused(UsageError):
     """There is no such function, or it cannot be run."""
 
     def __init__(self, target: str, problem: str) -> None:

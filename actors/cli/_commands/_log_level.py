@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import trio
 
-from actors.cli._help import Refused
+from actors.cli._help import UsageError
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,7 +25,7 @@ LEVELS: Final[dict[Level, int]] = {
 _log = logging.getLogger("tenure.cli")
 
 
-class LevelRefused(Refused):
+class LevelRefused(UsageError):
     """A file that holds no level."""
 
     def __init__(self, file: Path, problem: str) -> None:

@@ -87,7 +87,7 @@ class _Head(msgspec.Struct):
 T = TypeVar("T")
 
 
-class Page:
+class PageClient:
     """The live page at a URL such as `http://127.0.0.1:9100`. Without a scheme it is http, and a port alone is one of
     this machine. Raises `PageUrlRefused`."""
 

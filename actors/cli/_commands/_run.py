@@ -11,7 +11,7 @@ from cyclopts import Parameter
 from cyclopts.validators import Number
 
 from actors.cli._app import AsJson
-from actors.cli._help import Refused, fail
+from actors.cli._help import UsageError, fail
 
 if TYPE_CHECKING:
     from actors.page import PageSettings
@@ -79,7 +79,7 @@ def run(
         sink = _Reporter(report, as_json).take
         config = RuntimeConfig(name=found.name, shutdown_within=within, drain_delay=drain_delay, report_sink=sink)
         if config.mistakes():
-            raise Refused(f"Invalid --within or --drain-delay: {'; '.join(config.mistakes())}")
+            raise UsageError(f"Invalid --within or --drain-delay: {'; '.join(config.mistakes())}")
         start_log(log_level if log_level_file is None else read_level(log_level_file))
         if report is not None:
             report.open("a").close()
@@ -87,9 +87,9 @@ def run(
             from ._run_page import page_settings
 
             if found.takes_context:
-                raise Refused(f"{topology}: the live page shows a `System`, and this takes a `ServiceContext`")
+                raise UsageError(f"{topology}: the live page shows a `System`, and this takes a `ServiceContext`")
             shown = page_settings(page, admin_token_file)
-    except Refused as error:
+    except UsageError as error:
         return fail("run", str(error), 2)
     except OSError as error:
         return fail("run", f"{report} cannot be written: {error.strerror or error}", 2)
@@ -119,7 +119,7 @@ def _run(topology: Topology, config: RuntimeConfig, level: Path | None, page: Pa
 
     try:
         report = Runtime.plan(config).build().run(main)
-    except Refused as error:
+    except UsageError as error:
         return fail("run", str(error), 2)
     except Exception as error:
         traceback.print_exception(error)

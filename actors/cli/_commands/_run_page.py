@@ -6,7 +6,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from actors import Child, StartFailed, one_for_one
-from actors.cli._help import Refused
+from actors.cli._help import UsageError
 from actors.page import GetAddress, LivePage, PageSettings, PageSources
 from lifecycle import DiagnosticsSampler, MetricsUnavailable, RuntimeMetrics, ServiceLifecycle, metrics_page
 from lifecycle._util._address import is_ip_address, split_host_port
@@ -22,7 +22,7 @@ NAME = "live-page"
 """Of the actor: one that no topology takes by chance."""
 
 
-class PageRefused(Refused):
+class PageRefused(UsageError):
     """There can be no page at that place."""
 
 

@@ -41,12 +41,12 @@ def top(
     # Only now: this loads Trio.
     import trio
 
-    from ._page_client import Page, PageFailed, PageUrlRefused
+    from ._page_client import PageClient, PageFailed, PageUrlRefused
     from ._top_view import View
     from ._top_watch import print_once, watch
 
     async def main() -> None:
-        view = View(Page(url), sort, under=under, filter=filter)
+        view = View(PageClient(url), sort, under=under, filter=filter)
         if sys.stdout.isatty() and not as_json:
             await watch(view, every)
         else:

@@ -12,7 +12,7 @@ from ._actors_text import headline, table
 if TYPE_CHECKING:
     from rich.table import Table
 
-    from ._page_client import ActorRow, ActorTree, Page
+    from ._page_client import ActorRow, ActorTree, PageClient
 
 ASKED: Final = {
     "path": "path",
@@ -31,7 +31,7 @@ SHORTEST: Final = 0.1
 class View:
     """The table of `tenure top`."""
 
-    def __init__(self, page: Page, sort: str, *, under: str, filter: str) -> None:
+    def __init__(self, page: PageClient, sort: str, *, under: str, filter: str) -> None:
         self.sort = sort
         self.tree: ActorTree | None = None
         self._page = page
@@ -42,7 +42,7 @@ class View:
         self._rates: dict[str, float] = {}
 
     async def look(self) -> None:
-        """Read the page. Raises as `Page.tree`, and then shows what it has shown before."""
+        """Read the page. Raises as `PageClient.tree`, and then shows what it has shown before."""
         tree = await self._page.tree(sort=ASKED[self.sort], under=self._under, filter=self._filter)
         self.tree = tree
         now = trio.current_time()

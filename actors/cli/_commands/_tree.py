@@ -42,10 +42,10 @@ def tree(
     import trio
 
     from ._actors_text import details, headline, show, table
-    from ._page_client import ActorDetails, Page, PageFailed, PageUrlRefused
+    from ._page_client import ActorDetails, PageClient, PageFailed, PageUrlRefused
 
     async def look() -> ActorTree | ActorDetails:
-        page = Page(url)
+        page = PageClient(url)
         return await (page.tree(under=under, filter=filter, limit=limit) if actor is None else page.actor(actor))
 
     try:

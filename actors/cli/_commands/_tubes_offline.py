@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     import argparse
 
     from actors.tubes._offline._binlog import Damage
-    from actors.tubes._offline._check import SlotSurvey, Survey
+    from actors.tubes._offline._check import DirectoryReport, SlotReport
 
 SHOW = "Show the hash, the partition and the owner slot of tubes. No tube is made, and no server is asked."
 
@@ -97,7 +97,7 @@ def _check(options: argparse.Namespace) -> int:
     return 0 if found.problem is None else 1
 
 
-def _facts(found: Survey) -> dict[str, Any]:
+def _facts(found: DirectoryReport) -> dict[str, Any]:
     topology = found.topology
     return {
         "directory": str(found.path),
@@ -110,7 +110,7 @@ def _facts(found: Survey) -> dict[str, Any]:
     }
 
 
-def _slot_facts(slot: SlotSurvey) -> dict[str, Any]:
+def _slot_facts(slot: SlotReport) -> dict[str, Any]:
     states = [job.state for job in slot.jobs.values()]
     return {
         "slot": slot.slot,
@@ -128,7 +128,7 @@ def _slot_facts(slot: SlotSurvey) -> dict[str, Any]:
     }
 
 
-def _text(found: Survey) -> list[str]:
+def _text(found: DirectoryReport) -> list[str]:
     cluster = "" if found.topology is None else f", cluster {found.topology.cluster}"
     lines = [f"{found.path}: slots {len(found.slots)}{cluster}, next job {found.following}"]
     for slot in found.slots:

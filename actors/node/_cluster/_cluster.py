@@ -15,7 +15,7 @@ from actors._supervision._child import Child
 from leases import HoldingError, MemberInfo, StoreError
 from transport.link import NotAMember, Redial, TcpAddress
 
-from ._peers import NOWHERE, RUN, Others
+from ._peers import NOWHERE, RUN, ClusterPeers
 
 if TYPE_CHECKING:
     from actors.node._node import Node
@@ -80,7 +80,7 @@ class Cluster:
         self._info = MemberInfo(node.name, address or NOWHERE, frozenset(capabilities), metadata or {})
         self._ttl = ttl
         self._membership: Membership | None = None
-        self._others = Others(node)
+        self._others = ClusterPeers(node)
         self._rival: Member | None = None
         """Another process that has joined under this node's name since."""
         self._is_open = False

@@ -9,7 +9,7 @@ import trio
 from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
-from actors._core._shutdown_order import others_end
+from actors._core._shutdown_order import wait_for_other_actors
 
 from ._cluster import ClusterMember
 
@@ -54,7 +54,9 @@ class ClusterKeeper(Actor[GetMembers]):
             await stopping.wait()
             if self.context.stopping and self.cluster.has_joined:
                 system = self.context.system
-                await others_end(system, lambda: bool(self.cluster.node.others), lambda: system.deadline.work, rank=1)
+                await wait_for_other_actors(
+                    system, lambda: bool(self.cluster.node.others), lambda: system.deadline.work, rank=1
+                )
                 await self.cluster.leave()
             nursery.cancel_scope.cancel()
 

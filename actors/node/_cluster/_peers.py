@@ -40,7 +40,7 @@ class _Other:
 
 
 @final
-class Others:
+class ClusterPeers:
     """Of two members the one that has joined later dials, so that there is one link between them."""
 
     def __init__(self, node: Node) -> None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from actors._core._ref import Ref
     from actors._core._reply import Later
     from actors._core._system import System
-    from actors.node._remoting._spawn_spec import Recipe
+    from actors.node._remoting._spawn_spec import SpawnSpec
 
 LOOK_EVERY = 0.02
 """Seconds between two looks at a request that nobody waits for any more, but which may not be cancelled."""
@@ -63,7 +63,7 @@ class Warden(Actor[End | LetGo | GetReport]):
         self.came = trio.Event()
         """Set when the actor runs."""
 
-    async def spawn(self, recipe: Recipe, args: tuple[object, ...], name: str) -> Ref[Any]:
+    async def spawn(self, recipe: SpawnSpec, args: tuple[object, ...], name: str) -> Ref[Any]:
         """Start the actor. It is never started again here: who has asked for it decides."""
         guests = await self._inside.supervise(one_for_one())
         child = Child[Any](recipe.body, *args, name=name, restart="temporary", mailbox=Mailbox(limit=100_000))

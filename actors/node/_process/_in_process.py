@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, final, o
 from actors._core._actor import Actor
 from actors._errors import InvalidSetting
 from actors.node._proxy._proxy import check_ahead
-from actors.node._remoting._spawn_spec import Recipe
+from actors.node._remoting._spawn_spec import SpawnSpec
 
 from ._proxy import ProcessStandIn
 
@@ -54,7 +54,7 @@ class InProcess:
     """Makes the actors that stand here for those in processes."""
 
     def __init__(self, body: Callable[..., object], ahead: int, overrun: float) -> None:
-        self.stands_for_ = Recipe(body).body
+        self.stands_for_ = SpawnSpec(body).body
         self.mailbox: Mailbox = getattr(body, "mailbox", Actor.mailbox)
         self.__name__ = body.__name__
         self.__qualname__ = body.__qualname__

@@ -19,7 +19,7 @@ from ._main import WARDEN
 if TYPE_CHECKING:
     from actors._core._message import Exit
     from actors._core._ref import Ref
-    from actors.node._proxy._forwarding import Errand
+    from actors.node._proxy._forwarding import ForwardedMessage
     from actors.node._remoting._remote_cell import RemoteBox
     from lifecycle import StopMode
 
@@ -102,7 +102,7 @@ class ProcessStandIn(StandIn):
 
     # -- requests that nobody waits for any more
 
-    def abandoned(self, errand: Errand) -> None:
+    def abandoned(self, errand: ForwardedMessage) -> None:
         assert self._there is not None
         parked = errand.parked
         self._there.box_.cell.asker_gone(errand)
@@ -111,7 +111,7 @@ class ProcessStandIn(StandIn):
         else:
             self._nursery.start_soon(self._see_off, errand)
 
-    async def _see_off(self, errand: Errand) -> None:
+    async def _see_off(self, errand: ForwardedMessage) -> None:
         """Wait until it is out of hand there; if that takes too long, end the process."""
         with trio.CancelScope(shield=True, deadline=trio.current_time() + self._overrun) as patience:
             if not await self._is_leaving(errand):
@@ -120,15 +120,15 @@ class ProcessStandIn(StandIn):
             self._fault = ProcessOverran(self.cell.path, type(errand.message), self._overrun)
             self._process.kill()
 
-    def doubted(self, errand: Errand, error: Exception) -> None:
+    def doubted(self, errand: ForwardedMessage, error: Exception) -> None:
         self._nursery.start_soon(self._weigh, errand, error)
 
-    async def _weigh(self, errand: Errand, error: Exception) -> None:
+    async def _weigh(self, errand: ForwardedMessage, error: Exception) -> None:
         with trio.CancelScope(shield=True):
             if not await self._is_leaving(errand):
                 errand.end(error)
 
-    async def _is_leaving(self, errand: Errand) -> bool:
+    async def _is_leaving(self, errand: ForwardedMessage) -> bool:
         """Whether the actor there is ending. Answered when it does not have that message in hand."""
         assert self._warden is not None
         assert self._there is not None

@@ -16,13 +16,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from actors._core._cell import Cell
-    from actors._mailbox._queue import Item
+    from actors._mailbox._queue import MessageEnvelope
 
 _log = logging.getLogger("tenure.actors.node")
 
 
 @final
-class Errand(Ask):
+class ForwardedMessage(Ask):
     """One of them, from when it leaves the mailbox here until it is out of hand there.
 
     It leaves as a request, also if it was told, so that its end is known.
@@ -30,7 +30,7 @@ class Errand(Ask):
 
     __slots__ = ("_errands", "item", "unsent")
 
-    def __init__(self, item: Item, there: Cell, errands: Errands) -> None:
+    def __init__(self, item: MessageEnvelope, there: Cell, errands: InFlightWindow) -> None:
         super().__init__(item[0], item[1], there)
         self.item = item
         self.unsent = False
@@ -98,7 +98,7 @@ class Errand(Ask):
 
 
 @final
-class Errands:
+class InFlightWindow:
     """All of one actor, at most `most` at a time.
 
     `doubted(errand, error)` is told of one that has failed with `ActorStopped` or `ActorCrashed`. If the actor there
@@ -107,13 +107,17 @@ class Errands:
     """
 
     def __init__(
-        self, cell: Cell, most: int, doubted: Callable[[Errand, Exception], object], gone: Callable[[Errand], object]
+        self,
+        cell: Cell,
+        most: int,
+        doubted: Callable[[ForwardedMessage, Exception], object],
+        gone: Callable[[ForwardedMessage], object],
     ) -> None:
         self.cell = cell
         self.doubted = doubted
         self._gone = gone
         self._most = most
-        self._open: dict[Errand, None] = {}
+        self._open: dict[ForwardedMessage, None] = {}
 
     def __len__(self) -> int:
         return len(self._open)
@@ -123,9 +127,9 @@ class Errands:
         """Whether there may be one more."""
         return len(self._open) < self._most
 
-    def begin(self, item: Item, there: Cell) -> Errand:
+    def begin(self, item: MessageEnvelope, there: Cell) -> ForwardedMessage:
         """The message leaves the mailbox for the actor `there`."""
-        errand = Errand(item, there, self)
+        errand = ForwardedMessage(item, there, self)
         self._open[errand] = None
         if item[2] is not None:
             self.cell.links.passed_on[item[2]] = lambda: self._abandon(errand)
@@ -133,7 +137,7 @@ class Errands:
             self._show_first()
         return errand
 
-    def end(self, errand: Errand) -> None:
+    def end(self, errand: ForwardedMessage) -> None:
         """It is out of hand there."""
         if errand in self._open:
             self._forget(errand)
@@ -148,7 +152,7 @@ class Errands:
         when it was `killed`; the others go back into the mailbox. Otherwise nobody knows what became of them, as of a
         message in hand at a crash.
         """
-        items: list[Item] = []
+        items: list[MessageEnvelope] = []
         for errand in list(self._open):
             if errand.done:
                 self.end(errand)
@@ -162,12 +166,12 @@ class Errands:
                 errand.end(ActorStopped(path, None) if cause is None else ActorCrashed(path, errand.message, cause))
         self.cell.box.put_back(items)
 
-    def _abandon(self, errand: Errand) -> None:
+    def _abandon(self, errand: ForwardedMessage) -> None:
         self.cell.abandoned += 1
         errand.abandoned = True
         self._gone(errand)
 
-    def _forget(self, errand: Errand) -> None:
+    def _forget(self, errand: ForwardedMessage) -> None:
         del self._open[errand]
         if errand.item[2] is not None:
             self.cell.links.passed_on.pop(errand.item[2], None)

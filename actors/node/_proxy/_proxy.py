@@ -11,7 +11,7 @@ from actors._core._actor import Actor
 from actors._errors import ActorStopped, InvalidSetting
 from actors.node._errors import NotPortable
 
-from ._forwarding import Errand, Errands
+from ._forwarding import ForwardedMessage, InFlightWindow
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
@@ -58,12 +58,12 @@ class StandIn(Actor[Any]):
         """The actor here is done: leave nothing behind. `over` afterwards. Not ended by cancellation."""
         raise NotImplementedError
 
-    def abandoned(self, errand: Errand) -> None:
+    def abandoned(self, errand: ForwardedMessage) -> None:
         """Nobody waits for the answer any more. Sync."""
         raise NotImplementedError
 
-    def doubted(self, errand: Errand, error: Exception) -> None:
-        """See `Errands`."""
+    def doubted(self, errand: ForwardedMessage, error: Exception) -> None:
+        """See `InFlightWindow`."""
         raise NotImplementedError
 
     def loss(self, exit_: Exit) -> Exception | None:
@@ -101,7 +101,7 @@ class StandIn(Actor[Any]):
 
     async def __call__(self, inbox: Inbox[Any], /) -> None:
         cell = self.cell
-        self.errands = Errands(cell, self._ahead, self.doubted, self.abandoned)
+        self.errands = InFlightWindow(cell, self._ahead, self.doubted, self.abandoned)
         failure: Exception | None = None
         there: Ref[Any] | None = None
         try:
@@ -141,7 +141,7 @@ class StandIn(Actor[Any]):
                 self.tell_end(mode)
             await box.park()
 
-    def _pass(self, there: Ref[Any], errand: Errand) -> None:
+    def _pass(self, there: Ref[Any], errand: ForwardedMessage) -> None:
         box = there.box_
         item = (errand.message, errand.sender, errand)
         try:

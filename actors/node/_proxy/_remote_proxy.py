@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import trio
 
 from actors._core._actor import Actor
-from actors.node._remoting._spawn_spec import Recipe
+from actors.node._remoting._spawn_spec import SpawnSpec
 
 from ._proxy import StandIn, check_ahead
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from actors.node._node import Node
     from lifecycle import StopMode
 
-    from ._forwarding import Errand
+    from ._forwarding import ForwardedMessage
 
 WEIGH: Final = 1.0
 """Seconds that an actor which says that it has ended may take until it has."""
@@ -81,15 +81,15 @@ class RemoteStandIn(StandIn):
                 await self._ended.wait()
         self._watching.cancel()
 
-    def abandoned(self, errand: Errand) -> None:
+    def abandoned(self, errand: ForwardedMessage) -> None:
         assert self._there is not None
         self._there.box_.cell.asker_gone(errand)
         errand.end()
 
-    def doubted(self, errand: Errand, error: Exception) -> None:
+    def doubted(self, errand: ForwardedMessage, error: Exception) -> None:
         self._nursery.start_soon(self._weigh, errand, error)
 
-    async def _weigh(self, errand: Errand, error: Exception) -> None:
+    async def _weigh(self, errand: ForwardedMessage, error: Exception) -> None:
         with trio.CancelScope(shield=True, deadline=trio.current_time() + WEIGH):
             await self._ended.wait()
         if not self.over:
@@ -105,7 +105,7 @@ class Remote:
 
     def __init__(self, node: Node, at: str, body: Callable[..., object], ahead: int) -> None:
         check_ahead(ahead)
-        self.stands_for_ = Recipe(body).body
+        self.stands_for_ = SpawnSpec(body).body
         self.mailbox: Mailbox = getattr(body, "mailbox", Actor.mailbox)
         self.__name__ = body.__name__
         self.__qualname__ = body.__qualname__

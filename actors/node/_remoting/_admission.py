@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from transport.link import Peer
 
 
-class Gate(Protocol):
+class AdmissionPolicy(Protocol):
     """Says who may be linked to a node."""
 
     def admit(self, peer: Peer) -> None:

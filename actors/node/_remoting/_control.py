@@ -11,17 +11,17 @@ from actors.node._errors import DeliveryUnknown, NotDelivered, RemoteFailure
 from lifecycle._util._struct import Struct
 from transport.wire import Operation
 
-from ._error_codec import heard
+from ._error_codec import decode_error
 
 if TYPE_CHECKING:
     from actors._core._ref import Ref
     from lifecycle import StopMode
     from transport.wire import Frame
 
-    from ._error_codec import Told
-    from ._outbound import Speech
+    from ._error_codec import EncodedError
+    from ._outbound import FrameSender
     from ._remote_cell import RemoteCell
-    from ._session import Session
+    from ._session import PeerSession
 
 T = TypeVar("T")
 
@@ -61,7 +61,7 @@ _read_found: Final = msgspec.msgpack.Decoder(Found).decode
 
 
 @final
-class Question:
+class ControlRequest:
     """One that waits for its answer."""
 
     __slots__ = ("answered", "error", "found", "sent")
@@ -77,12 +77,12 @@ class Question:
 
 
 @final
-class Questions:
+class ControlRequests:
     """Those of one session."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: PeerSession) -> None:
         self._session = session
-        self._open: dict[int, tuple[Question, str, object]] = {}
+        self._open: dict[int, tuple[ControlRequest, str, object]] = {}
         self._stops: dict[int, tuple[RemoteCell, StopMode]] = {}
 
     async def ask(self, operation: Operation, content: Struct, about: str) -> Ref[Any]:
@@ -94,7 +94,7 @@ class Questions:
         if speech is None:
             raise NotDelivered(about, "there is no link now")
         serial = self._session.next_serial()
-        question = Question()
+        question = ControlRequest()
         self._open[serial] = question, about, content
         try:
             speech.say(operation, content, id=serial, deadline=trio.current_effective_deadline())
@@ -113,7 +113,7 @@ class Questions:
         if self._session.speech is not None:
             self._say_stop(self._session.speech, serial, cell, mode)
 
-    def _say_stop(self, speech: Speech, serial: int, cell: RemoteCell, mode: StopMode) -> None:
+    def _say_stop(self, speech: FrameSender, serial: int, cell: RemoteCell, mode: StopMode) -> None:
         until = self._session.home.system.deadline.work
         speech.say(Operation.STOP, Stop(mode), id=serial, about=cell.address, deadline=until)
 
@@ -122,7 +122,7 @@ class Questions:
         for serial in [serial for serial, (each, _) in self._stops.items() if each is cell]:
             del self._stops[serial]
 
-    def renew(self, speech: Speech) -> None:
+    def renew(self, speech: FrameSender) -> None:
         """There is another link."""
         for serial, (cell, mode) in list(self._stops.items()):
             self._say_stop(speech, serial, cell, mode)
@@ -152,21 +152,21 @@ class Questions:
             question.found = self._session.cell(found.address, found.generation).ref
             question.answered.set()
 
-    def failed(self, serial: int, said: Told) -> None:
+    def failed(self, serial: int, said: EncodedError) -> None:
         """A refusal came."""
         entry = self._open.get(serial)
         if entry is not None:
             question, about, content = entry
-            question.fail(heard(said, about, content))
+            question.fail(decode_error(said, about, content))
             return
         stop = self._stops.pop(serial, None)
         if stop is not None:
             cell = stop[0]
-            cell.refusal = heard(said, cell.path, None)
+            cell.refusal = decode_error(said, cell.path, None)
             cell.changed()
 
 
-def say_found(session: Session, serial: int, found: Found) -> None:
+def say_found(session: PeerSession, serial: int, found: Found) -> None:
     """Answer a question of the other node."""
     if session.speech is not None:
         session.speech.say(Operation.REPLY, found, id=serial)

@@ -35,7 +35,7 @@ LONGEST_TEXT: Final = 2000
 """Characters of an exception's text, and of its traceback, that are told."""
 
 
-class Told(Struct, frozen=True):
+class EncodedError(Struct, frozen=True):
     """An error as it crosses a link."""
 
     code: str
@@ -49,16 +49,16 @@ class Told(Struct, frozen=True):
     exit: str = ""
 
 
-class Ending(Struct, frozen=True):
+class EncodedExit(Struct, frozen=True):
     """How an actor ended, as it crosses a link."""
 
     kind: str
-    cause: Told | None = None
+    cause: EncodedError | None = None
 
 
 pack: Final = msgspec.msgpack.encode
-_decode_error: Final = msgspec.msgpack.Decoder(Told).decode
-_decode_exit: Final = msgspec.msgpack.Decoder(Ending).decode
+_decode_error: Final = msgspec.msgpack.Decoder(EncodedError).decode
+_decode_exit: Final = msgspec.msgpack.Decoder(EncodedExit).decode
 
 _PLAIN: Final[dict[str, Any]] = {
     kind.__name__: kind
@@ -78,23 +78,25 @@ _EXITS: Final[dict[str, ExitKind]] = {
 }  # fmt: skip
 
 
-def read_told(data: bytes) -> Told:
+def read_error(data: bytes) -> EncodedError:
     """Decode an error. An invalid one is still an error, because its asker would otherwise wait forever."""
     try:
         return _decode_error(data)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        return Told("", kind="InvalidReply", text=f"the peer's error cannot be decoded: {error}")
+        return EncodedError("", kind="InvalidReply", text=f"the peer's error cannot be decoded: {error}")
 
 
-def read_ending(data: bytes) -> Ending:
+def read_exit(data: bytes) -> EncodedExit:
     """Decode an exit. An invalid one counts as `lost`, because watchers would otherwise wait forever."""
     try:
         return _decode_exit(data)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        return Ending("lost", Told("", kind="InvalidReply", text=f"the actor's exit cannot be decoded: {error}"))
+        return EncodedExit(
+            "lost", EncodedError("", kind="InvalidReply", text=f"the actor's exit cannot be decoded: {error}")
+        )
 
 
-def told(error: BaseException) -> Told:
+def encode_error(error: BaseException) -> EncodedError:
     """What the other side is told of an exception."""
     code = next((cls for cls in _STRUCTURED if isinstance(error, cls)), type(error)).__name__
     match error:
@@ -103,16 +105,16 @@ def told(error: BaseException) -> Told:
         case ActorCrashed() | StartFailed():
             return _about(error.cause, code)
         case MessageRefused() | NoReply():
-            return Told(code)
+            return EncodedError(code)
         case Refused() | WireError():
-            return Told("Refused" if isinstance(error, Refused) else "WireError", text=_encodable(str(error)))
+            return EncodedError("Refused" if isinstance(error, Refused) else "WireError", text=_encodable(str(error)))
         case _ if type(error) is _PLAIN.get(code):
-            return Told(code, attrs.astuple(cast("attrs.AttrsInstance", error)))
+            return EncodedError(code, attrs.astuple(cast("attrs.AttrsInstance", error)))
         case _:
             return _about(error, "")
 
 
-def heard(said: Told, path: str, message: object) -> Exception:
+def decode_error(said: EncodedError, path: str, message: object) -> Exception:
     """The exception that stands for it here. `message` is what was asked of the actor at `path`."""
     failure = RemoteFailure(said.kind or "Exception", said.text, said.trace)
     match said.code:
@@ -150,30 +152,30 @@ def _plain(kind: Callable[..., Exception], fields: tuple[str | int | None, ...],
     return kind(**found)
 
 
-def ending(exit_: Exit) -> Ending:
+def ending(exit_: Exit) -> EncodedExit:
     """What the other side is told of an end."""
-    return Ending(exit_.kind, None if exit_.cause is None else _about(exit_.cause, ""))
+    return EncodedExit(exit_.kind, None if exit_.cause is None else _about(exit_.cause, ""))
 
 
-def ended(said: Ending) -> Exit:
+def ended(said: EncodedExit) -> Exit:
     """The end as this side sees it."""
     cause = said.cause
     failure = None if cause is None else RemoteFailure(cause.kind, cause.text, cause.trace)
     return Exit(_EXITS.get(said.kind, "lost"), failure)
 
 
-def _about(cause: BaseException | None, code: str, exit_: str = "") -> Told:
+def _about(cause: BaseException | None, code: str, exit_: str = "") -> EncodedError:
     if cause is None:
-        return Told(code, exit=exit_)
+        return EncodedError(code, exit=exit_)
     if isinstance(cause, RemoteFailure):  # it has come from further away
-        return Told(code, (), cause.kind, cause.text, cause.trace, exit_)
+        return EncodedError(code, (), cause.kind, cause.text, cause.trace, exit_)
     try:
         text = _encodable(str(cause))
     except Exception:  # a failing __str__ must not hide the failure that it stands for
         text = ""
     frames = traceback.extract_tb(cause.__traceback__)[-8:]
     trace = "".join(f"  {frame.filename}:{frame.lineno} in {frame.name}\n" for frame in frames)[-LONGEST_TEXT:]
-    return Told(code, (), type(cause).__qualname__, text, _encodable(trace), exit_)
+    return EncodedError(code, (), type(cause).__qualname__, text, _encodable(trace), exit_)
 
 
 def _encodable(text: str) -> str:

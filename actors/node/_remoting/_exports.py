@@ -36,7 +36,7 @@ class Entry:
 
 
 @final
-class Directory:
+class ExportTable:
     """Addresses of actors. An actor gets one when it is exported, or when it first sends something to another process;
     that is known as long as it lives. `ended` is called with each address once its actor has ended."""
 

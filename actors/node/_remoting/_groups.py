@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from actors._core._ref import Ref
     from transport.wire import Frame
 
-    from ._local_node import Home
-    from ._session import Session
+    from ._local_node import LocalNode
+    from ._session import PeerSession
 
 M = TypeVar("M")
 
@@ -33,7 +33,7 @@ MOST_PLACES: Final = 10_000
 _log = logging.getLogger("tenure.actors.node")
 
 
-class Place(Struct, frozen=True):
+class GroupMembership(Struct, frozen=True):
     """An actor in a group."""
 
     group: str
@@ -43,7 +43,7 @@ class Place(Struct, frozen=True):
     """What it is made from: its class and those that it derives from, or its function. Empty when it has left."""
 
 
-_read_place: Final = msgspec.msgpack.Decoder(Place).decode
+_read_place: Final = msgspec.msgpack.Decoder(GroupMembership).decode
 
 
 @final
@@ -80,23 +80,23 @@ class NodeGroup(Group[M]):
 
 
 @final
-class Places:
+class GroupMemberships:
     """Where actors of one other node are, as it tells: a link begins with all of them, so that none is missed."""
 
     def __init__(self) -> None:
-        self._known: dict[str, dict[str, Place]] = {}
+        self._known: dict[str, dict[str, GroupMembership]] = {}
         self._count = 0
-        self._told: set[Place] | None = None
+        self._told: set[GroupMembership] | None = None
         """What the present link has told so far; None when it has told all."""
 
-    def __iter__(self) -> Iterator[Place]:
+    def __iter__(self) -> Iterator[GroupMembership]:
         return iter([place for places in self._known.values() for place in places.values()])
 
     def begin(self) -> None:
         """There is a new link."""
         self._told = set()
 
-    def take(self, place: Place) -> bool:
+    def take(self, place: GroupMembership) -> bool:
         """One that is told. False if there are too many."""
         places = self._known.get(place.address)
         if places is None or place.group not in places:
@@ -109,7 +109,7 @@ class Places:
             self._told.add(place)
         return True
 
-    def drop(self, place: Place) -> bool:
+    def drop(self, place: GroupMembership) -> bool:
         """The actor is not there any more. False if it was not known to be."""
         places = self._known.get(place.address, {})
         if places.pop(place.group, None) is None:
@@ -123,7 +123,7 @@ class Places:
         """An actor has ended."""
         self._count -= len(self._known.pop(address, ()))
 
-    def complete(self) -> list[Place]:
+    def complete(self) -> list[GroupMembership]:
         """All have been told. Those that were known, and are there no more."""
         told, self._told = self._told, None
         return [] if told is None else [place for place in self if place not in told]
@@ -133,7 +133,7 @@ class Places:
 class Groups:
     """The groups of a node, by name, and the places of others' actors in them."""
 
-    def __init__(self, home: Home) -> None:
+    def __init__(self, home: LocalNode) -> None:
         self._home = home
         self._groups: dict[str, NodeGroup[Any]] = {}
 
@@ -163,9 +163,9 @@ class Groups:
         address = self._home.directory.known(cell)
         if address is not None:
             for session in self._home.sessions.values():
-                self._tell(session, Place(group, address))
+                self._tell(session, GroupMembership(group, address))
 
-    def tell_all(self, session: Session) -> None:
+    def tell_all(self, session: PeerSession) -> None:
         """There is a new link."""
         session.places.begin()
         for group in self._groups.values():
@@ -173,12 +173,12 @@ class Groups:
                 cell = ref.box_.cell
                 if not isinstance(cell, RemoteCell):
                     self._tell(session, self._place(group.name, cell))
-        self._tell(session, Place(""))
+        self._tell(session, GroupMembership(""))
 
-    def _place(self, group: str, cell: Cell) -> Place:
-        return Place(group, self._home.directory.admit(cell).address, bodies_of(cell))
+    def _place(self, group: str, cell: Cell) -> GroupMembership:
+        return GroupMembership(group, self._home.directory.admit(cell).address, bodies_of(cell))
 
-    def _tell(self, session: Session, place: Place) -> None:
+    def _tell(self, session: PeerSession, place: GroupMembership) -> None:
         if session.speech is not None:
             if place.bodies:
                 session.known_there.add(place.address)
@@ -186,7 +186,7 @@ class Groups:
 
     # -- what others tell
 
-    def heard(self, session: Session, frame: Frame) -> None:
+    def heard(self, session: PeerSession, frame: Frame) -> None:
         """Another node tells of an actor of its own."""
         place = _read_place(frame.meta)
         if not place.address:
@@ -199,7 +199,7 @@ class Groups:
         else:
             _log.warning("%s has over %d places in groups: %s is left out", session.node, MOST_PLACES, place.address)
 
-    def _see(self, session: Session, place: Place) -> None:
+    def _see(self, session: PeerSession, place: GroupMembership) -> None:
         group = self._groups.get(place.group)
         if group is None:
             return
@@ -211,7 +211,7 @@ class Groups:
                 place.address, session.node, group.name, group.specimen,
             )  # fmt: skip
 
-    def _dismiss(self, session: Session, place: Place) -> None:
+    def _dismiss(self, session: PeerSession, place: GroupMembership) -> None:
         if not session.places.drop(place):
             return
         group, cell = self._groups.get(place.group), session.known(place.address)

@@ -11,8 +11,8 @@ from trio.lowlevel import reschedule
 from actors._errors import ActorCrashed, ActorError, ActorStopped, MessageRefused
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused
 
-from ._error_codec import ended, heard, pack, read_ending, read_told
-from ._load_reporter import LoadTeller
+from ._error_codec import decode_error, ended, pack, read_error, read_exit
+from ._load_reporter import LoadReporter
 from ._remote_cell import WINDOW, RemoteAsk, cost_of, path_in
 from ._trace import ReceivedHeaders, traced_item
 
@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 
     from actors._core._cell import Cell
     from actors._core._message import DeadReason
-    from actors._mailbox._queue import Item
+    from actors._mailbox._queue import MessageEnvelope
     from transport.link import Link
 
     from ._exports import Entry
     from ._remote_cell import RemoteCell
-    from ._session import Session
+    from ._session import PeerSession
 
 TURN_MESSAGES: Final = 1024
 TURN_SECONDS: Final = 1e-3
@@ -37,7 +37,7 @@ _read_load: Final = msgspec.msgpack.Decoder(int).decode
 
 
 @final
-class Inlet:
+class InboundTarget:
     """An actor here that the other node sends to, and what may be granted it to send more."""
 
     __slots__ = ("_grant", "_target", "cell", "due", "entry", "teller")
@@ -49,7 +49,7 @@ class Inlet:
         self._target = target
         self._grant = grant
         self.due = 0
-        self.teller: LoadTeller | None = None
+        self.teller: LoadReporter | None = None
 
     def taken(self, cost: int) -> None:
         """A message is out of the way."""
@@ -67,7 +67,7 @@ class Inlet:
 
 
 @final
-class Hearing:
+class FrameDispatcher:
     """Reads the frames of one link, in their order. Sync: it puts messages into mailboxes and wakes who waits."""
 
     __slots__ = (
@@ -75,12 +75,12 @@ class Hearing:
         "_turn", "_until", "link",
     )  # fmt: skip
 
-    def __init__(self, link: Link, session: Session) -> None:
+    def __init__(self, link: Link, session: PeerSession) -> None:
         self.link: Link = link
         self._session = session
         self._messages = session.home.vocabulary.messages
         self._known = NamesReceived()
-        self._inlets: dict[str, Inlet] = {}
+        self._inlets: dict[str, InboundTarget] = {}
         self._senders: dict[str, RemoteCell] = {}
         self._traces = session.home.system.tracer is not None
         self._headers = ReceivedHeaders()
@@ -174,7 +174,7 @@ class Hearing:
         else:
             recipient.dead(message, sender, reason)
 
-    def _handle(self, cell: Cell, item: Item) -> bool:
+    def _handle(self, cell: Cell, item: MessageEnvelope) -> bool:
         """Handle a message at once, as `Ref.ask` does with an idle actor. False if it has to go by the mailbox."""
         message, _, ask = item
         box = cell.box
@@ -207,7 +207,7 @@ class Hearing:
         self._left -= 1
         return self._left >= 0 and clock() < self._until
 
-    def _offer(self, item: Item, cell: Cell, inlet: Inlet, cost: int) -> None:
+    def _offer(self, item: MessageEnvelope, cell: Cell, inlet: InboundTarget, cost: int) -> None:
         try:
             if not cell.box.offer(item):
                 cell.box.wait_for_room(item, lambda: inlet.taken(cost))
@@ -219,9 +219,9 @@ class Hearing:
                 cell.dead(item[0], item[1], "full")
         inlet.taken(cost)
 
-    def _inlet(self, address: str, target: int | str) -> Inlet:
+    def _inlet(self, address: str, target: int | str) -> InboundTarget:
         entry = self._session.home.directory.entry(address)
-        inlet = Inlet(entry, target, self._grant)
+        inlet = InboundTarget(entry, target, self._grant)
         if entry is not None:
             self._inlets[address] = inlet
         return inlet
@@ -234,7 +234,7 @@ class Hearing:
         address = self._known.name(frame.target)
         inlet = self._inlets.get(address) or self._inlet(address, frame.target)
         if inlet.cell is not None and inlet.teller is None:
-            inlet.teller = LoadTeller(inlet.cell, inlet.tell, lambda: self.link.lost is not None)
+            inlet.teller = LoadReporter(inlet.cell, inlet.tell, lambda: self.link.lost is not None)
             inlet.teller.stir()
 
     def _sender(self, address: str) -> RemoteCell:
@@ -263,13 +263,13 @@ class Hearing:
 
     def _error(self, frame: Frame) -> None:
         entry = self._session.asks.pop(frame.id, None)
-        said = read_told(frame.meta)
+        said = read_error(frame.meta)
         if entry is None:
             self._session.questions.failed(frame.id, said)
             return
         ask, box, *_ = entry
         box.load -= 1
-        ask.fail(heard(said, ask.cell.path, ask.message))
+        ask.fail(decode_error(said, ask.cell.path, ask.message))
 
     def _cancel(self, frame: Frame) -> None:
         self._session.abandon(frame.id)
@@ -288,4 +288,4 @@ class Hearing:
         self._session.places.ended(address)
         cell = self._session.known(address)
         if cell is not None:
-            cell.has_ended(ended(read_ending(frame.meta)))
+            cell.has_ended(ended(read_exit(frame.meta)))

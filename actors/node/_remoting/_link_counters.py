@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, final
 
 import attrs
 
-from lifecycle._metrics._label_limit import Names
+from lifecycle._metrics._label_limit import LabelLimiter
 
 if TYPE_CHECKING:
     from transport.link import Link, LinkStats
@@ -48,11 +48,11 @@ class LinkSums:
 
 
 @final
-class Traffic:
+class LinkCounters:
     """The sums by node: no more than 200 are told apart, the first ones."""
 
     def __init__(self) -> None:
-        self.names: Names = Names()
+        self.names: LabelLimiter = LabelLimiter()
         self._links: dict[Link, str] = {}
         self._past: dict[str, LinkSums] = {}
 

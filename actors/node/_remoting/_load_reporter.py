@@ -14,7 +14,7 @@ EVERY: Final = 0.02
 
 
 @final
-class LoadTeller:
+class LoadReporter:
     """For one actor and one link: tells at once, and then while the actor is busy with what came by that link, until it
     has told that there is nothing to do."""
 

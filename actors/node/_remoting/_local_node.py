@@ -13,10 +13,10 @@ from actors._errors import ActorError, NotABody
 from actors.node._errors import NotGranted
 
 from ._control import Find, Found, Spawn, Stop, say_found
-from ._exports import Directory, check_made_from
+from ._exports import ExportTable, check_made_from
 from ._groups import Groups
-from ._link_counters import Traffic
-from ._spawn_spec import Recipe
+from ._link_counters import LinkCounters
+from ._spawn_spec import SpawnSpec
 from ._wire_names import resolve
 
 if TYPE_CHECKING:
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from actors.node._settings import Grant
     from transport.wire import Frame
 
-    from ._message_types import Vocabulary
+    from ._message_types import MessageTypeRegistry
     from ._remote_cell import RemoteAsk
-    from ._session import Session
+    from ._session import PeerSession
 
 _log = logging.getLogger("tenure.actors.node")
 
@@ -43,24 +43,29 @@ _read_stop = msgspec.msgpack.Decoder(Stop).decode
 
 
 @final
-class Home:
+class LocalNode:
     """What all sessions of a node share."""
 
     def __init__(
-        self, node: str, vocabulary: Vocabulary, grants: Mapping[str, frozenset[Grant]], *, imports: bool = False
+        self,
+        node: str,
+        vocabulary: MessageTypeRegistry,
+        grants: Mapping[str, frozenset[Grant]],
+        *,
+        imports: bool = False,
     ) -> None:
         self.node = node
         self.vocabulary = vocabulary
-        self.directory: Directory = Directory(node, self._ended)
+        self.directory: ExportTable = ExportTable(node, self._ended)
         self.groups: Groups = Groups(self)
-        self.recipes: dict[str, Recipe] = {}
-        self.sessions: dict[str, Session] = {}
+        self.recipes: dict[str, SpawnSpec] = {}
+        self.sessions: dict[str, PeerSession] = {}
         """By node, those that are not lost."""
-        self.traffic: Traffic = Traffic()
+        self.traffic: LinkCounters = LinkCounters()
         """What links to other nodes have carried."""
         self.refused: int = 0
         """Messages from other processes that nobody here could take, and nobody waits for."""
-        self.spawner: Callable[[Recipe, tuple[object, ...], str], Any] | None = None
+        self.spawner: Callable[[SpawnSpec, tuple[object, ...], str], Any] | None = None
         """Starts an actor for another node."""
         self._warned: set[tuple[str, str]] = set()
         self._warned_until = -inf
@@ -106,14 +111,14 @@ class Home:
 
     # -- what other nodes ask
 
-    def may(self, session: Session, what: Grant) -> None:
+    def may(self, session: PeerSession, what: Grant) -> None:
         """Raise `NotGranted` unless that node may do it."""
         for who in (session.node, "*"):
             if what in self._grants.get(who, ()):
                 return
         raise NotGranted(self.node, what)
 
-    def find(self, session: Session, frame: Frame) -> None:
+    def find(self, session: PeerSession, frame: Frame) -> None:
         """Tell the address of an exported actor."""
         asked = _read_find(frame.meta)
         try:
@@ -125,7 +130,7 @@ class Home:
         session.known_there.add(entry.address)
         say_found(session, frame.id, Found(entry.address, entry.cell.generation))
 
-    def stop(self, session: Session, frame: Frame, address: str) -> None:
+    def stop(self, session: PeerSession, frame: Frame, address: str) -> None:
         """End an actor; the other node hears of it when it has. What is not over by the frame's deadline is killed."""
         mode = _read_stop(frame.meta).mode
         entry = self.directory.entry(address)
@@ -149,13 +154,13 @@ class Home:
 
             cell.links.endings.append(cancel_timer)
 
-    def spawn(self, session: Session, frame: Frame) -> None:
+    def spawn(self, session: PeerSession, frame: Frame) -> None:
         """Start an actor, and tell its address when it is ready."""
         assert self._nursery is not None
         # Decode here, where an invalid frame counts against the link. In the task it would crash the node.
         self._nursery.start_soon(self._spawn, session, frame, _read_spawn(frame.meta))
 
-    async def _spawn(self, session: Session, frame: Frame, asked: Spawn) -> None:
+    async def _spawn(self, session: PeerSession, frame: Frame, asked: Spawn) -> None:
         try:
             self.may(session, "spawn")
             recipe = self._recipe(asked.body, asked.import_path)
@@ -173,7 +178,7 @@ class Home:
             _log.warning("Cannot spawn an actor for node %r: %s", session.node, error)
             session.refuse(frame.id, error)
 
-    def _recipe(self, name: str, path: str) -> Recipe:
+    def _recipe(self, name: str, path: str) -> SpawnSpec:
         recipe = self.recipes.get(name)
         if recipe is None:
             if not self._imports:
@@ -181,9 +186,9 @@ class Home:
             recipe = self.allow(resolve(name, path))
         return recipe
 
-    def allow(self, body: Any) -> Recipe:
+    def allow(self, body: Any) -> SpawnSpec:
         """Let others spawn from this body."""
-        recipe = Recipe(body)
+        recipe = SpawnSpec(body)
         if recipe.name not in self.recipes:
             recipe.add_to(self.vocabulary.messages)
             self.vocabulary.learn(body)

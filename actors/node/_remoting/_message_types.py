@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 @final
-class Vocabulary:
+class MessageTypeRegistry:
     """Adds to `Messages` what an actor takes, once for each class.
 
     A class that cannot be sent is left out, since an actor may take messages that only come from its own process; the

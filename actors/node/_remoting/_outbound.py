@@ -9,17 +9,17 @@ from actors._core._message import Request
 from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
 from transport.wire import Frame, NamesSent, Operation, Refused, WireError, read_frame
 
-from ._error_codec import pack, told
+from ._error_codec import encode_error, pack
 from ._remote_cell import RemoteCell, asked_until, cost_of, path_in
 from ._trace import encode_headers, trace_sent
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
-    from actors._mailbox._queue import Item
+    from actors._mailbox._queue import MessageEnvelope
     from transport.link import Link
 
     from ._remote_cell import RemoteAsk, RemoteBox
-    from ._session import Session
+    from ._session import PeerSession
 
 SMALL: Final = 16384
 """Bytes of a message that takes the control lane, at most."""
@@ -33,12 +33,12 @@ _REPLY: Final = int(Operation.REPLY)
 
 
 @final
-class Speech:
+class FrameSender:
     """Writes frames for one link, whose names it numbers."""
 
     __slots__ = ("_link", "_messages", "_names", "_senders", "_session", "_traces", "_vocabulary", "boxes")
 
-    def __init__(self, link: Link, session: Session) -> None:
+    def __init__(self, link: Link, session: PeerSession) -> None:
         self._link = link
         self._session = session
         self._vocabulary = session.home.vocabulary
@@ -53,7 +53,7 @@ class Speech:
     def link(self) -> Link:
         return self._link
 
-    def carry(self, box: RemoteBox, item: Item) -> bool:
+    def carry(self, box: RemoteBox, item: MessageEnvelope) -> bool:
         """Send a message. False if there is no room for it now. Raises `NotPortable`."""
         message, sender, ask = item
         names, link = self._names, self._link
@@ -150,7 +150,7 @@ class Speech:
 
     def refuse(self, serial: int, error: BaseException) -> None:
         """Send an error in place of an answer, to whatever was asked."""
-        self._link.press(Frame(Operation.ERROR, serial, meta=pack(told(error))))
+        self._link.press(Frame(Operation.ERROR, serial, meta=pack(encode_error(error))))
 
     def say(
         self, operation: Operation, content: object = None, *, id: int = 0, about: str = "", deadline: float = inf

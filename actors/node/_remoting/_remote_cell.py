@@ -18,20 +18,20 @@ from actors._core._deadline import deadline_of
 from actors._core._ref import Ref
 from actors._core._reply import Ask
 from actors._errors import AlreadyReplied, WrongThread
-from actors._mailbox._queue import Box
+from actors._mailbox._queue import MessageQueue
 from actors._mailbox._settings import Mailbox
-from actors._mailbox._traced import Telling
+from actors._mailbox._traced import TracingMixin
 from actors.node._errors import NotPortable
 
 if TYPE_CHECKING:
     from actors._core._cell import State
     from actors._core._message import Exit
     from actors._core._system import System
-    from actors._mailbox._queue import Item, Parked
+    from actors._mailbox._queue import BlockedSend, MessageEnvelope
     from lifecycle import StopMode
 
-    from ._outbound import Speech
-    from ._session import Session
+    from ._outbound import FrameSender
+    from ._session import PeerSession
 
 _log = logging.getLogger("tenure.actors.node")
 
@@ -47,7 +47,7 @@ def cost_of(size: int) -> int:
     return 1 + size // UNIT
 
 
-class RemoteBox(Box):
+class RemoteBox(MessageQueue):
     """The way to an actor in another process: its limit is what may be on the way, and its policy to wait.
 
     Told messages wait here while the link is being renewed, as far as there is room.
@@ -65,7 +65,7 @@ class RemoteBox(Box):
         """The last frame in the bulk lane of the present link: what follows must not overtake it."""
         self.load: int = 0
         """What the actor had to do when all that has left before was taken, less what it has answered since."""
-        self.way: Speech | None = cell.session.speech
+        self.way: FrameSender | None = cell.session.speech
         """None while there is no link."""
 
     @property
@@ -78,7 +78,7 @@ class RemoteBox(Box):
         """Whether the link is up, so that routers can skip a disconnected member."""
         return self.way is not None and not self.closed
 
-    def offer(self, item: Item) -> bool:
+    def offer(self, item: MessageEnvelope) -> bool:
         if self.slice.thread != get_ident():
             raise WrongThread(self.cell.path)
         way = self.way
@@ -106,7 +106,7 @@ class RemoteBox(Box):
             waiting.popleft()
             parked.wake()
 
-    def _admitted(self, parked: Parked) -> bool:
+    def _admitted(self, parked: BlockedSend) -> bool:
         ask = parked.item[2]
         try:
             way = self.way
@@ -122,7 +122,7 @@ class RemoteBox(Box):
             ask.parked = False
         return True
 
-    def turn(self, way: Speech | None) -> None:
+    def turn(self, way: FrameSender | None) -> None:
         """There is another link, with nothing on its way, or none now."""
         self.way = way
         self.credit = WINDOW
@@ -130,7 +130,7 @@ class RemoteBox(Box):
 
 
 @final
-class TracedRemoteBox(Telling, RemoteBox):
+class TracedRemoteBox(TracingMixin, RemoteBox):
     """The same in a system with a tracer."""
 
     __slots__ = ()
@@ -145,11 +145,11 @@ class RemoteCell(Cell):
     exit: Exit | None
     box: RemoteBox  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
 
-    def __init__(self, session: Session, address: str, path: str, generation: int, system: System) -> None:
+    def __init__(self, session: PeerSession, address: str, path: str, generation: int, system: System) -> None:
         name = path.rpartition("/")[2] or path
         super().__init__(name, system.root, _ELSEWHERE, RemoteBox.SPEC, None, system.group)
         self._path = f"//{session.node}{path}"
-        self.session: Session = session
+        self.session: PeerSession = session
         self.address: str = address
         self.refusal: Exception | None = None
         """Why the actor was not told to end."""
@@ -234,9 +234,11 @@ class RemoteAsk(Ask):
     done: bool
     _gone: bool
 
-    def __init__(self, message: object, sender: Cell | None, cell: Cell, session: Session, serial: int, until: float):
+    def __init__(
+        self, message: object, sender: Cell | None, cell: Cell, session: PeerSession, serial: int, until: float
+    ):
         super().__init__(message, sender, cell)
-        self.session: Session = session
+        self.session: PeerSession = session
         self.serial = serial
         self._until = until
 

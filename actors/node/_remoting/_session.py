@@ -10,11 +10,11 @@ from actors._core._message import Exit
 from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered
 from transport.wire import Operation
 
-from ._control import Questions
+from ._control import ControlRequests
 from ._error_codec import ending
-from ._groups import Places
-from ._inbound import Hearing
-from ._outbound import Speech
+from ._groups import GroupMemberships
+from ._inbound import FrameDispatcher
+from ._outbound import FrameSender
 from ._remote_cell import RemoteCell, cost_of, path_in
 
 if TYPE_CHECKING:
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from transport.link import Lane, Link
     from transport.wire import Frame
 
-    from ._error_codec import Ending
-    from ._local_node import Home
+    from ._error_codec import EncodedExit
+    from ._local_node import LocalNode
     from ._remote_cell import RemoteAsk, RemoteBox
 
 EXPIRY_GRACE: Final = 1.0
@@ -38,14 +38,14 @@ REMEMBERED: Final = 10_000
 
 
 @final
-class Session:
+class PeerSession:
     """Refs to actors of one other node, and the requests that are open in both directions.
 
     It outlives a link that breaks, as long as another one comes soon enough. When one side has given the other up it is
     over for both: all its refs are `lost`, and are found anew in the next session.
     """
 
-    def __init__(self, id: int, node: str, home: Home) -> None:
+    def __init__(self, id: int, node: str, home: LocalNode) -> None:
         self.id = id
         self.node = node
         self.home = home
@@ -55,8 +55,8 @@ class Session:
         """Requests of the other node that have no answer yet."""
         self.known_there: set[str] = set()
         """The actors of this process that the other node has heard of."""
-        self.questions: Questions = Questions(self)
-        self.places: Places = Places()
+        self.questions: ControlRequests = ControlRequests(self)
+        self.places: GroupMemberships = GroupMemberships()
         self.lost: NodeLost | None = None
         self.breaks: int = 0
         """How often a link of it has ended."""
@@ -64,14 +64,14 @@ class Session:
         self._guests: dict[Cell, None] = {}
         """Actors that the other node has started here: they end with the session."""
         self._refs: WeakValueDictionary[str, Ref[Any]] = WeakValueDictionary()
-        self._ends: OrderedDict[str, Ending] = OrderedDict()
-        self._speech: Speech | None = None
-        self.hearing: Hearing | None = None
+        self._ends: OrderedDict[str, EncodedExit] = OrderedDict()
+        self._speech: FrameSender | None = None
+        self.hearing: FrameDispatcher | None = None
         """Takes the frames of the present link; None while there is none."""
 
     def __repr__(self) -> str:
         state = "lost" if self.lost else "up" if self.is_up else "interrupted"
-        return f"<Session with {self.node}, {state}, {len(self._refs)} refs>"
+        return f"<PeerSession with {self.node}, {state}, {len(self._refs)} refs>"
 
     @property
     def is_up(self) -> bool:
@@ -88,7 +88,7 @@ class Session:
         return None if self._speech is None else self._speech.link
 
     @property
-    def speech(self) -> Speech | None:
+    def speech(self) -> FrameSender | None:
         return self._speech
 
     def next_serial(self) -> int:
@@ -99,8 +99,8 @@ class Session:
 
     def begin(self, link: Link) -> None:
         """There is a link, the first or another one. What has waited leaves by it."""
-        self._speech = Speech(link, self)
-        self.hearing = Hearing(link, self)
+        self._speech = FrameSender(link, self)
+        self.hearing = FrameDispatcher(link, self)
         for address, ref in list(self._refs.items()):
             box: Any = ref.box_
             if box.cell.exit is None:

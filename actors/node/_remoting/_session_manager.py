@@ -15,14 +15,14 @@ from transport.link import Identity, Links, Why
 from transport.wire import Frame, Operation, OperationUnknown, Refused, read_frame
 
 from ._error_codec import pack
-from ._session import Session
+from ._session import PeerSession
 
 if TYPE_CHECKING:
     from actors.node._settings import NodeSettings
     from transport.link import Lane, Link, Peer
 
-    from ._admission import Gate
-    from ._local_node import Home
+    from ._admission import AdmissionPolicy
+    from ._local_node import LocalNode
 
 _log = logging.getLogger("tenure.actors.node")
 
@@ -41,7 +41,7 @@ _read_resume = msgspec.msgpack.Decoder(Resume).decode
 
 
 @final
-class Switchboard:
+class SessionManager:
     """The links of a node and its sessions, one for each other node.
 
     A link that ends is followed by another one within `NodeSettings.patience` seconds, or else the session is over. A
@@ -49,7 +49,7 @@ class Switchboard:
     everything is sync.
     """
 
-    def __init__(self, settings: NodeSettings, home: Home) -> None:
+    def __init__(self, settings: NodeSettings, home: LocalNode) -> None:
         self._home = home
         self._patience = settings.patience
         self.links = Links(
@@ -62,16 +62,16 @@ class Switchboard:
             roomy=self._roomy,
             closed=self._closed,
         )
-        self.gate: Gate | None = None
+        self.gate: AdmissionPolicy | None = None
         """Who else may be linked."""
         self.change = trio.Event()
         """Set when another node is there, or is lost."""
         self._until = 0.0
         """When the gate is to be asked again, before anything more is taken from other nodes."""
-        self._meeting: dict[Link, tuple[Session | None, int]] = {}
+        self._meeting: dict[Link, tuple[PeerSession | None, int]] = {}
         """Links whose other side has not said yet what it remembers."""
-        self._by_link: dict[Link, Session] = {}
-        self._next: dict[Session, tuple[Link, list[Frame]]] = {}
+        self._by_link: dict[Link, PeerSession] = {}
+        self._next: dict[PeerSession, tuple[Link, list[Frame]]] = {}
         """Links that take over when an earlier one has ended, and what has come by them."""
         self._refused: dict[Link, int] = {}
         self._leaves = False
@@ -115,7 +115,7 @@ class Switchboard:
         if session is not None:
             self.lose(session, why)
 
-    def lose(self, session: Session, why: str) -> None:
+    def lose(self, session: PeerSession, why: str) -> None:
         """The session is over."""
         if self._home.sessions.get(session.node) is session:
             del self._home.sessions[session.node]
@@ -123,7 +123,7 @@ class Switchboard:
         session.lose(why)
         self.tell_change()
 
-    def _await_reconnect(self, session: Session, why: str) -> None:
+    def _await_reconnect(self, session: PeerSession, why: str) -> None:
         """End the session unless the peer reconnects within `patience`."""
         breaks = session.breaks
 
@@ -195,7 +195,7 @@ class Switchboard:
             session = None
         if session is None:
             # Both sides make the same number of both, so that neither can take a session for an older one.
-            session = Session(fresh ^ theirs.fresh, link.peer.node, self._home)
+            session = PeerSession(fresh ^ theirs.fresh, link.peer.node, self._home)
             self._home.sessions[link.peer.node] = session
         self._by_link[link] = session
         if session.link is None:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 @final
-class Recipe:
+class SpawnSpec:
     """A body that can be started elsewhere. Its parameters name what its arguments are, as fields of a message do."""
 
     __slots__ = ("_arguments", "body", "name")

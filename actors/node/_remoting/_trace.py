@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from actors._mailbox._queue import Told
+from actors._mailbox._queue import TracedEnvelope
 from actors._telemetry._trace_hooks import trace_of
 from actors._telemetry._tracing import TracedMessage
 from lifecycle._util._struct import Struct
@@ -14,7 +14,7 @@ from transport.wire import Frame, Trace
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
-    from actors._mailbox._queue import Item
+    from actors._mailbox._queue import MessageEnvelope
 
 
 class TraceHeaders(Struct, frozen=True):
@@ -44,7 +44,7 @@ class ReceivedHeaders:
         return next((headers for id, headers in self._by_lane.values() if id == serial), _NO_HEADERS)
 
 
-def encode_headers(item: Item) -> bytes:
+def encode_headers(item: MessageEnvelope) -> bytes:
     """Return the meta of the `CONTEXT` frame for a message, or b"" if it needs none."""
     traced = trace_of(item)
     if traced is None or not (traced.baggage or traced.tracestate):
@@ -52,7 +52,7 @@ def encode_headers(item: Item) -> bytes:
     return msgspec.msgpack.encode(TraceHeaders(traced.baggage, traced.tracestate))
 
 
-def trace_sent(item: Item) -> Trace | None:
+def trace_sent(item: MessageEnvelope) -> Trace | None:
     """What goes with a message to another node. None if the tracer has said nothing, or nothing that W3C's
     `traceparent` is."""
     traced = trace_of(item)
@@ -65,7 +65,7 @@ def trace_sent(item: Item) -> Trace | None:
     return Trace(trace_id, span_id, flags[0]) if (len(trace_id), len(span_id), len(flags)) == (16, 8, 1) else None
 
 
-def traced_item(trace: Trace | None, headers: TraceHeaders, item: Item, cell: Cell) -> Item:
+def traced_item(trace: Trace | None, headers: TraceHeaders, item: MessageEnvelope, cell: Cell) -> MessageEnvelope:
     """A message that has come from another node for an actor here, with what the tracer is told of it. A request has a
     trace in any case: that of a node without a tracer begins here."""
     message, sender, ask = item
@@ -78,6 +78,6 @@ def traced_item(trace: Trace | None, headers: TraceHeaders, item: Item, cell: Ce
     if ask is not None:
         ask.trace = traced
         return item
-    told = Told(item)
+    told = TracedEnvelope(item)
     told.trace = traced
     return told

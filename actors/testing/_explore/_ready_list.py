@@ -1,4 +1,4 @@
-"""Trio's ready list in the hands of an `Order`: one task runs, and the others stay ready.
+"""Trio's ready list in the hands of an `RunQueue`: one task runs, and the others stay ready.
 
 In every turn of its loop Trio takes all tasks out of its ready list, has them shuffled by a random generator of its
 own, and runs each once. That generator is what stands here: it leaves one task in the batch and puts the others back.
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from trio.lowlevel import Task
 
-    from ._run_queue import Order
+    from ._run_queue import RunQueue
 
 MAIN = "test"
 """The name of the task that runs the test itself."""
@@ -33,7 +33,7 @@ MAIN = "test"
 class ReadyList(random.Random):
     """Stands in for Trio's random generator during one run. Of the turns that are wanted it notes where the task is."""
 
-    def __init__(self, order: Order, wanted: Collection[tuple[str, int]] = ()) -> None:
+    def __init__(self, order: RunQueue, wanted: Collection[tuple[str, int]] = ()) -> None:
         super().__init__(0)
         self.places: dict[tuple[str, int], str] = {}
         self._order = order

@@ -65,7 +65,7 @@ class _Ready(NamedTuple):
 
 
 @final
-class Order:
+class RunQueue:
     """The ready list of one run: is told what has become ready, and says what runs next.
 
     While a task waits, no other has more than `patience` turns: so nobody waits for ever, whatever the ranks.

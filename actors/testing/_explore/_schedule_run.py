@@ -19,7 +19,7 @@ from actors.testing._watchdog import Watchdog
 from lifecycle import leaves
 
 from ._ready_list import ReadyList, ready_list
-from ._run_queue import Order, Planned
+from ._run_queue import Planned, RunQueue
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Generator, Iterable
@@ -70,7 +70,7 @@ class Runner:
 
     def run(self, strategy: Strategy, seed: int, inline: bool, wanted: Collection[tuple[str, int]] = ()) -> ScheduleRun:
         """Never raises what the test raises, but for what is meant to end the process."""
-        order = Order(strategy, self.patience)
+        order = RunQueue(strategy, self.patience)
         tasks = ReadyList(order, wanted)
         began = 0
         ended = 0

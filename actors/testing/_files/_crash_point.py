@@ -23,7 +23,7 @@ _LAYOUTS: Final = 10  # with more names in doubt than this, their combinations a
 
 
 @attrs.frozen
-class Image:
+class DiskImage:
     """One tree of files that may be found."""
 
     files: tuple[tuple[Path, bytes, int], ...]
@@ -51,7 +51,7 @@ class _Found:
     newest: bool
 
 
-class Moment:
+class CrashPoint:
     """A disk at the moment of a cut. Must be done with before the disk is told more."""
 
     def __init__(self, disk: Disk) -> None:
@@ -74,7 +74,7 @@ class Moment:
 
     # -- every state
 
-    def every(self) -> Iterator[Image]:
+    def every(self) -> Iterator[DiskImage]:
         """All states, each at least once. At most one block in a state is torn."""
         for layout in self._layouts():
             nodes = [node for _, node in layout.files]
@@ -113,7 +113,7 @@ class Moment:
 
     # -- some states
 
-    def some(self, number: int, dice: random.Random) -> Iterator[Image]:
+    def some(self, number: int, dice: random.Random) -> Iterator[DiskImage]:
         """So many: first those at the edges (nothing lost, all lost, one thing lost), then by the dice."""
         names = self._disk.optional()
         edges = [(lost, oldest) for lost in ((), tuple(names)) for oldest in (False, True)]
@@ -128,7 +128,7 @@ class Moment:
         for _ in range(left):
             yield self._one(names, dice)
 
-    def _one(self, names: list[int], dice: random.Random) -> Image:
+    def _one(self, names: list[int], dice: random.Random) -> DiskImage:
         odds = dice.choice((0.0, 0.1, 0.5, 0.9))
         layout = self._layout(tuple(name for name in names if dice.random() < odds))
         age = dice.choice((0.1, 0.5, 0.9))
@@ -184,8 +184,8 @@ def _pick(versions: tuple[V, ...], age: float, dice: random.Random) -> V:
     return versions[-1] if dice.random() >= age else dice.choice(versions)
 
 
-def _image(layout: _Layout, found: tuple[_Found, ...]) -> Image:
+def _image(layout: _Layout, found: tuple[_Found, ...]) -> DiskImage:
     pairs = [(path, each) for (path, _), each in zip(layout.files, found, strict=True)]
     files = tuple((path, each.content, each.mode) for path, each in pairs)
     old = tuple(f"part of what was done to {path}" for path, each in pairs if not each.newest)
-    return Image(files, layout.directories, layout.lost + old)
+    return DiskImage(files, layout.directories, layout.lost + old)

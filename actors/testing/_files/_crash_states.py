@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 
 import attrs
 
-from ._crash_point import Moment
+from ._crash_point import CrashPoint
 from ._disk import Disk
 from ._memory_changes import Synced
 from ._memory_files import MemoryFiles
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from lifecycle import FileLayer
 
-    from ._crash_point import Image
+    from ._crash_point import DiskImage
     from ._disk import Entries
     from ._memory_changes import Change
 
@@ -145,7 +145,7 @@ class CutStates:
                     number += 1
                     yield told.state(number, image)
 
-    def _moments(self) -> Iterator[tuple[Moment, _Told]]:
+    def _moments(self) -> Iterator[tuple[CrashPoint, _Told]]:
         """Each moment at which a cut may leave what no later cut can.
 
         Changes only add to what may be left, so it is enough to look before something narrows it or is promised.
@@ -154,11 +154,11 @@ class CutStates:
         told = _Told()
         for event in self._events:
             if not isinstance(event, Called) or isinstance(event.change, Synced):
-                yield Moment(disk), told
+                yield CrashPoint(disk), told
             told.take(event)
             if isinstance(event, Called):
                 disk.apply(event.change, event.call)
-        yield Moment(disk), told
+        yield CrashPoint(disk), told
 
 
 @attrs.define
@@ -180,7 +180,7 @@ class _Told:
             case Acknowledged(value=value):
                 self.acknowledged += (value,)
 
-    def state(self, number: int, image: Image) -> CutState:
+    def state(self, number: int, image: DiskImage) -> CutState:
         return CutState(
             number,
             self.calls,

@@ -29,7 +29,7 @@ _log = logging.getLogger("tenure.tubes")
 
 
 @final
-class Numbers:
+class IdSequences:
     """Gives numbers to all owners of a server. For one thread, that of the Trio program.
 
     Without a file, ids start at 1 and are never given twice while it lives. With the file of a data directory they are
@@ -55,7 +55,7 @@ class Numbers:
         self._changed = trio.lowlevel.ParkingLot()
 
     def __repr__(self) -> str:
-        return "<Numbers>" if self._ids is None else f"<Numbers, next job {self._next}>"
+        return "<IdSequences>" if self._ids is None else f"<IdSequences, next job {self._next}>"
 
     def _take_job(self) -> int:
         number = self._next

@@ -28,7 +28,7 @@ LAST_RECEIVED: Final = slice(52, 56)
 """Where the kernel's `struct tcp_info` has the time since data came."""
 
 
-class Wire(Protocol):
+class ClientConnection(Protocol):
     """Bytes from and to a client. Everything that awaits raises OSError, `trio.BrokenResourceError` or
     `trio.ClosedResourceError` when the connection is broken."""
 
@@ -69,7 +69,7 @@ class Wire(Protocol):
         ...
 
 
-def wrap_socket(connection: socket.socket, hangups: Hangups | None, came_at: float | None) -> Wire:
+def wrap_socket(connection: socket.socket, hangups: HangupMonitor | None, came_at: float | None) -> ClientConnection:
     """Configure an accepted socket. Raises OSError if the client has already reset it.
 
     Without `hangups` (no epoll, as on macOS), disconnects are detected by reading ahead.
@@ -99,7 +99,7 @@ class SocketWire:
     __slots__ = ("_came_at", "_hangups", "_is_watched", "_socket", "has_hung_up", "peer", "pump")
 
     def __init__(
-        self, connection: socket.socket, hangups: Hangups, came_at: float | None = None, peer: str = ""
+        self, connection: socket.socket, hangups: HangupMonitor, came_at: float | None = None, peer: str = ""
     ) -> None:
         connection.setblocking(False)
         self.peer: str = peer
@@ -111,7 +111,7 @@ class SocketWire:
         self.pump: None = None
 
     def watch(self, tell: Callable[[], None]) -> None:
-        """See `Wire.watch`."""
+        """See `ClientConnection.watch`."""
         if self._is_watched:
             return
         self._is_watched = True
@@ -123,7 +123,7 @@ class SocketWire:
         self._hangups.watch(self._socket.fileno(), hung_up)
 
     def waited(self) -> float:
-        """See `Wire.waited`. Linux knows it of TCP: `tcpi_last_data_recv`, in milliseconds."""
+        """See `ClientConnection.waited`. Linux knows it of TCP: `tcpi_last_data_recv`, in milliseconds."""
         if self._came_at is None:
             return 0.0
         if self._socket.family == socket.AF_UNIX or not hasattr(socket, "TCP_INFO"):
@@ -132,7 +132,7 @@ class SocketWire:
         return int.from_bytes(known[LAST_RECEIVED], sys.byteorder) / 1000
 
     async def receive(self, wanted: int) -> bytes:
-        """See `Wire.receive`."""
+        """See `ClientConnection.receive`."""
         connection = self._socket
         while True:
             await wait_readable(connection)
@@ -142,7 +142,7 @@ class SocketWire:
                 pass
 
     async def send(self, data: bytes) -> None:
-        """See `Wire.send`."""
+        """See `ClientConnection.send`."""
         connection = self._socket
         try:
             sent = connection.send(data)
@@ -159,7 +159,7 @@ class SocketWire:
                 pass
 
     async def close(self) -> None:
-        """See `Wire.close`. No checkpoint."""
+        """See `ClientConnection.close`. No checkpoint."""
         if self._socket.fileno() < 0:
             return
         if self._is_watched:
@@ -169,7 +169,7 @@ class SocketWire:
 
 
 @final
-class Hangups:
+class HangupMonitor:
     """Hears when clients end their side, also while bytes of them wait unread, which Trio's own wait cannot tell."""
 
     __slots__ = ("_epoll", "_watched")
@@ -234,15 +234,15 @@ class StreamWire:
             self._tell()
 
     def watch(self, tell: Callable[[], None]) -> None:
-        """See `Wire.watch`."""
+        """See `ClientConnection.watch`."""
         self._tell = tell
 
     def waited(self) -> float:
-        """See `Wire.waited`."""
+        """See `ClientConnection.waited`."""
         return 0.0
 
     async def receive(self, wanted: int) -> bytes:
-        """See `Wire.receive`."""
+        """See `ClientConnection.receive`."""
         while not self._chunks:
             if self.has_hung_up:
                 return b""
@@ -252,11 +252,11 @@ class StreamWire:
         return self._chunks.popleft()
 
     async def send(self, data: bytes) -> None:
-        """See `Wire.send`."""
+        """See `ClientConnection.send`."""
         await self._stream.send_all(data)
 
     async def close(self) -> None:
-        """See `Wire.close`."""
+        """See `ClientConnection.close`."""
         await trio.aclose_forcefully(self._stream)
 
 
@@ -266,39 +266,39 @@ class FencedWire:
 
     __slots__ = ("_fence", "_wire", "peer")
 
-    def __init__(self, wire: Wire, fence: Fence) -> None:
+    def __init__(self, wire: ClientConnection, fence: Fence) -> None:
         self.peer: str = wire.peer
         self._wire = wire
         self._fence = fence
 
     @property
     def has_hung_up(self) -> bool:
-        """See `Wire.has_hung_up`."""
+        """See `ClientConnection.has_hung_up`."""
         return self._wire.has_hung_up
 
     @property
     def pump(self) -> Callable[[], Awaitable[None]] | None:
-        """See `Wire.pump`."""
+        """See `ClientConnection.pump`."""
         return self._wire.pump
 
     def watch(self, tell: Callable[[], None]) -> None:
-        """See `Wire.watch`."""
+        """See `ClientConnection.watch`."""
         self._wire.watch(tell)
 
     def waited(self) -> float:
-        """See `Wire.waited`."""
+        """See `ClientConnection.waited`."""
         return self._wire.waited()
 
     async def receive(self, wanted: int) -> bytes:
-        """See `Wire.receive`."""
+        """See `ClientConnection.receive`."""
         return await self._wire.receive(wanted)
 
     async def send(self, data: bytes) -> None:
-        """See `Wire.send`."""
+        """See `ClientConnection.send`."""
         if not self._fence.is_open():
             raise trio.ClosedResourceError("the claim on the jobs is lost")
         await self._wire.send(data)
 
     async def close(self) -> None:
-        """See `Wire.close`."""
+        """See `ClientConnection.close`."""
         await self._wire.close()

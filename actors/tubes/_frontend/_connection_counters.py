@@ -45,7 +45,7 @@ COUNTED: Final[dict[str, type[object]]] = {
 
 
 @final
-class Traffic:
+class ConnectionCounters:
     """Counts for `stats`. What is over is counted on when a frontend has crashed; what is now is counted by sessions,
     which take themselves out at their end."""
 

@@ -19,15 +19,15 @@ from actors._errors import StartFailed
 from actors.tubes._listen import name_of
 from transport._http._accept import AcceptPolicy
 
-from ._connection import FencedWire, Hangups, StreamWire, wrap_socket
+from ._connection import FencedWire, HangupMonitor, StreamWire, wrap_socket
 from ._session import Session
 
 if TYPE_CHECKING:
     import socket
     from collections.abc import Sequence
 
-    from ._connection import Wire
-    from ._server_state import Lobby
+    from ._connection import ClientConnection
+    from ._server_state import ServerState
 
 RETRY_INTERVAL: Final = 1.0
 """Seconds between attempts on a listener that keeps failing."""
@@ -57,11 +57,13 @@ class Frontend(Actor[Connect]):
 
     interrupt_on_stop_: ClassVar[bool] = True
 
-    def __init__(self, lobby: Lobby, listeners: Sequence[socket.socket], session: type[Session] = Session) -> None:
+    def __init__(
+        self, lobby: ServerState, listeners: Sequence[socket.socket], session: type[Session] = Session
+    ) -> None:
         self._lobby = lobby
         self._listeners = listeners
         self._session = session
-        self._hangups = Hangups() if listeners and hasattr(select, "epoll") else None
+        self._hangups = HangupMonitor() if listeners and hasattr(select, "epoll") else None
         self._warned_at: dict[str, float] = {}
 
     async def started(self) -> None:
@@ -99,7 +101,7 @@ class Frontend(Actor[Connect]):
                 continue
             await trio.sleep(RETRY_INTERVAL if delay is None else delay)
 
-    async def _next_connection(self, listener: socket.socket) -> Wire:
+    async def _next_connection(self, listener: socket.socket) -> ClientConnection:
         """Take a connection permit and accept a client. Returns the permit on failure."""
         room, arrivals = self._lobby.room, self._lobby.arrivals
         await room.acquire()
@@ -119,7 +121,7 @@ class Frontend(Actor[Connect]):
             self._warned_at[message] = now
             _log.warning(message, *arguments)
 
-    async def _welcome(self, wire: Wire) -> None:
+    async def _welcome(self, wire: ClientConnection) -> None:
         """Start a session, which gives its place back at its end."""
         fence = self._lobby.settings.fence
         if fence is not None:

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from actors.tubes._owner._messages import Answer, SessionEvent, SessionMessage
     from transport.beanstalk import Command
 
-    from ._router import Route
-    from ._server_state import Lobby
+    from ._router import CommandRouter
+    from ._server_state import ServerState
 
 P = ParamSpec("P")
 
@@ -24,13 +24,13 @@ class ConnectionEnds(Exception):
 
 
 @final
-class Contacts:
+class OwnerClient:
     """Asks owners on behalf of one session, and introduces it to those that do not know it: at first, and again after
     they were started anew. Raises what `Ref.ask` does, and `ConnectionEnds` for a session that has lost its jobs."""
 
     __slots__ = ("_is_spread", "_known", "_owners", "_route", "_session")
 
-    def __init__(self, session: Ref[SessionEvent], lobby: Lobby, route: Route) -> None:
+    def __init__(self, session: Ref[SessionEvent], lobby: ServerState, route: CommandRouter) -> None:
         self._session = session
         self._owners = owners = lobby.owners
         self._is_spread = lobby.is_spread

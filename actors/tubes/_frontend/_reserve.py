@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from actors.tubes._owner._messages import SessionEvent
     from transport.beanstalk import Command
 
-    from ._connection import Wire
-    from ._connection_counters import Traffic
-    from ._owner_client import Contacts
-    from ._router import Route
+    from ._connection import ClientConnection
+    from ._connection_counters import ConnectionCounters
+    from ._owner_client import OwnerClient
+    from ._router import CommandRouter
 
 
 def deadline_of(command: Command) -> float:
@@ -30,12 +30,14 @@ def deadline_of(command: Command) -> float:
 
 
 @final
-class Waiting:
+class ReserveCoordinator:
     """Waits for jobs on behalf of one session. A client that ends its side of the connection has waited long enough."""
 
     __slots__ = ("_contacts", "_inbox", "_number", "_route", "_wire")
 
-    def __init__(self, inbox: Inbox[SessionEvent], contacts: Contacts, route: Route, wire: Wire) -> None:
+    def __init__(
+        self, inbox: Inbox[SessionEvent], contacts: OwnerClient, route: CommandRouter, wire: ClientConnection
+    ) -> None:
         self._inbox = inbox
         self._contacts = contacts
         self._route = route
@@ -60,7 +62,7 @@ class Waiting:
                     return answer.replies[0]
                 generation = answer.generation
 
-    async def at_several(self, deadline: float, traffic: Traffic) -> bytes:
+    async def at_several(self, deadline: float, traffic: ConnectionCounters) -> bytes:
         """The reply for a session whose tubes, or jobs, are at several owners. It counts as waiting when all of them
         know."""
         while True:
@@ -99,7 +101,7 @@ class Waiting:
         self._route.found(slot, holds=True)
         return answer.replies[0]
 
-    async def _stand(self, deadline: float, traffic: Traffic) -> bytes | None:
+    async def _stand(self, deadline: float, traffic: ConnectionCounters) -> bytes | None:
         """Wait at all owners for the first offer. None if that came to nothing, and all is to be looked at again."""
         self._number += 1
         places = sorted(self._route.places())

@@ -47,7 +47,7 @@ PLAIN: Final = OF_USED | OF_JOB | OF_TUBE | OF_NOBODY | RESERVING
 
 
 @final
-class Route:
+class CommandRouter:
     """What a session uses and watches, and so where its commands go. It begins with the tube `default` for both."""
 
     __slots__ = ("_slot_of", "holding", "is_alone", "last", "used", "watched")

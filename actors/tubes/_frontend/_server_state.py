@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, ClassVar
 
 import trio
 
-from ._connection_counters import Traffic
+from ._connection_counters import ConnectionCounters
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from actors.tubes._owner._messages import OwnerMessage, SessionEvent
     from actors.tubes._settings import TubeSettings
 
-    from ._router import Route
+    from ._router import CommandRouter
 
 
-class Lobby:
+class ServerState:
     """The owners, and what is true of the whole server. It outlives its frontends."""
 
     is_spread: ClassVar[bool] = False
@@ -40,7 +40,7 @@ class Lobby:
         self.owners: tuple[Ref[OwnerMessage], ...] = owners
         self.slot_of: Callable[[bytes], int] = slot_of
         """The slot of a tube."""
-        self.traffic: Traffic = Traffic()
+        self.traffic: ConnectionCounters = ConnectionCounters()
         self.is_draining: bool = False
         """Whether new jobs are refused, for good."""
         self.has_drained: bool = False
@@ -52,15 +52,15 @@ class Lobby:
         self.pid: int = os.getpid()
         """The process that handles the server's signals."""
 
-    def all_traffic(self) -> Traffic:
+    def all_traffic(self) -> ConnectionCounters:
         """What happens on all connections of the server."""
         return self.traffic
 
-    def join(self, session: Ref[SessionEvent], route: Route) -> None:
+    def join(self, session: Ref[SessionEvent], route: CommandRouter) -> None:
         """A session has started."""
 
     def leave(self, session: Ref[SessionEvent]) -> None:
         """A session has ended. Owners of this process see it themselves."""
 
     def __repr__(self) -> str:
-        return f"<Lobby, {self.traffic.connections} connections, {len(self.owners)} owners>"
+        return f"<ServerState, {self.traffic.connections} connections, {len(self.owners)} owners>"

@@ -27,21 +27,21 @@ from transport.beanstalk import (
 )
 from transport.beanstalk import _replies as say
 
-from ._owner_client import ConnectionEnds, Contacts
-from ._reserve import Waiting, deadline_of
-from ._router import OF_JOB, PLAIN, RESERVING, Route
+from ._owner_client import ConnectionEnds, OwnerClient
+from ._reserve import ReserveCoordinator, deadline_of
+from ._router import OF_JOB, PLAIN, RESERVING, CommandRouter
 from ._stats import list_tubes, server_figures
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors._core._time_slice import Slice
+    from actors._core._time_slice import TimeSlice
     from actors._mailbox._inbox import Inbox
     from actors.tubes._owner._messages import Answer
     from transport.beanstalk import Command
 
-    from ._connection import Wire
-    from ._server_state import Lobby
+    from ._connection import ClientConnection
+    from ._server_state import ServerState
 
 MOST_AT_ONCE: Final = 256
 """Commands that one owner is given in one go."""
@@ -66,11 +66,11 @@ class Session(Actor[SessionEvent]):
     interrupt_on_stop_: ClassVar[bool] = True
     mailbox: ClassVar[Mailbox] = Mailbox(limit=100_000)
 
-    def __init__(self, lobby: Lobby, wire: Wire) -> None:
+    def __init__(self, lobby: ServerState, wire: ClientConnection) -> None:
         self._lobby = lobby
         self._wire = wire
         self._parser = CommandParser(lobby.settings.max_job_size)
-        self._route = Route(lobby.slot_of, is_alone=len(lobby.owners) == 1 and not lobby.is_spread)
+        self._route = CommandRouter(lobby.slot_of, is_alone=len(lobby.owners) == 1 and not lobby.is_spread)
         self._out: list[bytes] = []
         self._late = 0.0
         """Seconds since the commands in hand have come, if that is worth knowing."""
@@ -79,8 +79,8 @@ class Session(Actor[SessionEvent]):
 
     async def __call__(self, inbox: Inbox[SessionEvent]) -> None:
         traffic, wire, context = self._lobby.traffic, self._wire, inbox.context
-        self._contacts = Contacts(context.ref, self._lobby, self._route)
-        self._waiting = Waiting(inbox, self._contacts, self._route, wire)
+        self._contacts = OwnerClient(context.ref, self._lobby, self._route)
+        self._waiting = ReserveCoordinator(inbox, self._contacts, self._route, wire)
         traffic.connections += 1
         traffic.total_connections += 1
         self._lobby.join(context.ref, self._route)
@@ -110,7 +110,7 @@ class Session(Actor[SessionEvent]):
                 _log.info("Client %s disconnected.", wire.peer)
             await wire.close()  # noqa: ASYNC102 (it closes also when it is cancelled)
 
-    async def _serve(self, slice_: Slice) -> None:
+    async def _serve(self, slice_: TimeSlice) -> None:
         parser, wire = self._parser, self._wire
         is_first = True
         logs_commands = self._lobby.settings.verbosity > 1

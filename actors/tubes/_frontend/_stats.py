@@ -15,13 +15,13 @@ from transport.beanstalk import _replies as say
 if TYPE_CHECKING:
     from actors.tubes._owner._messages import TubeFigures
 
-    from ._server_state import Lobby
+    from ._server_state import ServerState
 
 VERSION: Final = b"1.13"
 """Of the protocol, which is that of this version of beanstalkd. Clients decide by it what they may ask."""
 
 
-async def ask_all(lobby: Lobby) -> list[TubeFigures]:
+async def ask_all(lobby: ServerState) -> list[TubeFigures]:
     """What every owner has; one that has just crashed is asked again."""
     gathered: list[TubeFigures] = []
     for owner in lobby.owners:
@@ -34,13 +34,13 @@ async def ask_all(lobby: Lobby) -> list[TubeFigures]:
     return gathered
 
 
-async def list_tubes(lobby: Lobby) -> bytes:
+async def list_tubes(lobby: ServerState) -> bytes:
     """The reply to `list-tubes`: all of them, in the order in which they were made."""
     tubes = sorted(tube for figures in await ask_all(lobby) for tube in figures.names)
     return say.listing(name for _, name in tubes)
 
 
-async def server_figures(lobby: Lobby) -> bytes:
+async def server_figures(lobby: ServerState) -> bytes:
     """The reply to `stats`."""
     owners = await ask_all(lobby)
     traffic, settings = lobby.all_traffic(), lobby.settings

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     from ._job import Job
     from ._store import TubeStore
-    from ._tube import Guest, Tube
+    from ._tube import ClientState, Tube
 
 MOST_REPLIES: Final = 256 * 1024
 """Bytes of replies after which the rest of the commands is left for later."""
@@ -74,7 +74,7 @@ def tube_figures(tube: Tube, now: float) -> bytes:
 
 
 @final
-class Desk:
+class CommandExecutor:
     """Carries out commands in a store. Plain: no I/O.
 
     Those that concern a connection, or the whole server, are not for a desk: the session deals with them.
@@ -84,7 +84,7 @@ class Desk:
 
     def __init__(self, store: TubeStore) -> None:
         self._store = store
-        self._table: Mapping[type[object], Callable[[Guest, Any], bytes | None]] = {
+        self._table: Mapping[type[object], Callable[[ClientState, Any], bytes | None]] = {
             Put: self._put,
             Use: self._use,
             Reserve: self._reserve,
@@ -109,7 +109,7 @@ class Desk:
             RefusedPut: _refused,
         }
 
-    def answer(self, guest: Guest, commands: Iterable[Command]) -> list[bytes]:
+    def answer(self, guest: ClientState, commands: Iterable[Command]) -> list[bytes]:
         """Carry out commands, one after the other, and return the replies.
 
         There are fewer replies than commands where the guest has to wait (`guest.is_waiting`): the rest is for
@@ -130,19 +130,19 @@ class Desk:
 
     # ---------------------------------------------------------------- jobs
 
-    def _put(self, guest: Guest, command: Put) -> bytes:
+    def _put(self, guest: ClientState, command: Put) -> bytes:
         tube = guest.used
         assert tube is not None, "jobs are put where the guest's tube is"
         job = self._store.put(tube, command.priority, command.delay, command.ttr, command.body)
         return say.OUT_OF_MEMORY if job is None else say.INSERTED % job.id
 
-    def _reserve(self, guest: Guest, command: Reserve) -> bytes | None:
+    def _reserve(self, guest: ClientState, command: Reserve) -> bytes | None:
         return self._reserve_next(guest, waits=True)
 
-    def _reserve_with_timeout(self, guest: Guest, command: ReserveWithTimeout) -> bytes | None:
+    def _reserve_with_timeout(self, guest: ClientState, command: ReserveWithTimeout) -> bytes | None:
         return self._reserve_next(guest, waits=command.timeout > 0)
 
-    def _reserve_next(self, guest: Guest, *, waits: bool) -> bytes | None:
+    def _reserve_next(self, guest: ClientState, *, waits: bool) -> bytes | None:
         store = self._store
         job = store.reserve(guest)
         if job is None:
@@ -154,67 +154,67 @@ class Desk:
             job = store.reserve_at_once(guest)
         return say.TIMED_OUT if job is None else reserved(job)
 
-    def _reserve_job(self, guest: Guest, command: ReserveJob) -> bytes:
+    def _reserve_job(self, guest: ClientState, command: ReserveJob) -> bytes:
         job = self._store.reserve_job(guest, command.id)
         return _done(job, say.NOT_FOUND) if job is None or job is False else reserved(job)
 
-    def _delete(self, guest: Guest, command: Delete) -> bytes:
+    def _delete(self, guest: ClientState, command: Delete) -> bytes:
         return say.DELETED if self._store.delete(guest, command.id) else say.NOT_FOUND
 
-    def _release(self, guest: Guest, command: Release) -> bytes:
+    def _release(self, guest: ClientState, command: Release) -> bytes:
         return _done(self._store.release(guest, command.id, command.priority, command.delay), say.RELEASED)
 
-    def _bury(self, guest: Guest, command: Bury) -> bytes:
+    def _bury(self, guest: ClientState, command: Bury) -> bytes:
         return _done(self._store.bury(guest, command.id, command.priority), say.BURIED)
 
-    def _touch(self, guest: Guest, command: Touch) -> bytes:
+    def _touch(self, guest: ClientState, command: Touch) -> bytes:
         return _done(self._store.touch(guest, command.id), say.TOUCHED)
 
-    def _kick(self, guest: Guest, command: Kick) -> bytes:
+    def _kick(self, guest: ClientState, command: Kick) -> bytes:
         assert guest.used is not None, "jobs are kicked where the guest's tube is"
         kicked = self._store.kick(guest.used, command.bound)
         return say.OUT_OF_MEMORY if kicked is None else say.KICKED_SOME % kicked
 
-    def _kick_job(self, guest: Guest, command: KickJob) -> bytes:
+    def _kick_job(self, guest: ClientState, command: KickJob) -> bytes:
         return _done(self._store.kick_job(command.id), say.KICKED)
 
     # ---------------------------------------------------------------- looking
 
-    def _peek(self, guest: Guest, command: Peek) -> bytes:
+    def _peek(self, guest: ClientState, command: Peek) -> bytes:
         return _found(self._store.jobs.get(command.id))
 
-    def _peek_ready(self, guest: Guest, command: PeekReady) -> bytes:
+    def _peek_ready(self, guest: ClientState, command: PeekReady) -> bytes:
         return _found(None if guest.used is None else self._store.first_ready(guest.used))
 
-    def _peek_delayed(self, guest: Guest, command: PeekDelayed) -> bytes:
+    def _peek_delayed(self, guest: ClientState, command: PeekDelayed) -> bytes:
         return _found(None if guest.used is None else self._store.first_delayed(guest.used))
 
-    def _peek_buried(self, guest: Guest, command: PeekBuried) -> bytes:
+    def _peek_buried(self, guest: ClientState, command: PeekBuried) -> bytes:
         return _found(None if guest.used is None else self._store.first_buried(guest.used))
 
-    def _stats_job(self, guest: Guest, command: StatsJob) -> bytes:
+    def _stats_job(self, guest: ClientState, command: StatsJob) -> bytes:
         job = self._store.jobs.get(command.id)
         return say.NOT_FOUND if job is None else job_figures(job, self._store.now)
 
-    def _stats_tube(self, guest: Guest, command: StatsTube) -> bytes:
+    def _stats_tube(self, guest: ClientState, command: StatsTube) -> bytes:
         tube = self._store.tubes.get(command.tube)
         return say.NOT_FOUND if tube is None else tube_figures(tube, self._store.now)
 
     # ---------------------------------------------------------------- tubes
 
-    def _use(self, guest: Guest, command: Use) -> bytes:
+    def _use(self, guest: ClientState, command: Use) -> bytes:
         self._store.use(guest, command.tube)
         return say.USING % command.tube
 
-    def _watch(self, guest: Guest, command: Watch) -> bytes:
+    def _watch(self, guest: ClientState, command: Watch) -> bytes:
         self._store.watch(guest, command.tube)
         return say.WATCHING % len(guest.watched)
 
-    def _ignore(self, guest: Guest, command: Ignore) -> bytes:
+    def _ignore(self, guest: ClientState, command: Ignore) -> bytes:
         self._store.ignore(guest, command.tube)
         return say.WATCHING % len(guest.watched)
 
-    def _pause(self, guest: Guest, command: PauseTube) -> bytes:
+    def _pause(self, guest: ClientState, command: PauseTube) -> bytes:
         tube = self._store.tubes.get(command.tube)
         if tube is None:
             return say.NOT_FOUND
@@ -222,7 +222,7 @@ class Desk:
         return say.PAUSED
 
 
-def _refused(guest: Guest, command: Refused) -> bytes:
+def _refused(guest: ClientState, command: Refused) -> bytes:
     return command.reply
 
 

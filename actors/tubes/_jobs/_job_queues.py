@@ -11,8 +11,8 @@ from math import inf
 from typing import TYPE_CHECKING, Final
 
 from ._job import ID_BITS, ID_MASK, URGENT, rank
-from ._timers import Agenda
-from ._tube import Guest, Tube
+from ._timers import TimerHeap
+from ._tube import ClientState, Tube
 
 if TYPE_CHECKING:
     from ._job import Job
@@ -27,16 +27,16 @@ SLACK: Final = 64
 """Entries out of date that a heap may have before it is made anew."""
 
 
-class Places:
+class JobQueues:
     """Every job has one place. Here it is moved from one to the next, and those are served who wait for it."""
 
     def __init__(self, now: float) -> None:
         self.now: float = now
         self.jobs: dict[int, Job] = {}
-        self.agenda: Agenda = Agenda()
-        self.served: list[tuple[Guest, Job | None]] = []
+        self.agenda: TimerHeap = TimerHeap()
+        self.served: list[tuple[ClientState, Job | None]] = []
         """Who waited, and was given a job; or none, because one of its own is about to be taken back."""
-        self.offered: list[Guest] = []
+        self.offered: list[ClientState] = []
         """Who waits elsewhere too, and can have a job here."""
         self.timeouts: int = 0
         self._burials: int = 0
@@ -151,7 +151,7 @@ class Places:
         job = self.jobs.get(place & ID_MASK)
         return job is not None and job.state == "ready" and job.priority == place >> ID_BITS
 
-    def _best(self, guest: Guest) -> Tube | None:
+    def _best(self, guest: ClientState) -> Tube | None:
         """The watched tube that has the next job, as the first entry of its heap."""
         best: Tube | None = None
         least = 0
@@ -165,14 +165,14 @@ class Places:
 
     # ---------------------------------------------------------------- hands
 
-    def _hand(self, job: Job, guest: Guest) -> None:
+    def _hand(self, job: Job, guest: ClientState) -> None:
         job.state = "reserved"
         job.reserves += 1
         job.tube.reserved += 1
         guest.reserved[job.id] = job
         self._set_deadline(job, guest)
 
-    def _set_deadline(self, job: Job, guest: Guest) -> None:
+    def _set_deadline(self, job: Job, guest: ClientState) -> None:
         due = job.due = self.now + job.ttr
         deadlines = guest.deadlines
         heappush(deadlines, (due, job.id))
@@ -183,11 +183,11 @@ class Places:
         if due < guest.armed:
             self.agenda.arm(guest, due)
 
-    def _take_from(self, guest: Guest, job: Job) -> None:
+    def _take_from(self, guest: ClientState, job: Job) -> None:
         del guest.reserved[job.id]
         job.tube.reserved -= 1
 
-    def _soonest(self, guest: Guest) -> float:
+    def _soonest(self, guest: ClientState) -> float:
         """When the next job of a guest is taken back."""
         deadlines = guest.deadlines
         while deadlines:
@@ -200,11 +200,11 @@ class Places:
 
     # ---------------------------------------------------------------- who waits
 
-    def is_deadline_soon(self, guest: Guest) -> bool:
+    def is_deadline_soon(self, guest: ClientState) -> bool:
         """Whether a job that the guest holds is about to be taken back."""
         return self._soonest(guest) - SAFETY_MARGIN <= self.now
 
-    def wait(self, guest: Guest) -> None:
+    def wait(self, guest: ClientState) -> None:
         """Let a guest for whom nothing is ready wait: it will be in `served`, or, if it is elsewhere too, in
         `offered`."""
         guest.is_waiting = True
@@ -213,7 +213,7 @@ class Places:
         if guest.reserved:
             self.agenda.arm(guest, self._soonest(guest) - SAFETY_MARGIN)
 
-    def stand(self, guest: Guest, number: int) -> None:
+    def stand(self, guest: ClientState, number: int) -> None:
         """Let a guest wait here and elsewhere; the number, above 0, is that of the wait. What is ready now is offered
         at once."""
         guest.number = number
@@ -223,13 +223,13 @@ class Places:
         else:
             self._offer(self._take_next(tube), guest)
 
-    def _stop_waiting(self, guest: Guest) -> None:
+    def _stop_waiting(self, guest: ClientState) -> None:
         if guest.is_waiting:
             guest.is_waiting = False
             for tube in guest.watched:
                 tube.waiting.pop(guest, None)
 
-    def _serve(self, guest: Guest, job: Job) -> None:
+    def _serve(self, guest: ClientState, job: Job) -> None:
         self._stop_waiting(guest)
         if guest.number:
             self._offer(job, guest)
@@ -237,7 +237,7 @@ class Places:
             self._hand(job, guest)
             self.served.append((guest, job))
 
-    def _offer(self, job: Job, guest: Guest) -> None:
+    def _offer(self, job: Job, guest: ClientState) -> None:
         job.state = "offered"
         job.tube.offers[job.id] = guest
         if job.priority < URGENT:
@@ -261,7 +261,7 @@ class Places:
         """Take back a job whose worker timed out or disconnected."""
         self._make_ready(job)
 
-    def reply_sent(self, guest: Guest, prepared_at: float) -> None:
+    def reply_sent(self, guest: ClientState, prepared_at: float) -> None:
         """A reply counted in `guest.unsent` is sent now: start the time to run of the jobs that it delivers."""
         guest.unsent -= 1
         if self.now - prepared_at > NEGLIGIBLE_DELAY:
@@ -281,7 +281,7 @@ class Places:
         if tube.is_paused:
             self.agenda.arm(tube, tube.resumes)
 
-    def _look_at_guest(self, guest: Guest) -> None:
+    def _look_at_guest(self, guest: ClientState) -> None:
         if guest.unsent:
             return  # `reply_sent` arms the timer again
         is_soon = self.is_deadline_soon(guest)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal, final
 
 from ._job import ID_MASK, Job, rank
-from ._job_queues import Places
+from ._job_queues import JobQueues
 from ._pauses import Pauses
 from ._saved_job import restored
 from ._tube import Tube
@@ -17,16 +17,16 @@ from ._tube import Tube
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from actors.tubes._datadir._ids import Numbers
+    from actors.tubes._datadir._ids import IdSequences
     from actors.tubes._limits import JobMemory
 
     from ._journal import Journal
     from ._saved_job import SavedJob
-    from ._tube import Guest
+    from ._tube import ClientState
 
 
 @final
-class TubeStore(Places):
+class TubeStore(JobQueues):
     """Tubes, jobs and guests of one owner.
 
     Set `now`, or call `advance`, before anything else: times are seconds on one clock that never goes back. When
@@ -36,7 +36,7 @@ class TubeStore(Places):
 
     def __init__(
         self,
-        numbers: Numbers,
+        numbers: IdSequences,
         journal: Journal | None = None,
         *,
         now: float = 0.0,
@@ -73,7 +73,7 @@ class TubeStore(Places):
                 self.agenda.arm(tube, tube.resumes)
         return tube
 
-    def use(self, guest: Guest, name: bytes | None) -> None:
+    def use(self, guest: ClientState, name: bytes | None) -> None:
         """Let a guest put its jobs into a tube, or, with None, into none of these."""
         old, guest.used = guest.used, None if name is None else self.make(name)
         if guest.used is not None:
@@ -82,13 +82,13 @@ class TubeStore(Places):
             old.users.discard(guest)
             self._drop_unwanted(old)
 
-    def watch(self, guest: Guest, name: bytes) -> None:
+    def watch(self, guest: ClientState, name: bytes) -> None:
         """Let a guest reserve from a tube too."""
         tube = self.make(name)
         tube.watchers.add(guest)
         guest.watched[tube] = None
 
-    def ignore(self, guest: Guest, name: bytes) -> None:
+    def ignore(self, guest: ClientState, name: bytes) -> None:
         """Let a guest reserve from a tube no more. What it holds of it stays."""
         tube = self.tubes.get(name)
         if tube is not None and tube in guest.watched:
@@ -96,7 +96,7 @@ class TubeStore(Places):
             tube.watchers.discard(guest)
             self._drop_unwanted(tube)
 
-    def leave(self, guest: Guest) -> None:
+    def leave(self, guest: ClientState) -> None:
         """A guest is gone: its jobs are ready again."""
         self.withdraw(guest)
         jobs, guest.reserved = list(guest.reserved.values()), {}
@@ -165,7 +165,7 @@ class TubeStore(Places):
             self._make_ready(job)
         return job
 
-    def delete(self, guest: Guest, number: int) -> bool:
+    def delete(self, guest: ClientState, number: int) -> bool:
         """Remove a job that the guest holds, or nobody. False if there is none."""
         job = guest.reserved.pop(number, None)
         if job is not None:
@@ -205,7 +205,7 @@ class TubeStore(Places):
 
     # ---------------------------------------------------------------- reserving
 
-    def reserve(self, guest: Guest) -> Job | None:
+    def reserve(self, guest: ClientState) -> Job | None:
         """Give a guest the next job of all that it watches; None if none is ready."""
         tube = self._best(guest)
         if tube is None:
@@ -214,12 +214,12 @@ class TubeStore(Places):
         self._hand(job, guest)
         return job
 
-    def reserve_at_once(self, guest: Guest) -> Job | None:
+    def reserve_at_once(self, guest: ClientState) -> Job | None:
         """The same for one who does not wait, see `best`."""
         place = self.best(guest, at_once=True)
         return None if place is None else self.claim(guest, place)
 
-    def reserve_job(self, guest: Guest, number: int) -> Job | Literal[False] | None:
+    def reserve_job(self, guest: ClientState, number: int) -> Job | Literal[False] | None:
         """Give a guest this job. False if there is none, or somebody has it; None if there is no room to write it."""
         job = self.jobs.get(number)
         if job is None or job.state == "reserved":
@@ -233,7 +233,7 @@ class TubeStore(Places):
             self._journal.change(job)
         return job
 
-    def withdraw(self, guest: Guest) -> bool:
+    def withdraw(self, guest: ClientState) -> bool:
         """Let a guest wait no more, and give back what it was offered. False if it did not wait."""
         was_waiting = guest.is_waiting
         self._stop_waiting(guest)
@@ -247,7 +247,7 @@ class TubeStore(Places):
 
     # ---------------------------------------------------------------- reserving at several owners
 
-    def best(self, guest: Guest, *, at_once: bool = False) -> int | None:
+    def best(self, guest: ClientState, *, at_once: bool = False) -> int | None:
         """The rank of the job that the guest would be given. For one who does not wait, also of one that somebody was
         offered and has not taken: nobody is told that there is nothing while it may be declined."""
         tube = self._best(guest)
@@ -258,7 +258,7 @@ class TubeStore(Places):
         tubes = (tube for tube in guest.watched if tube.offers and not tube.is_paused)
         return min((rank(self.jobs[number]) for tube in tubes for number in tube.offers), default=None)
 
-    def claim(self, guest: Guest, place: int) -> Job | None:
+    def claim(self, guest: ClientState, place: int) -> Job | None:
         """Give a guest the job of this rank, which `best` has told or which it was offered; None if it is gone."""
         job = self.jobs.get(place & ID_MASK)
         if job is not None and job.state == "offered" and rank(job) == place:
@@ -277,7 +277,7 @@ class TubeStore(Places):
 
     # ---------------------------------------------------------------- what holders do
 
-    def release(self, guest: Guest, number: int, priority: int, delay: int) -> bool | None:
+    def release(self, guest: ClientState, number: int, priority: int, delay: int) -> bool | None:
         """Take a job back from a guest. False if the guest has no such job; None if there is no room to write it."""
         job = guest.reserved.get(number)
         if job is None:
@@ -302,7 +302,7 @@ class TubeStore(Places):
             self._make_ready(job)
         return True
 
-    def bury(self, guest: Guest, number: int, priority: int) -> bool | None:
+    def bury(self, guest: ClientState, number: int, priority: int) -> bool | None:
         """Put a guest's job aside. False if the guest has no such job; None if there is no room to write it."""
         job = guest.reserved.get(number)
         if job is None:
@@ -334,7 +334,7 @@ class TubeStore(Places):
         self.poisoned.append(job)
         return True
 
-    def touch(self, guest: Guest, number: int) -> bool:
+    def touch(self, guest: ClientState, number: int) -> bool:
         """Let the time for a job run anew. False if the guest has no such job."""
         job = guest.reserved.get(number)
         if job is None:

@@ -32,10 +32,10 @@ class Tube:
         """Grows with each tube that is made, in the whole server."""
         self.is_permanent: bool = False
         # Who refers to it.
-        self.users: set[Guest] = set()
-        self.watchers: set[Guest] = set()
+        self.users: set[ClientState] = set()
+        self.watchers: set[ClientState] = set()
         # Both FIFO queues are OrderedDicts: finding the first key of a plain dict scans all deleted keys before it.
-        self.waiting: OrderedDict[Guest, None] = OrderedDict()
+        self.waiting: OrderedDict[ClientState, None] = OrderedDict()
         """Who waits for a job of it, the first one first."""
         # Its jobs.
         self.jobs: int = 0
@@ -43,7 +43,7 @@ class Tube:
         """A heap of ranks."""
         self.stale: int = 0
         """Entries of that heap that stand for nothing."""
-        self.offers: dict[int, Guest] = {}
+        self.offers: dict[int, ClientState] = {}
         self.delayed: list[tuple[float, int]] = []
         """A heap of times and ids."""
         self.delays: int = 0
@@ -77,7 +77,7 @@ class Tube:
 
 
 @final
-class Guest:
+class ClientState:
     """A session, as an owner knows it: what it uses, watches and holds here."""
 
     __slots__ = ("armed", "deadlines", "is_waiting", "key", "number", "offer", "reserved", "unsent", "used", "watched")
@@ -100,4 +100,4 @@ class Guest:
         """When the store is to look at it next."""
 
     def __repr__(self) -> str:
-        return f"<Guest {self.key}, {len(self.reserved)} jobs{', waiting' if self.is_waiting else ''}>"
+        return f"<ClientState {self.key}, {len(self.reserved)} jobs{', waiting' if self.is_waiting else ''}>"

@@ -17,17 +17,17 @@ from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.tubes._frontend._frontend import Frontend
-from actors.tubes._frontend._server_state import Lobby
+from actors.tubes._frontend._server_state import ServerState
 from actors.tubes._frontend._stats import ask_all
 
-from ._owner_proxy import Port
-from ._shared_memory import DRAINED, DRAINING, Board, SharedTraffic
-from ._worker_config import Plan
+from ._owner_proxy import OwnerProxy
+from ._shared_memory import DRAINED, DRAINING, SharedCounters, SharedTraffic
+from ._worker_config import WorkerConfig
 
 if TYPE_CHECKING:
     from actors._core._ref import Ref
-    from actors.tubes._frontend._connection_counters import Traffic
-    from actors.tubes._frontend._router import Route
+    from actors.tubes._frontend._connection_counters import ConnectionCounters
+    from actors.tubes._frontend._router import CommandRouter
     from actors.tubes._owner._messages import SessionEvent
 
 LISTENERS: Final = "listeners"
@@ -37,29 +37,29 @@ MOST_LISTENERS: Final = 64
 
 
 @final
-class SpreadLobby(Lobby):
+class MultiprocessServerState(ServerState):
     """What the sessions of this process share, and what all processes do."""
 
     is_spread: ClassVar[bool] = True
 
-    def __init__(self, plan: Plan, board: Board, number: int, ports: tuple[Port, ...]) -> None:
+    def __init__(self, plan: WorkerConfig, board: SharedCounters, number: int, ports: tuple[OwnerProxy, ...]) -> None:
         self._board = board
         self._ports = ports
         super().__init__(plan.settings(board.fence(plan.token)), cast("Any", ports), plan.read_topology().slot_of)
         traffic = SharedTraffic(board.frontend(number))
         traffic.begin()
-        self.traffic = cast("Traffic", traffic)
+        self.traffic = cast("ConnectionCounters", traffic)
         self.opened_at -= time.monotonic() - plan.begun
         self.id = plan.id
         self.pid = plan.pid
-        self._routes: dict[Ref[SessionEvent], Route] = {}
+        self._routes: dict[Ref[SessionEvent], CommandRouter] = {}
         for port in ports:
             port.routes = self._routes
 
-    def all_traffic(self) -> Traffic:
-        return cast("Traffic", self._board.all_traffic())
+    def all_traffic(self) -> ConnectionCounters:
+        return cast("ConnectionCounters", self._board.all_traffic())
 
-    def join(self, session: Ref[SessionEvent], route: Route) -> None:
+    def join(self, session: Ref[SessionEvent], route: CommandRouter) -> None:
         self._routes[session] = route
 
     def leave(self, session: Ref[SessionEvent]) -> None:
@@ -96,17 +96,17 @@ class FrontendProcess(Actor[Settle]):
 
     interrupt_on_stop_: ClassVar[bool] = True
 
-    def __init__(self, plan: Plan, number: int) -> None:
+    def __init__(self, plan: WorkerConfig, number: int) -> None:
         self._plan = plan
         self._number = number
 
     async def started(self) -> None:
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # a service manager may send the drain signal to every process
         plan, context = self._plan, self.context
-        ports = tuple(Port(plan, slot) for slot in range(plan.read_topology().slots))
+        ports = tuple(OwnerProxy(plan, slot) for slot in range(plan.read_topology().slots))
         for port in ports:
             context.start_soon(port.keep)
-        self._lobby = SpreadLobby(plan, Board(plan.place, plan.frontends), self._number, ports)
+        self._lobby = MultiprocessServerState(plan, SharedCounters(plan.place, plan.frontends), self._number, ports)
         await ask_all(self._lobby)
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
         await context.supervise(strategy, Child(Frontend, self._lobby, _fetch_listeners(plan), name="frontend"))
@@ -117,7 +117,7 @@ class FrontendProcess(Actor[Settle]):
         await ask_all(self._lobby)
 
 
-def _fetch_listeners(plan: Plan) -> list[socket.socket]:
+def _fetch_listeners(plan: WorkerConfig) -> list[socket.socket]:
     """The sockets of the main process, which it hands over at once."""
     with socket.socket(socket.AF_UNIX) as door:
         door.connect(str(plan.place / LISTENERS))

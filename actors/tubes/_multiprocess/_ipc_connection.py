@@ -17,7 +17,7 @@ SIZE: Final = 4
 
 
 @final
-class Line:
+class IpcConnection:
     """One end of it. `run` it in a task; post from any other.
 
     Letters that are posted in one go, by whatever tasks, leave in one write. It bounds nothing: who posts a question
@@ -42,7 +42,7 @@ class Line:
         """Letters up to this number may be known on the other side."""
 
     def __repr__(self) -> str:
-        return f"<Line, {self.posted} posted, {self.left} left>"
+        return f"<IpcConnection, {self.posted} posted, {self.left} left>"
 
     def post(self, *parts: bytes) -> int:
         """Send a letter, and give its number. Sync. It goes nowhere when the line has ended."""

@@ -24,14 +24,14 @@ from actors.tubes._jobs._tube import DEFAULT
 from actors.tubes._limits import JobMemory
 from actors.tubes._owner._messages import Answer, OwnerLost, TubeFigures
 from actors.tubes._owner._owner import Owner
-from actors.tubes._owner._slot import LogPlace, Slot
+from actors.tubes._owner._slot import LogLocation, Slot
 from actors.tubes._wal._settings import LogSettings
 from transport.beanstalk import Put
 
 from ._ipc_codec import HEAD, pack_answer, pack_event, unpack_message
-from ._ipc_connection import Line
-from ._shared_memory import LIFE, Board, SharedNumbers
-from ._worker_config import Plan, owner_name
+from ._ipc_connection import IpcConnection
+from ._shared_memory import LIFE, SharedCounters, SharedIdSequences
+from ._worker_config import WorkerConfig, owner_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -39,9 +39,9 @@ if TYPE_CHECKING:
 
     from actors._core._ref import AnyRef, Ref
     from actors._core._reply import Later
-    from actors.tubes._datadir._ids import Numbers
+    from actors.tubes._datadir._ids import IdSequences
     from actors.tubes._datadir._topology import Topology
-    from actors.tubes._jobs._tube import Guest
+    from actors.tubes._jobs._tube import ClientState
     from actors.tubes._owner._messages import SessionEvent
     from lifecycle import DirectoryLock, FileLayer
     from transport.beanstalk import Command
@@ -69,12 +69,12 @@ class SlotPlace:
 
 
 @final
-class FarSession:
+class SessionProxy:
     """Stands for a session of a frontend, in place of its ref."""
 
     __slots__ = ("_line", "_number", "alive")
 
-    def __init__(self, line: Line, number: int) -> None:
+    def __init__(self, line: IpcConnection, number: int) -> None:
         self._line = line
         self._number = number
         self.alive: bool = True
@@ -90,7 +90,12 @@ class FarOwner(Owner):
     """An owner whose sessions are in other processes. It takes what they ask from its lines, without a mailbox."""
 
     def __init__(
-        self, slot: Slot, board: Board, numbers: SharedNumbers, door: trio.socket.SocketType, fingerprint: bytes
+        self,
+        slot: Slot,
+        board: SharedCounters,
+        numbers: SharedIdSequences,
+        door: trio.socket.SocketType,
+        fingerprint: bytes,
     ) -> None:
         super().__init__(slot)
         self._board = board
@@ -106,7 +111,7 @@ class FarOwner(Owner):
         self.context.start_soon(self._welcome)
 
     def _restore_clients(self) -> None:
-        """The frontends restore their clients when they reconnect; see `Port`."""
+        """The frontends restore their clients when they reconnect; see `OwnerProxy`."""
         self._slot.clients.clear()
         self.context.start_soon(self._drop_unused_pauses)
 
@@ -117,11 +122,11 @@ class FarOwner(Owner):
     async def _welcome(self) -> None:
         while True:
             connection, _ = await self._door.accept()
-            self.context.start_soon(self._serve, Line(socket.socket(fileno=connection.detach())))
+            self.context.start_soon(self._serve, IpcConnection(socket.socket(fileno=connection.detach())))
 
-    async def _serve(self, line: Line) -> None:
+    async def _serve(self, line: IpcConnection) -> None:
         """Serve the sessions of a frontend until it has gone, and they with it."""
-        sessions: dict[int, FarSession] = {}
+        sessions: dict[int, SessionProxy] = {}
         is_known = False
 
         def take(letter: bytes) -> None:
@@ -138,14 +143,14 @@ class FarOwner(Owner):
         for session in sessions.values():
             self._part(session)
 
-    def _take(self, line: Line, sessions: dict[int, FarSession], letter: bytes) -> None:
+    def _take(self, line: IpcConnection, sessions: dict[int, SessionProxy], letter: bytes) -> None:
         serial, number = HEAD.unpack_from(letter)
         if not serial:
             self._part(sessions.pop(number))
             return
         session = sessions.get(number)
         if session is None:
-            session = FarSession(line, number)
+            session = SessionProxy(line, number)
             if number:
                 sessions[number] = session
         asked = unpack_message(letter[HEAD.size :], cast("Ref[SessionEvent]", session))
@@ -161,12 +166,12 @@ class FarOwner(Owner):
         if isinstance(answer, (Answer, TubeFigures)):
             reply(answer)
 
-    def _carry_out(self, guest: Guest, commands: Iterable[Command], late: float) -> Answer:
+    def _carry_out(self, guest: ClientState, commands: Iterable[Command], late: float) -> Answer:
         if isinstance(commands, list):  # then there is room for all of them
             self._numbers.has(len(list(takewhile(_is_put, commands))))
         return super()._carry_out(guest, commands, late)
 
-    def _part(self, session: FarSession) -> None:
+    def _part(self, session: SessionProxy) -> None:
         session.alive = False
         self.session_ended(Terminated(cast("AnyRef", session), Exit("stopped")))
 
@@ -199,26 +204,26 @@ class GetSlot(Request[int]):
 class OwnerProcess(Actor[GetSlot]):
     """Runs the owner of a slot, with its log, and lets the frontends reach it. Ready when it has all its jobs."""
 
-    def __init__(self, plan: Plan, number: int) -> None:
+    def __init__(self, plan: WorkerConfig, number: int) -> None:
         self._plan = plan
         self._number = number
-        self._log: LogPlace | None = None
+        self._log: LogLocation | None = None
 
     async def started(self) -> None:
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # a service manager may send the drain signal to every process
         plan, number = self._plan, self._number
-        board = Board(plan.place, plan.frontends)
+        board = SharedCounters(plan.place, plan.frontends)
         topology = plan.read_topology()
         if plan.directory is not None:
             files = files_within(board.fence(plan.token))
             place: Any = SlotPlace(files, plan.place.__class__(plan.directory), topology)
-            self._log = LogPlace(place, number, LogSettings(plan.policy(), plan.file_size))
+            self._log = LogLocation(place, number, LogSettings(plan.policy(), plan.file_size))
         permanent = (DEFAULT,) if number == topology.slot_of(DEFAULT) else ()
-        numbers = SharedNumbers(board)
+        numbers = SharedIdSequences(board)
         limit = plan.max_memory
         memory = None if limit is None else JobMemory(limit, board.memory_usage(topology.slots), number)
         pauses = PauseFiles(plan.place / f"pauses-{number}", trio.current_time())
-        slot = Slot(number, cast("Numbers", numbers), permanent, self._log, memory, plan.max_reserves, pauses)
+        slot = Slot(number, cast("IdSequences", numbers), permanent, self._log, memory, plan.max_reserves, pauses)
         address = plan.place / owner_name(number)
         address.unlink(missing_ok=True)  # of a process that has died
         door = trio.socket.socket(trio.socket.AF_UNIX)

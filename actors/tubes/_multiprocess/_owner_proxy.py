@@ -16,15 +16,15 @@ from actors.tubes._owner._messages import FindBest, GetFigures, OwnerLost, Stand
 from transport.beanstalk import Ignore, Peek, PeekBuried, PeekDelayed, PeekReady, StatsJob, StatsTube, Use, Watch
 
 from ._ipc_codec import HEAD, pack_message, unpack_answer, unpack_event, unpack_figures
-from ._ipc_connection import Line
+from ._ipc_connection import IpcConnection
 from ._worker_config import owner_name
 
 if TYPE_CHECKING:
     from actors._core._ref import Ref
-    from actors.tubes._frontend._router import Route
+    from actors.tubes._frontend._router import CommandRouter
     from actors.tubes._owner._messages import Answer, OwnerMessage, SessionEvent, TubeFigures
 
-    from ._worker_config import Plan
+    from ._worker_config import WorkerConfig
 
 LOOKS: Final = (Peek, PeekReady, PeekDelayed, PeekBuried, StatsJob, StatsTube, Use, Watch, Ignore)
 """Commands that change no job."""
@@ -34,16 +34,16 @@ LOOK_EVERY: Final = 0.01
 
 
 @final
-class Port:
+class OwnerProxy:
     """Is asked like the ref of an owner. While the owner is away, who asks waits for the next one."""
 
-    def __init__(self, plan: Plan, slot: int) -> None:
+    def __init__(self, plan: WorkerConfig, slot: int) -> None:
         self._place = str(plan.place / owner_name(slot))
         self._fingerprint = plan.read_topology().fingerprint
         self._slot = slot
-        self.routes: dict[Ref[SessionEvent], Route] = {}
+        self.routes: dict[Ref[SessionEvent], CommandRouter] = {}
         """The sessions of this frontend, with the tubes that they use and watch."""
-        self._line: Line | None = None
+        self._line: IpcConnection | None = None
         """There from the moment at which the owner has answered."""
         self._came = trio.Event()
         self._generation = 0
@@ -55,7 +55,7 @@ class Port:
         """Those that the owner may know, by their numbers."""
 
     def __repr__(self) -> str:
-        return f"<Port to owner {self._slot}, {'away' if self._line is None else 'there'}>"
+        return f"<OwnerProxy to owner {self._slot}, {'away' if self._line is None else 'there'}>"
 
     async def keep(self) -> None:
         """Be linked with the owner, and again whenever it was lost."""
@@ -68,13 +68,13 @@ class Port:
                 connection.close()
                 await trio.sleep(LOOK_EVERY)
                 continue
-            line = Line(connection)
+            line = IpcConnection(connection)
             line.post(self._fingerprint)
             await line.run(partial(self._take, line))
             if self._line is line:  # or else it had ended before it could answer
                 self._lose(line)
 
-    def _take(self, line: Line, letter: bytes) -> None:
+    def _take(self, line: IpcConnection, letter: bytes) -> None:
         """What the owner says. Its first letter only says that it is there."""
         if self._line is None:
             self._line = line
@@ -89,7 +89,7 @@ class Port:
         elif number in self._sessions:
             self._sessions[number].tell_quietly_(unpack_event(letter[HEAD.size :]))
 
-    def _restore_clients(self, line: Line) -> None:
+    def _restore_clients(self, line: IpcConnection) -> None:
         """Tell a restarted owner what connected clients use and watch, ahead of any waiting command."""
         for session, route in self.routes.items():
             if commands := route.references(self._slot):
@@ -97,7 +97,7 @@ class Port:
                 self._serial += 1
                 line.post(HEAD.pack(self._serial, number), pack_message(Work(session, 0, commands)))
 
-    def _lose(self, line: Line) -> None:
+    def _lose(self, line: IpcConnection) -> None:
         self._line, self._came = None, trio.Event()
         for task, number in self._waiting.values():
             reschedule(task, Value(number <= line.left))

@@ -25,7 +25,7 @@ from actors.tubes._datadir._topology import new_topology
 from actors.tubes._datadir._topology_file import encode_topology
 from actors.tubes._listen import name_of
 from actors.tubes._server import Drain, GetAddresses
-from actors.tubes._server_base import Host
+from actors.tubes._server_base import ServerBase
 from actors.tubes._settings import TubeSettings
 from actors.tubes._wal._blocking import run_to_its_end
 from lifecycle import LifecycleError
@@ -33,8 +33,8 @@ from lifecycle._lanes._draining import DrainingLane
 
 from ._frontend_process import LISTENERS, FrontendProcess, Settle, give_listeners
 from ._owner_process import OwnerProcess
-from ._shared_memory import DRAINED, DRAINING, END, EVERY, FAILING, NEEDED, NEXT, TUBE, Board
-from ._worker_config import Plan, frontend_name, owner_name
+from ._shared_memory import DRAINED, DRAINING, END, EVERY, FAILING, NEEDED, NEXT, TUBE, SharedCounters
+from ._worker_config import WorkerConfig, frontend_name, owner_name
 
 if TYPE_CHECKING:
     import socket
@@ -51,7 +51,7 @@ LAST_CALLS: Final = 2
 _log = logging.getLogger("tenure.tubes")
 
 
-class TubeProcesses(Host[GetAddresses | Drain]):
+class TubeProcesses(ServerBase[GetAddresses | Drain]):
     """Does what `TubeServer` does, in processes of its own, which it starts again when they die.
 
     One process has each owner slot, `frontends` others have the clients. A dead owner's jobs are read from its log by
@@ -67,13 +67,13 @@ class TubeProcesses(Host[GetAddresses | Drain]):
         self._frontends: list[Ref[Settle]] = []
         self._directory: DataDirectory | None = None
         self._folder: Path | None = None
-        self._board: Board | None = None
+        self._board: SharedCounters | None = None
 
     async def _begin(self) -> None:
         context, settings = self.context, self._settings
         self._run = run = DrainingLane(context.service, context.service.lanes.storage_io, LAST_CALLS)
         self._folder = folder = Path(tempfile.mkdtemp(prefix="tenure-tubes-"))
-        self._board = board = Board(folder, self._count, create=True)
+        self._board = board = SharedCounters(folder, self._count, create=True)
         topology = new_topology(settings.slots)
         if settings.directory is not None:
             open_it = partial(open_directory, files_within(settings.fence), settings.directory, settings.slots)
@@ -90,7 +90,7 @@ class TubeProcesses(Host[GetAddresses | Drain]):
         await door.bind(str(folder / LISTENERS))
         door.listen(self._count)
         self._helpers.append(context.start_soon(give_listeners, door, self._listeners))
-        plan = Plan(
+        plan = WorkerConfig(
             str(folder), encode_topology(topology), self._count,
             None if settings.directory is None else str(settings.directory), settings.sync, settings.file_size,
             settings.max_job_size, settings.max_connections, settings.stall_timeout, id=secrets.token_hex(8),
@@ -104,7 +104,7 @@ class TubeProcesses(Host[GetAddresses | Drain]):
             for number in range(self._count):
                 nursery.start_soon(self._keep, FrontendProcess, plan, number, frontend_name(number))
 
-    async def _keep(self, body: Any, plan: Plan, number: int, name: str) -> None:
+    async def _keep(self, body: Any, plan: WorkerConfig, number: int, name: str) -> None:
         """Start a process, and again whenever it has died."""
         strategy = one_for_one(max_restarts=10, within=60, backoff=Backoff(0.05, max=1))
         family = await self.context.supervise(strategy, Child[Any](in_process(body), plan, number, name=name))
@@ -146,7 +146,7 @@ class TubeProcesses(Host[GetAddresses | Drain]):
         return later
 
 
-async def _keep_ids(board: Board, ids: IdsFile, run_blocking: RunBlocking) -> None:
+async def _keep_ids(board: SharedCounters, ids: IdsFile, run_blocking: RunBlocking) -> None:
     """Reserve job ids ahead for all owners, as `Numbers.run` does."""
     numbers = board.numbers
     while True:

@@ -40,7 +40,7 @@ LOOK_EVERY: Final = 0.001
 
 
 @final
-class Board:
+class SharedCounters:
     """The numbers, as one process sees them. `wake` tells the main process that ids run out."""
 
     def __init__(self, folder: Path, frontends: int, *, create: bool = False) -> None:
@@ -118,11 +118,11 @@ class Board:
 
 
 @final
-class SharedNumbers:
+class SharedIdSequences:
     """`Numbers` for an owner in a process of its own. Others take ids at the same time: so those that it `has` are kept
     for it, for jobs that are put at once."""
 
-    def __init__(self, board: Board) -> None:
+    def __init__(self, board: SharedCounters) -> None:
         self._board = board
         self._numbers = board.numbers
         self.kept: deque[int] = deque()
@@ -171,7 +171,7 @@ class SharedNumbers:
 
 
 @final
-class Figure:
+class SharedField:
     """An attribute that is a number on the board."""
 
     def __init__(self, place: int) -> None:
@@ -188,11 +188,11 @@ class Figure:
 class SharedTraffic:
     """`Traffic` of a frontend in a process of its own: others see it, and it outlives the process."""
 
-    connections = Figure(CONNECTIONS)
-    producers = Figure(PRODUCERS)
-    workers = Figure(WORKERS)
-    waiting = Figure(WAITING)
-    total_connections = Figure(TOTAL)
+    connections = SharedField(CONNECTIONS)
+    producers = SharedField(PRODUCERS)
+    workers = SharedField(WORKERS)
+    waiting = SharedField(WAITING)
+    total_connections = SharedField(TOTAL)
 
     def __init__(self, numbers: memoryview[int], start: Iterable[int] = ()) -> None:
         self.numbers = numbers

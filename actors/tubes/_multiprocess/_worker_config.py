@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 @attrs.frozen
-class Plan:
+class WorkerConfig:
     """The settings, in a form that can be sent."""
 
     folder: str

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 @final
 @attrs.frozen
-class SlotSurvey:
+class SlotReport:
     """What is in the log of a slot."""
 
     slot: int
@@ -49,7 +49,7 @@ class SlotSurvey:
 
 @final
 @attrs.frozen
-class Survey:
+class DirectoryReport:
     """What is in a data directory."""
 
     path: Path
@@ -59,10 +59,10 @@ class Survey:
     """None if it cannot be read."""
     following: int
     """The first id that was never given, as far as can be seen."""
-    slots: list[SlotSurvey]
+    slots: list[SlotReport]
 
 
-def survey(files: FileLayer, path: Path) -> Survey:
+def survey(files: FileLayer, path: Path) -> DirectoryReport:
     """Look through a data directory. Takes about twice the memory that a server with it takes.
 
     Raises `DirectoryRefused` if it is none, `DirectoryOfBeanstalkd`, `DirectoryTaken` if a server has it, and
@@ -85,7 +85,7 @@ def survey(files: FileLayer, path: Path) -> Survey:
         following = _following(files, path, topology, slots)
     if problem is None:
         problem = next((slot.problem for slot in slots if slot.problem is not None), None)
-    return Survey(path, problem, topology, following, slots)
+    return DirectoryReport(path, problem, topology, following, slots)
 
 
 def _try_topology(files: FileLayer, path: Path) -> Topology | None:
@@ -107,7 +107,7 @@ def _slots(files: FileLayer, path: Path) -> list[int]:
     return sorted(found)
 
 
-def _survey_slot(files: FileLayer, path: Path, slot: int, topology: Topology | None) -> SlotSurvey:
+def _survey_slot(files: FileLayer, path: Path, slot: int, topology: Topology | None) -> SlotReport:
     place = slot_path(path, slot)
     found = salvage(files, place)
     jobs, problem = found.replay.jobs, None
@@ -119,10 +119,10 @@ def _survey_slot(files: FileLayer, path: Path, slot: int, topology: Topology | N
         except TubesError as error:
             problem = str(error)
     lost = sorted(found.lost) if found.damage and problem is not None else []
-    return SlotSurvey(slot, problem, jobs, found.files, found.records, found.damage, lost, found.replay.highest)
+    return SlotReport(slot, problem, jobs, found.files, found.records, found.damage, lost, found.replay.highest)
 
 
-def _following(files: FileLayer, path: Path, topology: Topology | None, slots: list[SlotSurvey]) -> int:
+def _following(files: FileLayer, path: Path, topology: Topology | None, slots: list[SlotReport]) -> int:
     highest = max((slot.highest for slot in slots), default=0)
     mark = FIRST_ID
     if topology is not None:

@@ -11,7 +11,7 @@ from xxhash import xxh3_64_intdigest
 
 from actors.tubes._errors import LogDamaged
 from actors.tubes._wal._files import LogDirectory
-from actors.tubes._wal._reader import Scan, is_zero
+from actors.tubes._wal._reader import SegmentReader, is_zero
 from actors.tubes._wal._records import (
     CHANGE,
     DELETE,
@@ -106,7 +106,7 @@ def _read_file(found: Salvage, file: OpenFile, number: int) -> None:
 
 def _read_piece(found: Salvage, file: OpenFile, number: int, seed: int, start: int) -> int | None:
     """Read the records from there on up to the next damage, and say where there is a good one after it."""
-    scan = Scan(file, seed)
+    scan = SegmentReader(file, seed)
     scan.end = start
     try:
         for record in scan.records():

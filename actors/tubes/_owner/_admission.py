@@ -12,8 +12,8 @@ from transport.beanstalk import Bury, Kick, KickJob, Put, Release, ReserveJob
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from actors.tubes._datadir._ids import Numbers
-    from actors.tubes._jobs._tube import Guest
+    from actors.tubes._datadir._ids import IdSequences
+    from actors.tubes._jobs._tube import ClientState
     from actors.tubes._wal._log import SlotLog
     from transport.beanstalk import Command
 
@@ -25,12 +25,12 @@ CHANGING: Final = (Put, Release, Bury, Kick, KickJob, ReserveJob)
 
 
 @final
-class Room:
+class WriteAdmission:
     """The room in a log, and the ids that may be given."""
 
     __slots__ = ("_log", "_numbers")
 
-    def __init__(self, log: SlotLog, numbers: Numbers) -> None:
+    def __init__(self, log: SlotLog, numbers: IdSequences) -> None:
         self._log = log
         self._numbers = numbers
 
@@ -45,21 +45,21 @@ class Room:
                 return False  # it may change many jobs
         return self._log.is_ample(size) and self._numbers.has(jobs)
 
-    def is_there(self, guest: Guest, command: Command) -> bool:
+    def is_there(self, guest: ClientState, command: Command) -> bool:
         """Whether there is room for all that this command would write. There always is for deletions."""
         if not isinstance(command, CHANGING):
             return True
         jobs, size = _needs(guest, command)
         return self._log.admits(size) and self._numbers.has(jobs)
 
-    def while_there(self, guest: Guest, commands: Sequence[Command]) -> Iterator[Command]:
+    def while_there(self, guest: ClientState, commands: Sequence[Command]) -> Iterator[Command]:
         """The first command, and those after it until one lacks room: the session asks again for the rest."""
         for number, command in enumerate(commands):
             if number and not self.is_there(guest, command):
                 return
             yield command
 
-    async def make(self, guest: Guest, command: Command) -> None:
+    async def make(self, guest: ClientState, command: Command) -> None:
         """Wait until there is room for a command, or none can be had. Never returns if the log fails meanwhile: its
         owner crashes then, and a client would take it for a full disk."""
         jobs, size = _needs(guest, command)
@@ -71,7 +71,7 @@ class Room:
             await trio.sleep_forever()
 
 
-def _needs(guest: Guest, command: Command) -> tuple[int, int]:
+def _needs(guest: ClientState, command: Command) -> tuple[int, int]:
     """How many ids a command takes, and its room in the log; 0 is for one change."""
     if isinstance(command, Put):
         return 1, len(command.body) + OVERHEAD

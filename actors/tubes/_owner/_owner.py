@@ -13,13 +13,13 @@ from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Terminated
 from actors._mailbox._settings import Mailbox
-from actors.tubes._jobs._executor import Desk, reserved
+from actors.tubes._jobs._executor import CommandExecutor, reserved
 from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import Guest
+from actors.tubes._jobs._tube import ClientState
 from lifecycle._lanes._draining import DrainingLane
 from transport.beanstalk import _replies as say
 
-from ._admission import Room
+from ._admission import WriteAdmission
 from ._messages import (
     Answer,
     Claim,
@@ -70,15 +70,15 @@ class Owner(Actor[OwnerMessage | Terminated]):
     def __init__(self, slot: Slot) -> None:
         self._slot = slot
         self._store = TubeStore(slot.numbers)
-        self._desk = Desk(self._store)
+        self._desk = CommandExecutor(self._store)
         self._log: SlotLog | None = None
-        self._room: Room | None = None
-        self._guests: dict[AnyRef, Guest] = {}
+        self._room: WriteAdmission | None = None
+        self._guests: dict[AnyRef, ClientState] = {}
         self._generation = 0
         self._alarm = trio.CancelScope()
         self._waiting_for_space: set[Later[Answer]] = set()
         """Kept alive here so that a crash fails them with its cause. A dropped `Later` would raise `NoReply`."""
-        self._held: deque[tuple[int, Callable[[], object], Guest | None, float]] = deque()
+        self._held: deque[tuple[int, Callable[[], object], ClientState | None, float]] = deque()
         """Replies that wait for the log: its position, the send function, the job holder, and since when."""
 
     @property
@@ -98,10 +98,10 @@ class Owner(Actor[OwnerMessage | Terminated]):
             run_blocking = DrainingLane(service, service.lanes.storage_io, LAST_CALLS)
             self._log, saved = await slot.log.open(run_blocking)
             self._log.tell = self._tell_held
-            self._room = Room(self._log, slot.numbers)
+            self._room = WriteAdmission(self._log, slot.numbers)
             store = new_store(slot.numbers, self._log, now=trio.current_time())
             context.start_soon(self._log.run, run_blocking, store.jobs)
-        self._store, self._desk = store, Desk(store)
+        self._store, self._desk = store, CommandExecutor(store)
         for name in slot.permanent:
             store.make(name).is_permanent = True
         store.restore(saved)
@@ -114,7 +114,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         for session, used, watched in clients:
             if session.alive:
                 self.context.watch(session)
-                guest = self._guests[session] = Guest(session)
+                guest = self._guests[session] = ClientState(session)
                 self._store.use(guest, used)
                 for name in watched:
                     self._store.watch(guest, name)
@@ -157,7 +157,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         self.context.start_soon(self._work_later, room, guest, msg, later)
         return later
 
-    def _carry_out(self, guest: Guest, commands: Iterable[Command], late: float) -> Answer:
+    def _carry_out(self, guest: ClientState, commands: Iterable[Command], late: float) -> Answer:
         store = self._store
         store.late = late
         now = trio.current_time()
@@ -250,7 +250,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
 
     # ---------------------------------------------------------------- sessions
 
-    def _guest_of(self, msg: FromSession) -> Guest | None:
+    def _guest_of(self, msg: FromSession) -> ClientState | None:
         """Who asks. None for one that has not introduced itself to this life of the owner, or may not any more."""
         guest = self._guests.get(msg.session)
         if guest is not None and msg.generation == self._generation:
@@ -259,14 +259,14 @@ class Owner(Actor[OwnerMessage | Terminated]):
             return None
         if guest is None:
             self.watch(msg.session)
-            guest = self._guests[msg.session] = Guest(msg.session)
+            guest = self._guests[msg.session] = ClientState(msg.session)
         return guest
 
     def watch(self, session: Ref[SessionEvent]) -> None:
         """Be told when a session ends."""
         self.context.watch(session)
 
-    def _guest_now(self, msg: FromSession) -> Guest | None:
+    def _guest_now(self, msg: FromSession) -> ClientState | None:
         """The same, and the time goes on."""
         self._store.advance(trio.current_time())
         return self._guest_of(msg)
@@ -281,7 +281,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         """Answer the message in hand later."""
         return self.context.later(msg)
 
-    def _finish(self, msg: Request[R], answer: R, guest: Guest | None = None) -> R | Later[R]:
+    def _finish(self, msg: Request[R], answer: R, guest: ClientState | None = None) -> R | Later[R]:
         """Answer, now or when the log is durable."""
         self._settle()
         log = self._log
@@ -319,10 +319,10 @@ class Owner(Actor[OwnerMessage | Terminated]):
         if store.agenda.next < self._alarm.deadline:
             self._alarm.deadline = store.agenda.next
 
-    def _tell(self, guest: Guest, event: SessionEvent) -> None:
+    def _tell(self, guest: ClientState, event: SessionEvent) -> None:
         self._when_durable(partial(guest.key.tell_quietly_, event), guest)
 
-    def _when_durable(self, tell: Callable[[], object], guest: Guest | None) -> None:
+    def _when_durable(self, tell: Callable[[], object], guest: ClientState | None) -> None:
         """Tell something when all that was noted by now is durable."""
         log = self._log
         if log is None or log.durable >= log.position:
@@ -345,7 +345,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
             tell()
         self._settle()
 
-    async def _work_later(self, room: Room, guest: Guest, msg: Work, later: Later[Answer]) -> None:
+    async def _work_later(self, room: WriteAdmission, guest: ClientState, msg: Work, later: Later[Answer]) -> None:
         """Make room for the first command. What the disk has no room for is refused."""
         await room.make(guest, msg.commands[0])
         known = self._guest_of(msg)

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
     from actors._core._ref import AnyRef
     from actors.tubes._datadir._directory import DataDirectory
-    from actors.tubes._datadir._ids import Numbers
+    from actors.tubes._datadir._ids import IdSequences
     from actors.tubes._jobs._saved_job import SavedJob
     from actors.tubes._jobs._store import TubeStore
-    from actors.tubes._jobs._tube import Guest
+    from actors.tubes._jobs._tube import ClientState
     from actors.tubes._limits import JobMemory
     from actors.tubes._wal._log import SlotLog
     from actors.tubes._wal._settings import LogSettings
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 @final
-class LogPlace:
+class LogLocation:
     """Where the log of a slot is. It belongs to this process from the first `open` to `release`."""
 
     __slots__ = ("_directory", "_lock", "_number", "_settings")
@@ -94,18 +94,18 @@ class Slot:
     def __init__(
         self,
         number: int,
-        numbers: Numbers,
+        numbers: IdSequences,
         permanent: Iterable[bytes],
-        log: LogPlace | None,
+        log: LogLocation | None,
         memory: JobMemory | None = None,
         max_reserves: int | None = None,
         pauses: Pauses | None = None,
     ) -> None:
         self.number: int = number
-        self.numbers: Numbers = numbers
+        self.numbers: IdSequences = numbers
         self.permanent: tuple[bytes, ...] = tuple(permanent)
         """Tubes that are there always."""
-        self.log: LogPlace | None = log
+        self.log: LogLocation | None = log
         self.memory: JobMemory | None = memory
         self.max_reserves: int | None = max_reserves
         self.pauses: Pauses = Pauses() if pauses is None else pauses
@@ -122,7 +122,7 @@ class Slot:
         """Whether another server may have the log."""
         return self.log is not None and self.log.is_lost
 
-    def keep(self, store: TubeStore, guests: Mapping[AnyRef, Guest]) -> None:
+    def keep(self, store: TubeStore, guests: Mapping[AnyRef, ClientState]) -> None:
         """An owner has crashed. Without a log, its jobs are kept here; whoever held any is to be dismissed."""
         if self.log is None:
             self._kept = in_order(save(job) for job in store.jobs.values())

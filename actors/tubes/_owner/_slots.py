@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from actors.tubes._datadir._directory import open_directory
 from actors.tubes._datadir._fence import files_within
-from actors.tubes._datadir._ids import Numbers
+from actors.tubes._datadir._ids import IdSequences
 from actors.tubes._datadir._topology import new_topology
 from actors.tubes._jobs._tube import DEFAULT
 from actors.tubes._limits import JobMemory
@@ -15,7 +15,7 @@ from actors.tubes._wal._blocking import run_to_its_end
 from actors.tubes._wal._settings import LogSettings
 from lifecycle._lanes._draining import DrainingLane
 
-from ._slot import LogPlace, Slot
+from ._slot import LogLocation, Slot
 
 if TYPE_CHECKING:
     from actors.tubes._datadir._directory import DataDirectory
@@ -33,20 +33,20 @@ class Slots:
     def __init__(
         self,
         topology: Topology,
-        numbers: Numbers,
+        numbers: IdSequences,
         directory: DataDirectory | None,
         run: DrainingLane,
         settings: TubeSettings,
     ) -> None:
         self.topology: Topology = topology
-        self.numbers: Numbers = numbers
+        self.numbers: IdSequences = numbers
         log = LogSettings(settings.sync, settings.file_size)
         limit, usage = settings.max_memory, [0] * topology.slots
         home = topology.slot_of(DEFAULT)
         self.all: tuple[Slot, ...] = tuple(
             Slot(
                 number, numbers, (DEFAULT,) if number == home else (),
-                None if directory is None else LogPlace(directory, number, log),
+                None if directory is None else LogLocation(directory, number, log),
                 None if limit is None else JobMemory(limit, usage, number), settings.max_reserves,
             )
             for number in range(topology.slots)
@@ -76,7 +76,7 @@ async def open_slots(context: ServiceContext, settings: TubeSettings) -> Slots:
     there."""
     run = DrainingLane(context, context.lanes.storage_io, LAST_CALLS)
     if settings.directory is None:
-        return Slots(new_topology(settings.slots), Numbers(), None, run, settings)
+        return Slots(new_topology(settings.slots), IdSequences(), None, run, settings)
     files = files_within(settings.fence)
     directory = await run_to_its_end(run, partial(open_directory, files, settings.directory, settings.slots))
-    return Slots(directory.topology, Numbers(directory.ids), directory, run, settings)
+    return Slots(directory.topology, IdSequences(directory.ids), directory, run, settings)

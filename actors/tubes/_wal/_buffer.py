@@ -50,7 +50,7 @@ COST: Final = 3 * JOB_SIZE + OWED
 must be able to move."""
 
 
-class Notes:
+class WalBuffer:
     """The journal of a store: encodes what happens, and decides in which file each record will be.
 
     `take` gives what came since the last time, to be written at once. Records are in the order in which they came.

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
     from actors.tubes._jobs._job import Job
 
-    from ._buffer import Notes
+    from ._buffer import WalBuffer
     from ._files import LogFile
 
 MOST_LOOKED_AT: Final = 2000
@@ -18,12 +18,12 @@ MOST_BYTES: Final = 256 * 1024
 
 
 @final
-class Mover:
+class Compactor:
     """Moves jobs, a few at a time. Plain: it does no I/O."""
 
     __slots__ = ("_jobs", "_next", "_notes", "is_stuck")
 
-    def __init__(self, notes: Notes, jobs: Mapping[int, Job]) -> None:
+    def __init__(self, notes: WalBuffer, jobs: Mapping[int, Job]) -> None:
         self._notes = notes
         self._jobs = jobs
         self._next = 0

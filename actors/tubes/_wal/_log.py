@@ -13,10 +13,10 @@ from actors.tubes._errors import LogFailed
 from lifecycle import LifecycleError
 
 from ._blocking import run_to_its_end
-from ._buffer import Notes
-from ._compaction import Mover
+from ._buffer import WalBuffer
+from ._compaction import Compactor
 from ._files import sync_file, write_chunks
-from ._segments import Upkeep
+from ._segments import SegmentManager
 from ._settings import LEAST_FILE
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class LogFigures:
 
 
 @final
-class SlotLog(Notes):
+class SlotLog(WalBuffer):
     """The journal of a store, on the disk. `open_log` opens one.
 
     What is noted is written by `run`, all that has come meanwhile at once. When `durable` has reached the `position`
@@ -70,7 +70,7 @@ class SlotLog(Notes):
         self._directory = place.path
         self._sync = settings.sync
         self._file_size = max(settings.file_size, LEAST_FILE)
-        self._upkeep = Upkeep(self, place, self._file_size, found.last.number if found.last else 0)
+        self._upkeep = SegmentManager(self, place, self._file_size, found.last.number if found.last else 0)
         self._run_blocking: RunBlocking | None = None
         self._scope = trio.CancelScope()
         self._failure: LogFailed | None = None
@@ -120,7 +120,7 @@ class SlotLog(Notes):
         if self._is_over:
             return
         self._run_blocking = run_blocking
-        self._upkeep.mover = Mover(self, jobs)
+        self._upkeep.mover = Compactor(self, jobs)
         self._has_begun = True
         try:
             async with trio.open_nursery() as nursery:

@@ -71,7 +71,7 @@ def is_zero(file: OpenFile, start: int) -> bool:
 
 
 @final
-class Scan:
+class SegmentReader:
     """Goes through the records of a file. Afterwards it knows where they end, and why."""
 
     __slots__ = ("_file", "_seed", "_size", "end", "is_ended", "problem", "synced")

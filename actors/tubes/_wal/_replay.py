@@ -10,7 +10,7 @@ from actors.tubes._errors import LogDamaged, LogFileMissing, LogForeign
 from actors.tubes._jobs._saved_job import SavedJob
 
 from ._files import LogFile
-from ._reader import PIECE, Scan, open_header
+from ._reader import PIECE, SegmentReader, open_header
 from ._records import (
     CHANGE,
     DELETE,
@@ -169,7 +169,7 @@ def _read_file(file: OpenFile, number: int, place: LogDirectory, found: FoundLog
             raise LogDamaged(path, before.used, f"the records before those of {file.path.name!r} are missing")
         place.add_ahead(found.ahead, log)
         return True
-    scan = Scan(file, header.seed)
+    scan = SegmentReader(file, header.seed)
     for record in scan.records():
         found.replay.take(file.path, number, record)
     log.used, log.synced, log.is_ended = scan.end, scan.synced, scan.is_ended

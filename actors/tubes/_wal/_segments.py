@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar, TypeVarTuple, final
 
 import trio
 
-from ._compaction import Mover
+from ._compaction import Compactor
 from ._records import JOB_SIZE, LEAST_USED
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from ._buffer import Notes
+    from ._buffer import WalBuffer
     from ._files import LogDirectory, LogFile
 
 T = TypeVar("T")
@@ -31,7 +31,7 @@ class Caller(Protocol):
 
 
 @final
-class Upkeep:
+class SegmentManager:
     """The room of a log. `run` works; the others tell it what is wanted."""
 
     __slots__ = (
@@ -39,12 +39,12 @@ class Upkeep:
         "doomed", "is_full", "mover",
     )  # fmt: skip
 
-    def __init__(self, notes: Notes, place: LogDirectory, file_size: int, last_number: int) -> None:
+    def __init__(self, notes: WalBuffer, place: LogDirectory, file_size: int, last_number: int) -> None:
         self.doomed: deque[tuple[int, LogFile]] = deque()
         """Files that may go, each with the group of records that must be on the disk before."""
         self.is_full: bool = False
         """Whether the disk has refused the last file."""
-        self.mover: Mover = Mover(notes, {})
+        self.mover: Compactor = Compactor(notes, {})
         self._notes = notes
         self._place = place
         self._file_size = file_size

@@ -15,7 +15,7 @@ from actors.mq import MPSC, open_kv_client
 from actors.mq._keys import ChannelKeys
 from leases import NO_LEASE, open_store
 from tests.examples.programs import python
-from tests.leases._etcd import EtcdServer, find_etcd
+from tests.leases._etcd import EtcdServer
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="module")
 def etcd() -> Iterator[EtcdServer]:
-    with EtcdServer("debian" if find_etcd("debian") else "wheel", name="channels") as server:
+    with EtcdServer("default", name="channels") as server:
         yield server
 
 

@@ -12,7 +12,7 @@ import trio
 
 from actors.cli import main
 from leases import MemberInfo, open_leases
-from tests.leases._etcd import EtcdServer, find_etcd
+from tests.leases._etcd import EtcdServer
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="module")
 def etcd() -> Iterator[EtcdServer]:
-    with EtcdServer("debian" if find_etcd("debian") else "wheel", name="nodes") as server:
+    with EtcdServer("default", name="nodes") as server:
         yield server
 
 

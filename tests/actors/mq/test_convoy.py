@@ -12,7 +12,7 @@ import trio.testing
 from actors.mq import CHANNEL_KEYS, ChannelClosed, open_kv_client
 from actors.testing import eventually
 from leases import MemoryPayloads, MemoryStore
-from tests.leases._etcd import EtcdServer, find_etcd
+from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog
 
 from ._clients import Remote, consume, is_empty, keys_of
@@ -124,7 +124,7 @@ def test_a_producer_that_ends_at_any_step_takes_nobodys_messages_with_it(ends: s
 
 @pytest.fixture(scope="module")
 def etcd() -> Iterator[EtcdServer]:
-    with EtcdServer("wheel" if find_etcd("wheel") else "debian", name="convoy") as server:
+    with EtcdServer("alternate", name="convoy") as server:
         yield server
 
 

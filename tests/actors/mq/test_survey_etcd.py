@@ -11,7 +11,7 @@ from actors.mq import open_kv_client
 from actors.mq._keys import PAGE, ChannelKeys
 from actors.mq._records import Offsets, encode_packed
 from leases import Put, open_store
-from tests.leases._etcd import EtcdServer, find_etcd
+from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ AT_ONCE = 125  # keys that one transaction writes
 
 @pytest.fixture(scope="module")
 def etcd() -> Iterator[EtcdServer]:
-    with EtcdServer("wheel" if find_etcd("wheel") else "debian", name="survey") as server:
+    with EtcdServer("alternate", name="survey") as server:
         yield server
 
 

@@ -8,7 +8,7 @@ import sys
 import msgspec
 import pytest
 
-from actors.node._remoting._error_codec import heard, pack, read_told, told
+from actors.node._remoting._error_codec import decode_error, encode_error, pack, read_error
 from actors.node._remoting._released_names import RENAMED
 from actors.node._remoting._wire_names import resolve, type_name, wire_name
 from tools.conformance import ROOT
@@ -47,6 +47,6 @@ def test_wire_names_survive_moves_and_renames(monkeypatch):
 
 @pytest.mark.parametrize(("code", "fields"), RELEASED["errors"].items())
 def test_released_error_codes_decode_to_their_class(code, fields):
-    error = heard(read_told(msgspec.msgpack.encode({"code": code, "fields": fields})), "/actor", None)
+    error = decode_error(read_error(msgspec.msgpack.encode({"code": code, "fields": fields})), "/actor", None)
     assert type(error).__name__ == code
-    assert msgspec.msgpack.decode(pack(told(error)))["code"] == code
+    assert msgspec.msgpack.decode(pack(encode_error(error)))["code"] == code

@@ -8,9 +8,9 @@ import msgspec
 
 from actors import System
 from actors.page import PageSources
-from actors.page._panels import Parts
+from actors.page._panels import Panels
 from actors.page._sampler import Sampler
-from actors.page._view import View, Wish
+from actors.page._view import View, ViewRequest
 
 from .._systems import Doer
 from .._trees import spawns
@@ -29,7 +29,7 @@ class Screen:
 
     def __init__(self, system: System, sources: PageSources | None = None, **options: Any) -> None:
         self.sampler = Sampler(system)
-        self.parts = Parts(sources or PageSources())
+        self.parts = Panels(sources or PageSources())
         system.service.group.spawn_cancellable(self.parts.run)
         self.view = View(self.sampler, self.parts, **options)
         self.lines: list[dict[str, Any]] = []
@@ -61,4 +61,4 @@ class Screen:
         return [line["path"] for line in self.lines]
 
 
-__all__ = ["Screen", "Wish", "plant"]
+__all__ = ["Screen", "ViewRequest", "plant"]

@@ -10,7 +10,7 @@ from lifecycle import Budget
 
 from .._systems import Break, Doer, Note, Recorder, busy, supervised
 from .._trees import settled, sleeps
-from ._sample_tree import Screen, Wish, plant
+from ._sample_tree import Screen, ViewRequest, plant
 
 
 async def test_the_first_message_has_the_lines_and_the_next_ones_what_has_changed(actor_system: System) -> None:
@@ -109,7 +109,7 @@ async def test_an_actor_that_is_opened_again_brings_its_whole_history(actor_syst
         await settled(1)
         await screen.look()
     assert (len(screen.last["track"]), screen.last["fresh"]) == (1, False)
-    screen.view.want(Wish())  # closed, and opened again before there was a message
+    screen.view.want(ViewRequest())  # closed, and opened again before there was a message
     assert len((await screen.see(actor="/a"))["track"]) == 3
 
 

@@ -25,8 +25,8 @@ from actors._supervision._policy import (
     Decision,
     Directive,
     Escalate,
-    Forget,
     GiveUp,
+    RemoveChild,
     Restart,
     RestartKind,
     Resume,
@@ -210,9 +210,9 @@ def test_a_restarted_child_keeps_its_place_and_a_new_one_is_last() -> None:
 @pytest.mark.parametrize("make", MAKERS)
 def test_restart_kinds(make: Callable[..., Strategy]) -> None:
     policy = policy_of(make(), p="permanent", t="transient", u="transient", v="temporary", w="temporary")
-    assert policy.ended("v", None, 1.0) == Forget("v")
-    assert policy.ended("w", ValueError(), 1.0) == Forget("w")
-    assert policy.ended("t", None, 1.0) == Forget("t")
+    assert policy.ended("v", None, 1.0) == RemoveChild("v")
+    assert policy.ended("w", ValueError(), 1.0) == RemoveChild("w")
+    assert policy.ended("t", None, 1.0) == RemoveChild("t")
     assert policy.children == ("p", "u")
     for key, failure in (("u", ValueError()), ("p", ValueError()), ("p", None)):
         decision = policy.ended(key, failure, 1.0)
@@ -229,9 +229,9 @@ def test_directives(make: Callable[..., Strategy], restart: RestartKind) -> None
     cause = KeyError()
     assert policy.ended("b", cause, 1.0) == Escalate(cause)
     resumed = policy.ended("b", TypeError(), 1.0)
-    assert resumed == (Forget("b") if restart == "temporary" else Resume("b"))
+    assert resumed == (RemoveChild("b") if restart == "temporary" else Resume("b"))
     if restart != "temporary":
-        assert policy.ended("b", OSError(), 1.0) == Forget("b")
+        assert policy.ended("b", OSError(), 1.0) == RemoveChild("b")
     assert policy.children == ("a",)
 
 
@@ -239,7 +239,7 @@ def test_stop_and_resume_use_up_no_restarts() -> None:
     policy = policy_of(one_for_one(max_restarts=0, on={OSError: "stop", TypeError: "resume"}), a="permanent")
     for _ in range(10):
         assert policy.ended("a", TypeError(), 1.0) == Resume("a")
-    assert policy.ended("a", OSError(), 1.0) == Forget("a")
+    assert policy.ended("a", OSError(), 1.0) == RemoveChild("a")
 
 
 def test_a_failed_start_cannot_be_resumed() -> None:
@@ -463,7 +463,7 @@ class Oracle:
             return Escalate(failure)
         if kind == "temporary" or how == "stop" or (kind == "transient" and how == "normal"):
             self.leave(key)
-            return Forget(key)
+            return RemoveChild(key)
         if how == "resume" and self.born[key] is not None:
             return Resume(key)
         recent = [cause for time, cause in self.restarts if now - time < self.strategy.within]

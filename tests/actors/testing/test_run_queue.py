@@ -8,17 +8,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from actors.testing._explore._run_queue import Order, Planned
+from actors.testing._explore._run_queue import Planned, RunQueue
 from actors.testing._explore._strategies import RANKS, Priorities, Shuffled, strategy_for
 
 
-def opened(*moves: tuple[str, int, int], patience: int = 50) -> Order:
-    order = Order(Planned(moves), patience)
+def opened(*moves: tuple[str, int, int], patience: int = 50) -> RunQueue:
+    order = RunQueue(Planned(moves), patience)
     order.is_open = True
     return order
 
 
-def run(order: Order, *tasks: str) -> str:
+def run(order: RunQueue, *tasks: str) -> str:
     """Wake the tasks, and let all run that are ready."""
     for task in tasks:
         order.wake(task, None)
@@ -54,7 +54,7 @@ def test_while_one_waits_no_other_has_more_turns_than_patience_allows() -> None:
 
 
 def test_nobody_is_asked_before_it_is_open() -> None:
-    order = Order(Planned([("a", 1, -1), ("b", 2, -1)]), 50)
+    order = RunQueue(Planned([("a", 1, -1), ("b", 2, -1)]), 50)
     assert run(order, "a", "b") == "ab"
     order.is_open = True
     assert run(order, "b", "a") == "ab"
@@ -63,7 +63,7 @@ def test_nobody_is_asked_before_it_is_open() -> None:
 
 def test_moves_that_have_not_come_are_known() -> None:
     plan = Planned([("a", 1, -1), ("a", 3, -1)])
-    order = Order(plan, 50)
+    order = RunQueue(plan, 50)
     order.is_open = True
     run(order, "a")
     assert plan.missed == (("a", 3),)
@@ -71,7 +71,7 @@ def test_moves_that_have_not_come_are_known() -> None:
 
 @given(st.integers(0, 1000), st.integers(0, 20), st.integers(1, 4))
 def test_the_moves_of_any_schedule_make_it_again(seed: int, number: int, patience: int) -> None:
-    def steps(order: Order) -> list[object]:
+    def steps(order: RunQueue) -> list[object]:
         """Tasks that wake each other at random: by what has run, so that another order is another story."""
         order.is_open = True
         story = Random(seed)
@@ -84,8 +84,8 @@ def test_the_moves_of_any_schedule_make_it_again(seed: int, number: int, patienc
             asleep.add(order.next())
         return list(order.steps)
 
-    first = Order(strategy_for(number, seed, dict.fromkeys("abcdef", 8)), patience)
-    assert steps(first) == steps(Order(Planned(first.moves), patience))
+    first = RunQueue(strategy_for(number, seed, dict.fromkeys("abcdef", 8)), patience)
+    assert steps(first) == steps(RunQueue(Planned(first.moves), patience))
 
 
 def test_priorities_change_as_often_as_told() -> None:

@@ -13,10 +13,10 @@ if TYPE_CHECKING:
 
     from actors.tubes._jobs._job import Job
     from actors.tubes._jobs._store import TubeStore
-    from actors.tubes._jobs._tube import Guest, Tube
+    from actors.tubes._jobs._tube import ClientState, Tube
 
 
-def check(store: TubeStore, guests: Collection[Guest]) -> None:
+def check(store: TubeStore, guests: Collection[ClientState]) -> None:
     """All of it, after `store.advance`. `guests` are those who have come and not left. Fails with what is wrong."""
     by_tube: dict[Tube, list[Job]] = {tube: [] for tube in store.tubes.values()}
     for number, job in store.jobs.items():
@@ -59,7 +59,7 @@ def _check_jobs(store: TubeStore, tube: Tube, jobs: Sequence[Job]) -> None:
     assert tube.urgent == sum(job.priority < URGENT for job in [*ready, *offered])
 
 
-def _check_references(tube: Tube, guests: Collection[Guest]) -> None:
+def _check_references(tube: Tube, guests: Collection[ClientState]) -> None:
     """Both ways, and to nobody who has left."""
     assert tube.users == {guest for guest in guests if guest.used is tube}
     assert tube.watchers == {guest for guest in guests if tube in guest.watched}
@@ -79,7 +79,7 @@ def _check_pause(store: TubeStore, tube: Tube) -> None:
         assert not (tube.waiting and tube.ready_jobs - len(tube.offers)), f"somebody waits, and {tube!r} has ready jobs"
 
 
-def _check_guest(store: TubeStore, guest: Guest) -> None:
+def _check_guest(store: TubeStore, guest: ClientState) -> None:
     for tube in {guest.used, *guest.watched} - {None}:
         assert tube is not None
         assert store.tubes.get(tube.name) is tube, f"{guest!r} refers to {tube!r}, which is gone"
@@ -99,17 +99,17 @@ def _check_guest(store: TubeStore, guest: Guest) -> None:
     assert len(guest.deadlines) <= 2 * len(guest.reserved) + SLACK + 1 or not guest.reserved
 
 
-def _check_hands(store: TubeStore, guests: Collection[Guest]) -> None:
+def _check_hands(store: TubeStore, guests: Collection[ClientState]) -> None:
     held = [number for guest in guests for number in guest.reserved]
     assert len(held) == len(set(held)), "a job has two holders"
     assert set(held) == {job.id for job in store.jobs.values() if job.state == "reserved"}
 
 
-def _check_agenda(store: TubeStore, guests: Collection[Guest]) -> None:
+def _check_agenda(store: TubeStore, guests: Collection[ClientState]) -> None:
     """Nothing will be done too late."""
     agenda = store.agenda
     entries = {(when, thing) for when, _, thing in agenda._entries}
-    needs: list[tuple[float, Tube | Guest]] = []
+    needs: list[tuple[float, Tube | ClientState]] = []
     for tube in store.tubes.values():
         dues = [job.due for job in store.jobs.values() if job.tube is tube and job.state == "delayed"]
         needs.append((min(dues, default=inf), tube))

@@ -111,8 +111,8 @@ async def stored(store: CoordinationStore) -> bytes | None:
 
 
 @pytest.mark.row("channels:A95")
-async def test_it_is_exclusive_and_a_holder_that_was_stopped_cannot_write(etcd_debian: EtcdServer) -> None:
-    async with two(etcd_debian, "claim-stopped") as (store, first, second):
+async def test_it_is_exclusive_and_a_holder_that_was_stopped_cannot_write(etcd_default: EtcdServer) -> None:
+    async with two(etcd_default, "claim-stopped") as (store, first, second):
         await trio.sleep(3 * TTL)  # the row's own time
         assert second.heard("token") is None
         assert await first.done("check") == "done"
@@ -133,8 +133,8 @@ async def test_it_is_exclusive_and_a_holder_that_was_stopped_cannot_write(etcd_d
         assert await stored(store) == b"second"
 
 
-async def test_after_a_kill_the_next_has_it_when_the_ttl_is_over(etcd_debian: EtcdServer) -> None:
-    async with two(etcd_debian, "claim-killed") as (store, first, second):
+async def test_after_a_kill_the_next_has_it_when_the_ttl_is_over(etcd_default: EtcdServer) -> None:
+    async with two(etcd_default, "claim-killed") as (store, first, second):
         key = first.heard("key")
         first.signal(signal.SIGKILL)
         token = await second.token(within=10 * TTL)
@@ -143,8 +143,8 @@ async def test_after_a_kill_the_next_has_it_when_the_ttl_is_over(etcd_debian: Et
         assert await second.done("write second") == "done"
 
 
-async def test_who_leaves_in_peace_lets_the_next_in_at_once(etcd_debian: EtcdServer) -> None:
-    async with two(etcd_debian, "claim-left") as (store, first, second):
+async def test_who_leaves_in_peace_lets_the_next_in_at_once(etcd_default: EtcdServer) -> None:
+    async with two(etcd_default, "claim-left") as (store, first, second):
         lease = {item.key: item.lease for item in (await store.range("claims/")).items}[first.heard("key")]
         assert await first.done("leave") == "done"
         await second.token(within=TTL / 2)
@@ -155,8 +155,8 @@ async def test_who_leaves_in_peace_lets_the_next_in_at_once(etcd_debian: EtcdSer
             await store.time_to_live(lease)
 
 
-async def test_who_is_unseated_is_told_and_the_next_has_it(etcd_debian: EtcdServer) -> None:
-    async with two(etcd_debian, "claim-unseated") as (store, first, second):
+async def test_who_is_unseated_is_told_and_the_next_has_it(etcd_default: EtcdServer) -> None:
+    async with two(etcd_default, "claim-unseated") as (store, first, second):
         token = await first.token()
         items = (await store.range("claims/orders/")).items
         assert token == min(item.create_revision for item in items)

@@ -16,7 +16,7 @@ from leases._net._endpoint import Endpoint
 from leases.etcd import CallSettings
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpAnswer
-from leases.etcd._rpc_client import Calls
+from leases.etcd._rpc_client import RpcClient
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -130,7 +130,7 @@ class Peer:
 
 
 @asynccontextmanager
-async def calls_to(*peers: Peer, **settings: float) -> AsyncGenerator[Calls, None]:
+async def calls_to(*peers: Peer, **settings: float) -> AsyncGenerator[RpcClient, None]:
     """Calls to a store whose endpoints are these, in memory: `a.test`, `b.test` and so on."""
     ends = {Endpoint(f"{name}.test", 2379): peer for name, peer in zip("abcdef", peers, strict=False)}
     async with trio.open_nursery() as nursery:
@@ -138,7 +138,7 @@ async def calls_to(*peers: Peer, **settings: float) -> AsyncGenerator[Calls, Non
         async def dial(endpoint: Endpoint) -> trio.abc.Stream:
             return await ends[endpoint].dial(nursery)(endpoint)
 
-        calls = Calls(Gateway(dial=dial), list(ends), store="etcd", settings=CallSettings(**settings), seed=1)
+        calls = RpcClient(Gateway(dial=dial), list(ends), store="etcd", settings=CallSettings(**settings), seed=1)
         yield calls
         await calls.aclose()
         nursery.cancel_scope.cancel()

@@ -19,7 +19,7 @@ from leases._net._errors import NotSent
 from leases.etcd._auth import REFUSED_FOR
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpAnswer, SentUnanswered
-from leases.etcd._rpc_client import Calls
+from leases.etcd._rpc_client import RpcClient
 from leases.etcd._watch import Clusters, Watched, open_watch
 from tests.leases._etcd import EtcdServer
 
@@ -94,12 +94,12 @@ def variable(monkeypatch: pytest.MonkeyPatch) -> str:
     return "TEST_ETCD_PASSWORD"
 
 
-def calls_over(transport: Guarded, variable: str | None) -> Calls:
+def calls_over(transport: Guarded, variable: str | None) -> RpcClient:
     credentials = None if variable is None else Credentials("app", password_env=variable)
-    return Calls(transport, [A], store="etcd", credentials=credentials, seed=1)  # type: ignore[arg-type]
+    return RpcClient(transport, [A], store="etcd", credentials=credentials, seed=1)  # type: ignore[arg-type]
 
 
-async def ask(calls: Calls, kind: str = "read") -> bytes:
+async def ask(calls: RpcClient, kind: str = "read") -> bytes:
     return await calls.invoke("/v3/kv/x", b"{}", kind=kind, operation="get 'k'")  # type: ignore[arg-type]
 
 
@@ -129,7 +129,7 @@ async def test_a_password_that_cannot_be_read(tmp_path: Path) -> None:
         (Credentials("app", password_env="NO_SUCH_VARIABLE"), "NO_SUCH_VARIABLE"),
     ):
         transport = Guarded()
-        calls = Calls(transport, [A], store="etcd", credentials=credentials)  # type: ignore[arg-type]
+        calls = RpcClient(transport, [A], store="etcd", credentials=credentials)  # type: ignore[arg-type]
         with pytest.raises(_errors.LoginRefused) as caught:
             await ask(calls)
         assert source in str(caught.value)
@@ -341,7 +341,7 @@ async def test_a_login_without_a_proper_token(answer: bytes, variable: str, auto
 # ---------------------------------------------------------------- real servers
 
 
-@pytest.fixture(params=["debian", "wheel"])
+@pytest.fixture(params=["default", "alternate"])
 def short_lived(request: pytest.FixtureRequest) -> Iterator[EtcdServer]:
     """A server whose tokens live for two seconds after their last use."""
     with EtcdServer(request.param, "--auth-token-ttl", "2") as server:
@@ -351,18 +351,18 @@ def short_lived(request: pytest.FixtureRequest) -> Iterator[EtcdServer]:
 @asynccontextmanager
 async def logged_in(
     server: EtcdServer, password: str, tmp_path: Path, user: str = "app"
-) -> AsyncGenerator[Calls, None]:
+) -> AsyncGenerator[RpcClient, None]:
     file = tmp_path / f"password-{user}"
     file.write_text(password)
     credentials = Credentials(user, password_file=str(file))
-    calls = Calls(Gateway(), [Endpoint("127.0.0.1", server.port)], store="etcd", credentials=credentials)
+    calls = RpcClient(Gateway(), [Endpoint("127.0.0.1", server.port)], store="etcd", credentials=credentials)
     try:
         yield calls
     finally:
         await calls.aclose()
 
 
-async def put(calls: Calls, key: bytes) -> bytes:
+async def put(calls: RpcClient, key: bytes) -> bytes:
     body = f'{{"key":"{b64(key)}","value":"dg=="}}'.encode()
     return await calls.invoke("/v3/kv/put", body, kind="write", operation=f"put {key.decode()!r}")
 

@@ -513,7 +513,7 @@ def certificates() -> Certificates:
     return Certificates()
 
 
-@pytest.mark.parametrize("binary", ["debian", "wheel"])
+@pytest.mark.parametrize("binary", ["default", "alternate"])
 async def test_tls_of_a_real_server(binary: Binary, certificates: Certificates) -> None:
     ca, others = str(certificates.ca), Certificates()
     pair, wrong = certificates.client(), others.client()
@@ -579,7 +579,7 @@ async def test_a_handshake_that_hangs(certificates: Certificates, clock: trio.te
 # ---------------------------------------------------------------- real servers
 
 
-@pytest.fixture(params=["etcd_debian", "etcd_wheel"])
+@pytest.fixture(params=["etcd_default", "etcd_alternate"])
 def server(request: pytest.FixtureRequest) -> EtcdServer:
     found: EtcdServer = request.getfixturevalue(request.param)
     return found

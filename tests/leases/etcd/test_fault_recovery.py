@@ -82,10 +82,10 @@ class Forgetful:
 
 
 @RPC
-async def test_connections_that_died_silently_cost_one_call(rpc: str | None, etcd_debian: EtcdServer) -> None:
-    between = Forgetful(etcd_debian.port)
+async def test_connections_that_died_silently_cost_one_call(rpc: str | None, etcd_default: EtcdServer) -> None:
+    between = Forgetful(etcd_default.port)
     async with serving(between.serve) as endpoint:
-        url = etcd_debian.url("dead", proxy=endpoint, timeout=1, **options(rpc))
+        url = etcd_default.url("dead", proxy=endpoint, timeout=1, **options(rpc))
         async with EtcdStore(url) as store, trio.open_nursery() as calls:
             for _ in range(8):
                 calls.start_soon(store.get, "a")
@@ -105,12 +105,12 @@ async def test_connections_that_died_silently_cost_one_call(rpc: str | None, etc
 
 @RPC
 async def test_a_store_that_is_left_by_a_cancellation_closes_all_connections(
-    rpc: str | None, etcd_debian: EtcdServer
+    rpc: str | None, etcd_default: EtcdServer
 ) -> None:
-    between = Forgetful(etcd_debian.port)
+    between = Forgetful(etcd_default.port)
     async with serving(between.serve) as endpoint:
         with trio.CancelScope() as scope:
-            async with EtcdStore(etcd_debian.url("left", proxy=endpoint, **options(rpc))) as store:
+            async with EtcdStore(etcd_default.url("left", proxy=endpoint, **options(rpc))) as store:
                 async with trio.open_nursery() as calls:
                     for _ in range(8):
                         calls.start_soon(store.get, "a")
@@ -122,8 +122,8 @@ async def test_a_store_that_is_left_by_a_cancellation_closes_all_connections(
                 await trio.sleep(0.01)
 
 
-async def test_a_store_that_is_closed_while_it_opens(etcd_debian: EtcdServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    store = EtcdStore(etcd_debian.url("closed", rpc="gateway"))
+async def test_a_store_that_is_closed_while_it_opens(etcd_default: EtcdServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = EtcdStore(etcd_default.url("closed", rpc="gateway"))
     status = store.status
 
     async def closed_then() -> None:
@@ -139,13 +139,13 @@ async def test_a_store_that_is_closed_while_it_opens(etcd_debian: EtcdServer, mo
 
 
 @pytest.mark.parametrize("call", ["get", "keep_alive", "watch"])
-async def test_an_endpoint_that_is_another_program_stops_nothing(call: str, etcd_debian: EtcdServer) -> None:
+async def test_an_endpoint_that_is_another_program_stops_nothing(call: str, etcd_default: EtcdServer) -> None:
     async def stranger(stream: trio.SocketStream) -> None:
         while await stream.receive_some():
             await stream.send_all(answer(b"not found", "404 Not Found"))
 
     def url(other: str) -> str:
-        return etcd_debian.url("two", proxy=f"{etcd_debian.endpoint},{other}", rpc="gateway")
+        return etcd_default.url("two", proxy=f"{etcd_default.endpoint},{other}", rpc="gateway")
 
     async with serving(stranger) as other, EtcdStore(url(other)) as store:
         lease, revision = await store.grant(60), (await store.status()).revision
@@ -183,8 +183,8 @@ async def test_a_user_who_may_not_ask_for_the_version_gets_in(monkeypatch: pytes
 # ---------------------------------------------------------------- much, and too much
 
 
-async def test_more_views_than_there_are_connections_for_calls(etcd_wheel: EtcdServer) -> None:
-    async with open_leases(etcd_wheel.url("many", rpc="gateway")) as leases, trio.open_nursery() as nursery:
+async def test_more_views_than_there_are_connections_for_calls(etcd_alternate: EtcdServer) -> None:
+    async with open_leases(etcd_alternate.url("many", rpc="gateway")) as leases, trio.open_nursery() as nursery:
         entered = 0
 
         async def follow(number: int) -> None:

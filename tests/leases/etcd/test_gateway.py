@@ -395,7 +395,7 @@ async def test_closing_ends_a_call_over_tls(certificates: Certificates) -> None:
         await gateway.aclose()
 
 
-@pytest.mark.parametrize("binary", ["debian", "wheel"])
+@pytest.mark.parametrize("binary", ["default", "alternate"])
 async def test_tls_of_a_real_server(binary: Binary, certificates: Certificates) -> None:
     ca, others = str(certificates.ca), Certificates()
     pair, wrong = certificates.client(), others.client()
@@ -421,5 +421,5 @@ async def test_tls_of_a_real_server(binary: Binary, certificates: Certificates) 
         await gateway.aclose()
 
 
-async def test_tls_to_a_real_server_without(etcd_debian: EtcdServer, certificates: Certificates) -> None:
-    await refused(Endpoint("127.0.0.1", etcd_debian.port, tls=True), TlsFiles(str(certificates.ca)))
+async def test_tls_to_a_real_server_without(etcd_default: EtcdServer, certificates: Certificates) -> None:
+    await refused(Endpoint("127.0.0.1", etcd_default.port, tls=True), TlsFiles(str(certificates.ca)))

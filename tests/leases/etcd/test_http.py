@@ -17,7 +17,7 @@ from leases import _errors
 from leases._net._endpoint import Endpoint
 from leases._net._errors import NotSent
 from leases.etcd._http import ERROR_LIMIT, HttpConnection
-from leases.etcd._json_stream import NotObjects, Objects, objects_of
+from leases.etcd._json_stream import JsonSplitter, NotObjects, objects_of
 from leases.etcd._protocol import AnswerTooLarge, HttpAnswer, SentUnanswered
 
 from ._fake_server import Peer, answer, chunked, sending
@@ -260,7 +260,7 @@ def test_objects_are_found_wherever_the_pieces_end(
     objects: list[dict[str, object]], seam: str, cuts: list[int]
 ) -> None:
     data = seam.join(json.dumps(one) for one in objects).encode() + seam.encode()
-    splitter, found, at = Objects(1 << 20), list[bytes](), 0
+    splitter, found, at = JsonSplitter(1 << 20), list[bytes](), 0
     for cut in [*cuts, len(data)]:
         found += splitter.feed(data[at : at + cut])
         at += cut
@@ -268,7 +268,7 @@ def test_objects_are_found_wherever_the_pieces_end(
     assert [json.loads(one) for one in objects_of(data)] == objects
 
 
-@pytest.mark.parametrize("split", [objects_of, lambda data: Objects(100).feed(data)])
+@pytest.mark.parametrize("split", [objects_of, lambda data: JsonSplitter(100).feed(data)])
 def test_what_is_no_object_is_refused(split: Callable[[bytes], list[bytes]]) -> None:
     for data in (b"nonsense\n", b'[{"a":1}]\n', b'{"a":1}}{{"b":2}\n'):
         with pytest.raises(NotObjects):
@@ -276,7 +276,7 @@ def test_what_is_no_object_is_refused(split: Callable[[bytes], list[bytes]]) -> 
 
 
 def test_an_object_is_bounded() -> None:
-    splitter = Objects(100)
+    splitter = JsonSplitter(100)
     assert splitter.feed(b'{"a":"' + b"x" * 90) == []
     with pytest.raises(NotObjects):
         splitter.feed(b"x" * 20)

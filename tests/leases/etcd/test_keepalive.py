@@ -22,7 +22,7 @@ from leases._net._endpoint import Endpoint
 from leases.etcd import CallSettings
 from leases.etcd._gateway import Gateway
 from leases.etcd._keepalive import BODY_LIMIT, IN_FLIGHT, bodies, keep_alive
-from leases.etcd._rpc_client import Calls
+from leases.etcd._rpc_client import RpcClient
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
 from ._fake_server import Peer, Request, answer, b64, calls_to, chunked, header
@@ -84,11 +84,11 @@ class Lessor:
         return [lease for body in self.bodies for lease in body]
 
 
-def kept_by(*lessors: Lessor, **settings: float) -> AbstractAsyncContextManager[Calls]:
+def kept_by(*lessors: Lessor, **settings: float) -> AbstractAsyncContextManager[RpcClient]:
     return calls_to(*(lessor.peer for lessor in lessors), **settings)
 
 
-async def keep(calls: Calls, ids: Sequence[int]) -> dict[int, float]:
+async def keep(calls: RpcClient, ids: Sequence[int]) -> dict[int, float]:
     return await keep_alive(calls, ids, quorum_key=b"p/")
 
 
@@ -282,16 +282,16 @@ async def granted(server: EtcdServer, ttl: int, number: int) -> list[int]:
 
 
 @asynccontextmanager
-async def calling(*servers: EtcdServer, **settings: float) -> AsyncGenerator[Calls, None]:
+async def calling(*servers: EtcdServer, **settings: float) -> AsyncGenerator[RpcClient, None]:
     ends = [Endpoint("127.0.0.1", server.port) for server in servers]
-    calls = Calls(Gateway(), ends, store="etcd", settings=CallSettings(**settings))
+    calls = RpcClient(Gateway(), ends, store="etcd", settings=CallSettings(**settings))
     try:
         yield calls
     finally:
         await calls.aclose()
 
 
-@pytest.mark.parametrize("binary", ["debian", "wheel"])
+@pytest.mark.parametrize("binary", ["default", "alternate"])
 async def test_real_leases(binary: str, request: pytest.FixtureRequest) -> None:
     server: EtcdServer = request.getfixturevalue(f"etcd_{binary}")
     ids = await granted(server, 30, 60)
@@ -312,7 +312,7 @@ async def test_leases_outlive_a_restart_and_not_the_loss_of_all_data() -> None:
 
 
 async def test_leases_are_kept_alive_by_a_server_that_is_full() -> None:
-    with EtcdServer("debian", "--quota-backend-bytes", str(16 << 20)) as server:
+    with EtcdServer("default", "--quota-backend-bytes", str(16 << 20)) as server:
         ids = await granted(server, 60, 3)
         body = json.dumps({"key": b64(b"k"), "value": b64(b"x" * 1_000_000)}).encode()
         async with calling(server) as calls:
@@ -352,11 +352,11 @@ async def test_a_member_that_is_cut_off_keeps_nothing_alive() -> None:
             await eventually(kept, within=20)
 
 
-async def test_opening_and_closing_leaves_nothing_behind(etcd_debian: EtcdServer) -> None:
-    ids = await granted(etcd_debian, 60, 25)
+async def test_opening_and_closing_leaves_nothing_behind(etcd_default: EtcdServer) -> None:
+    ids = await granted(etcd_default, 60, 25)
 
     async def once() -> None:
-        async with calling(etcd_debian) as calls:
+        async with calling(etcd_default) as calls:
             await keep(calls, ids)
 
     await once()
@@ -367,13 +367,13 @@ async def test_opening_and_closing_leaves_nothing_behind(etcd_debian: EtcdServer
     assert threading.active_count() <= threads
 
 
-async def test_a_renewal_in_a_batch_costs_a_fraction_of_one_alone(etcd_debian: EtcdServer) -> None:
+async def test_a_renewal_in_a_batch_costs_a_fraction_of_one_alone(etcd_default: EtcdServer) -> None:
     etcd3 = pytest.importorskip("etcd3")
-    ids = await granted(etcd_debian, 60, 300)
-    async with calling(etcd_debian) as calls:
+    ids = await granted(etcd_default, 60, 300)
+    async with calling(etcd_default) as calls:
         await keep(calls, ids)
         batched = min([await _cpu(calls, ids) for _ in range(5)]) / len(ids)
-    client = etcd3.Client("127.0.0.1", etcd_debian.port)
+    client = etcd3.Client("127.0.0.1", etcd_default.port)
     some = ids[:20]
 
     def alone() -> float:
@@ -390,7 +390,7 @@ async def test_a_renewal_in_a_batch_costs_a_fraction_of_one_alone(etcd_debian: E
     assert stock / batched > 15
 
 
-async def _cpu(calls: Calls, ids: Sequence[int]) -> float:
+async def _cpu(calls: RpcClient, ids: Sequence[int]) -> float:
     started = time.thread_time()
     await keep(calls, ids)
     return time.thread_time() - started

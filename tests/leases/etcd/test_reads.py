@@ -26,7 +26,7 @@ from leases import (
     StoreUnavailable,
 )
 from leases.etcd._protocol import SentUnanswered
-from leases.etcd._rpc_client import Calls
+from leases.etcd._rpc_client import RpcClient
 from tests.leases._etcd import EtcdServer
 
 if TYPE_CHECKING:
@@ -56,9 +56,9 @@ class Sent:
         self.paths: list[str] = []
         self.kinds: set[CallKind] = set()
         self.before: Callable[[dict[str, object]], Awaitable[None]] = self._nothing
-        invoke = Calls.invoke
+        invoke = RpcClient.invoke
 
-        async def noted(calls: Calls, path: str, body: bytes, *, kind: CallKind, **options) -> bytes:
+        async def noted(calls: RpcClient, path: str, body: bytes, *, kind: CallKind, **options) -> bytes:
             if path == TXN:
                 assert not is_a_read(json.loads(body)), f"{options}: {body.decode()}"
             self.paths.append(path)
@@ -66,13 +66,13 @@ class Sent:
             await self.before(json.loads(body))
             return await invoke(calls, path, body, kind=kind, **options)
 
-        monkeypatch.setattr(Calls, "invoke", noted)
+        monkeypatch.setattr(RpcClient, "invoke", noted)
 
     async def _nothing(self, body: dict[str, object]) -> None:
         pass
 
 
-@pytest.fixture(params=["debian", "wheel"])
+@pytest.fixture(params=["default", "alternate"])
 async def store(request: pytest.FixtureRequest) -> AsyncIterator[EtcdStore]:
     """With the keys `p/a`, `p/b` and `p/c`."""
     server: EtcdServer = request.getfixturevalue(f"etcd_{request.param}")
@@ -215,7 +215,7 @@ async def test_reads_that_are_given_up_at_any_moment_do_not_end_a_server() -> No
             with trio.move_on_after(0.0004 * (number % 17)):
                 await call(store)
 
-    with EtcdServer("wheel", name="given-up") as server:  # 3.5.1; it would be the end of the shared one
+    with EtcdServer("alternate", name="given-up") as server:  # 3.5.1; it would be the end of the shared one
         async with EtcdStore(server.url(rpc="gateway"), limits=LIMITS) as store:
             for some in range(0, 300, 100):
                 await store.transact([], [Put(f"{some + n:03}", b"x" * 100, lease=NO_LEASE) for n in range(100)])

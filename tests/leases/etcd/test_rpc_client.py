@@ -19,10 +19,10 @@ from leases import _errors
 from leases._net._endpoint import Endpoint
 from leases._net._errors import NotSent
 from leases.etcd import CallSettings
-from leases.etcd._failover import DOWN_MOST, Rotation
+from leases.etcd._failover import DOWN_MOST, EndpointSelector
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import AnswerTooLarge, HttpAnswer, SentUnanswered
-from leases.etcd._rpc_client import Calls
+from leases.etcd._rpc_client import RpcClient
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
 from ._fake_server import b64, refusal
@@ -90,11 +90,11 @@ class Scripted:
         pass
 
 
-def calls_over(transport: Scripted, *endpoints: Endpoint, **settings: float) -> Calls:
-    return Calls(transport, endpoints or (A,), store="etcd", settings=CallSettings(**settings), seed=1)
+def calls_over(transport: Scripted, *endpoints: Endpoint, **settings: float) -> RpcClient:
+    return RpcClient(transport, endpoints or (A,), store="etcd", settings=CallSettings(**settings), seed=1)
 
 
-async def ask(calls: Calls, kind: CallKind = "read") -> bytes:
+async def ask(calls: RpcClient, kind: CallKind = "read") -> bytes:
     return await calls.invoke("/v3/kv/range", b"{}", kind=kind, operation="get 'k'")
 
 
@@ -375,7 +375,7 @@ async def test_a_stream_is_opened_or_refused(autojump_clock: object) -> None:
 @hypothesis.given(st.lists(st.tuples(st.sampled_from("abc"), st.booleans(), st.floats(0, 3)), max_size=60))
 def test_the_rotation_keeps_its_promises(events: list[tuple[str, bool, float]]) -> None:
     ends = {"a": A, "b": B, "c": C}
-    rotation, now = Rotation((A, B, C, A), random.Random(0)), 0.0
+    rotation, now = EndpointSelector((A, B, C, A), random.Random(0)), 0.0
     for name, good, wait in events:
         now += wait
         if good:
@@ -392,11 +392,11 @@ def test_the_rotation_keeps_its_promises(events: list[tuple[str, bool, float]]) 
         if not good and len(down) < 3:
             assert rotation.order(now)[0] != ends[name]
     with pytest.raises(ValueError):
-        Rotation((), random.Random(0))
+        EndpointSelector((), random.Random(0))
 
 
 def test_many_calls_that_fail_at_once_are_one_failure() -> None:
-    rotation = Rotation((A, B), random.Random(0))
+    rotation = EndpointSelector((A, B), random.Random(0))
     for _ in range(16):
         rotation.failed(A, 0.0)
     assert A not in rotation.down(0.2)
@@ -408,12 +408,12 @@ def test_many_calls_that_fail_at_once_are_one_failure() -> None:
 # ---------------------------------------------------------------- real servers
 
 
-async def put(calls: Calls, key: bytes, value: bytes = b"v") -> bytes:
+async def put(calls: RpcClient, key: bytes, value: bytes = b"v") -> bytes:
     body = f'{{"key":"{b64(key)}","value":"{b64(value)}"}}'.encode()
     return await calls.invoke("/v3/kv/put", body, kind="write", operation=f"put {key.decode()!r}")
 
 
-async def get(calls: Calls, key: bytes) -> bytes:
+async def get(calls: RpcClient, key: bytes) -> bytes:
     return await calls.invoke("/v3/kv/range", f'{{"key":"{b64(key)}"}}'.encode(), kind="read", operation="get")
 
 
@@ -422,8 +422,8 @@ def endpoint_of(server: EtcdServer) -> Endpoint:
 
 
 @asynccontextmanager
-async def calling(*endpoints: Endpoint, **settings: float) -> AsyncGenerator[Calls, None]:
-    calls = Calls(Gateway(), endpoints, store="etcd", settings=CallSettings(**settings))
+async def calling(*endpoints: Endpoint, **settings: float) -> AsyncGenerator[RpcClient, None]:
+    calls = RpcClient(Gateway(), endpoints, store="etcd", settings=CallSettings(**settings))
     try:
         yield calls
     finally:
@@ -451,7 +451,7 @@ async def test_a_server_that_is_killed_paused_and_started_again() -> None:
             await eventually(partial(_answers, calls), within=10)
 
 
-async def _answers(calls: Calls) -> bool:
+async def _answers(calls: RpcClient) -> bool:
     try:
         await get(calls, b"k")
     except _errors.StoreUnavailable:
@@ -491,7 +491,7 @@ async def test_a_cluster_without_a_quorum_is_unavailable_within_the_limit() -> N
 
 
 async def test_a_server_without_the_gateway_is_no_store() -> None:
-    with EtcdServer("debian", "--enable-grpc-gateway=false") as server:
+    with EtcdServer("default", "--enable-grpc-gateway=false") as server:
         async with calling(endpoint_of(server)) as calls:
             for call in (get, put):
                 with pytest.raises(_errors.NotAStore):

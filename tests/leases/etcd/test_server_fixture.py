@@ -57,7 +57,7 @@ async def count(server: EtcdServer) -> int:
 # ---------------------------------------------------------------- a server
 
 
-@pytest.mark.parametrize("binary", ["debian", "wheel"])
+@pytest.mark.parametrize("binary", ["default", "alternate"])
 async def test_a_server_is_the_program_itself_and_leaves_nothing(binary: _etcd.Binary) -> None:
     with EtcdServer(binary) as server:
         process_id, place = server.process_id, server.place
@@ -119,7 +119,7 @@ async def test_compaction_leases_and_logins(server: EtcdServer) -> None:
 
 def test_a_server_that_does_not_start_says_why() -> None:
     with pytest.raises(EtcdFailed, match="no-such-flag"):
-        EtcdServer("debian", "--no-such-flag").start()
+        EtcdServer("default", "--no-such-flag").start()
 
 
 def test_a_taken_port_is_no_reason_to_fail(server: EtcdServer) -> None:
@@ -153,9 +153,9 @@ def test_the_end_of_the_tests_is_the_end_of_their_servers(end: str) -> None:
     assert not Path(place).exists()
 
 
-@pytest.mark.parametrize("binary", ["debian", "wheel"])
+@pytest.mark.parametrize("binary", ["default", "alternate"])
 def test_a_missing_program_skips_and_fails_in_ci(monkeypatch: pytest.MonkeyPatch, binary: _etcd.Binary) -> None:
-    monkeypatch.setattr(_etcd, "find_etcd", dict.fromkeys(("debian", "wheel")).get)
+    monkeypatch.setattr(_etcd, "find_etcd", dict.fromkeys(("default", "alternate")).get)
     monkeypatch.delenv("CI", raising=False)
     with pytest.raises(pytest.skip.Exception, match=f"etcd .{binary}. was not found: run `make servers`"):
         EtcdServer(binary)
@@ -170,9 +170,9 @@ def test_variables_select_the_etcd_binaries(monkeypatch: pytest.MonkeyPatch, tmp
     second.touch(0o755)
     monkeypatch.setenv("TENURE_TEST_ETCD", str(first))
     monkeypatch.delenv("TENURE_TEST_ETCD_ALTERNATE", raising=False)
-    assert (find_etcd("debian"), find_etcd("wheel")) == (first, first)
+    assert (find_etcd("default"), find_etcd("alternate")) == (first, first)
     monkeypatch.setenv("TENURE_TEST_ETCD_ALTERNATE", str(second))
-    assert (find_etcd("debian"), find_etcd("wheel")) == (first, second)
+    assert (find_etcd("default"), find_etcd("alternate")) == (first, second)
 
 
 def test_a_program_that_cannot_run_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -180,8 +180,8 @@ def test_a_program_that_cannot_run_is_none(monkeypatch: pytest.MonkeyPatch) -> N
         return False
 
     monkeypatch.setattr(os, "access", refused)
-    assert find_etcd("debian") is None
-    assert find_etcd("wheel") is None
+    assert find_etcd("default") is None
+    assert find_etcd("alternate") is None
 
 
 def test_the_url_of_a_store() -> None:

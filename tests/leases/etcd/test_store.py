@@ -31,7 +31,7 @@ from leases import (
     StoreUnavailable,
     ValueTooLarge,
 )
-from leases.etcd._rpc_client import Calls
+from leases.etcd._rpc_client import RpcClient
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdCluster, EtcdServer, free_port, store_url
 
@@ -135,7 +135,7 @@ def guarded() -> Iterator[EtcdServer]:
         await server.add_user("app", PASSWORD, b64(b"app/"), b64(b"app0"))
         await server.enable_auth(PASSWORD)
 
-    with EtcdServer("debian", "--auth-token-ttl", "3", name="guarded") as server:
+    with EtcdServer("default", "--auth-token-ttl", "3", name="guarded") as server:
         trio.run(prepare, server)
         yield server
 
@@ -168,9 +168,9 @@ async def test_logins(rpc: str | None, guarded: EtcdServer, tmp_path: Path) -> N
 
 
 @RPC
-async def test_opening_and_closing_leaves_nothing(rpc: str | None, etcd_debian: EtcdServer) -> None:
+async def test_opening_and_closing_leaves_nothing(rpc: str | None, etcd_default: EtcdServer) -> None:
     async def once() -> None:
-        async with open_etcd(etcd_debian.url("once", **options(rpc))) as store:
+        async with open_etcd(etcd_default.url("once", **options(rpc))) as store:
             revision = await store.put("a", b"", lease=NO_LEASE)
             async with store.watch("", after=revision):
                 await store.get("a")
@@ -202,8 +202,8 @@ async def test_calls_that_are_cancelled_leave_nothing(rpc: str | None) -> None:
         await eventually(lambda: held()[0] <= before[0], within=15)
 
 
-async def test_a_store_can_be_opened_again(etcd_debian: EtcdServer) -> None:
-    store = EtcdStore(etcd_debian.url("again", rpc="gateway"))
+async def test_a_store_can_be_opened_again(etcd_default: EtcdServer) -> None:
+    store = EtcdStore(etcd_default.url("again", rpc="gateway"))
     with pytest.raises(StoreClosed):
         await store.status()
     for _ in range(2):
@@ -216,16 +216,16 @@ async def test_a_store_can_be_opened_again(etcd_debian: EtcdServer) -> None:
 # ---------------------------------------------------------------- limits of the server
 
 
-async def test_a_value_over_the_limit(etcd_debian: EtcdServer) -> None:
-    async with open_etcd(etcd_debian.url("large", rpc="gateway")) as store:
+async def test_a_value_over_the_limit(etcd_default: EtcdServer) -> None:
+    async with open_etcd(etcd_default.url("large", rpc="gateway")) as store:
         await store.put("a", bytes(LIMITS.max_value), lease=NO_LEASE)
         with pytest.raises(ValueTooLarge) as caught:
             await store.put("a", bytes(LIMITS.max_value + 1), lease=NO_LEASE)
         assert (caught.value.key, caught.value.limit) == ("a", LIMITS.max_value)
 
 
-async def test_which_of_several_leases_is_missing(etcd_debian: EtcdServer) -> None:
-    async with open_etcd(etcd_debian.url("missing", rpc="gateway")) as store:
+async def test_which_of_several_leases_is_missing(etcd_default: EtcdServer) -> None:
+    async with open_etcd(etcd_default.url("missing", rpc="gateway")) as store:
         there = (await store.grant(60)).id
         for leases, missing in (((there, 7), 7), ((7, there), 7), ((8, 7), 8)):
             with pytest.raises(LeaseNotFound) as caught:
@@ -235,18 +235,18 @@ async def test_which_of_several_leases_is_missing(etcd_debian: EtcdServer) -> No
 
 
 async def test_what_a_failed_commit_reads_comes_with_its_answer(
-    etcd_debian: EtcdServer, monkeypatch: pytest.MonkeyPatch
+    etcd_default: EtcdServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     calls: list[tuple[str, str]] = []
-    invoke = Calls.invoke
+    invoke = RpcClient.invoke
 
-    async def noted(self: Calls, path: str, body: bytes, *, kind: CallKind, **options) -> bytes:
+    async def noted(self: RpcClient, path: str, body: bytes, *, kind: CallKind, **options) -> bytes:
         calls.append((path, kind))
         return await invoke(self, path, body, kind=kind, **options)
 
-    async with open_etcd(etcd_debian.url("failed", rpc="gateway")) as store:
+    async with open_etcd(etcd_default.url("failed", rpc="gateway")) as store:
         revision = await store.put("a", b"here", lease=NO_LEASE)
-        monkeypatch.setattr(Calls, "invoke", noted)
+        monkeypatch.setattr(RpcClient, "invoke", noted)
         with pytest.raises(CompareFailed) as caught:
             await store.commit([Compare.absent("a")], [Put("b", b"", lease=NO_LEASE)], [Get("a")])
         assert caught.value.answers == (KeyValue("a", b"here", revision, revision, 1),)
@@ -254,7 +254,7 @@ async def test_what_a_failed_commit_reads_comes_with_its_answer(
 
 
 async def test_a_full_store_keeps_leases_alive_and_says_what_it_refuses() -> None:
-    with EtcdServer("debian", "--quota-backend-bytes", str(16 << 20), name="full") as server:
+    with EtcdServer("default", "--quota-backend-bytes", str(16 << 20), name="full") as server:
         async with open_etcd(server.url("p", rpc="gateway")) as store:
             lease = await store.grant(60)
             with pytest.raises(StoreFull):

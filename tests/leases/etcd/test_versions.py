@@ -10,7 +10,7 @@ from leases.etcd import _etcd3py
 from tests.leases._etcd import EtcdServer
 
 
-async def test_a_slow_import_does_not_count_against_the_timeout(etcd_debian, mock_clock, monkeypatch):
+async def test_a_slow_import_does_not_count_against_the_timeout(etcd_default, mock_clock, monkeypatch):
     original = _etcd3py._import
 
     def slow_import():
@@ -18,22 +18,22 @@ async def test_a_slow_import_does_not_count_against_the_timeout(etcd_debian, moc
         return original()
 
     monkeypatch.setattr(_etcd3py, "_import", slow_import)
-    async with open_store(etcd_debian.url("slow-import")) as store:
+    async with open_store(etcd_default.url("slow-import")) as store:
         assert await store.get("a") is None
     assert trio.current_time() == 60
 
 
 @pytest.mark.parametrize(("version", "warns"), [("3.4.9", True), ("3.4.23", False), ("3.6.0-rc.1", False), ("", False)])
-async def test_an_unsupported_version_is_logged(etcd_debian, monkeypatch, caplog, version, warns):
+async def test_an_unsupported_version_is_logged(etcd_default, monkeypatch, caplog, version, warns):
     async def reported(self):
         return version
 
     monkeypatch.setattr(EtcdStore, "_asked_version", reported)
-    async with open_store(etcd_debian.url(rpc="gateway")):
+    async with open_store(etcd_default.url(rpc="gateway")):
         assert ("Upgrade to 3.4.23" in caplog.text) == warns
 
 
-@pytest.mark.parametrize("binary", ["debian", "wheel"])
+@pytest.mark.parametrize("binary", ["default", "alternate"])
 async def test_a_jwt_login_survives_role_changes(binary, tmp_path):
     secret = tmp_path / "secret"
     secret.write_text("secret")

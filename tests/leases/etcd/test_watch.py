@@ -19,7 +19,7 @@ from leases import Batch, Changed, KeyValue, Removed, _errors
 from leases._net._endpoint import Endpoint
 from leases.etcd import CallSettings, _watch
 from leases.etcd._gateway import Gateway
-from leases.etcd._rpc_client import Calls
+from leases.etcd._rpc_client import RpcClient
 from leases.etcd._watch import Clusters, Watched, open_watch
 from tests.leases._etcd import EtcdCluster, EtcdServer
 from tests.leases._proxy import open_proxy
@@ -84,7 +84,7 @@ class Watcher:
             pass
 
 
-def calling(*watchers: Watcher, **settings: float) -> AbstractAsyncContextManager[Calls]:
+def calling(*watchers: Watcher, **settings: float) -> AbstractAsyncContextManager[RpcClient]:
     return calls_to(*(watcher.peer for watcher in watchers), **settings)
 
 
@@ -319,9 +319,9 @@ async def test_leaving_the_block_ends_it_at_once(autojump_clock: trio.testing.Mo
 
 
 @asynccontextmanager
-async def calling_servers(*endpoints: str, **settings: float) -> AsyncGenerator[Calls, None]:
+async def calling_servers(*endpoints: str, **settings: float) -> AsyncGenerator[RpcClient, None]:
     ends = [Endpoint(host, int(port)) for host, port in (end.split(":") for end in endpoints)]
-    calls = Calls(Gateway(), ends, store="etcd", settings=CallSettings(**settings))
+    calls = RpcClient(Gateway(), ends, store="etcd", settings=CallSettings(**settings))
     try:
         yield calls
     finally:
@@ -338,7 +338,7 @@ def named(prefix: str, after: int) -> Watched:
     return Watched(key, key[:-1] + bytes([key[-1] + 1]), len(key), prefix, after)
 
 
-@pytest.mark.parametrize("binary", ["debian", "wheel"])
+@pytest.mark.parametrize("binary", ["default", "alternate"])
 async def test_changes_on_a_real_server(binary: str, request: pytest.FixtureRequest) -> None:
     server: EtcdServer = request.getfixturevalue(f"etcd_{binary}")
     before = await put(server, b"watch/old")
@@ -435,13 +435,13 @@ async def test_a_server_that_stops_is_killed_or_is_paused() -> None:
 
 @pytest.mark.parametrize("cut_after", [None, 60, 400])
 async def test_a_connection_that_is_cut_right_after_the_watch_was_created(
-    cut_after: int | None, etcd_debian: EtcdServer
+    cut_after: int | None, etcd_default: EtcdServer
 ) -> None:
-    after = await put(etcd_debian, b"cut/0")
+    after = await put(etcd_default, b"cut/0")
     for number in range(1, 7):
-        await put(etcd_debian, b"cut/%d" % number)
+        await put(etcd_default, b"cut/%d" % number)
     seen: list[str] = []
-    async with open_proxy(etcd_debian.endpoint) as proxy, calling_servers(proxy.endpoint) as calls:
+    async with open_proxy(etcd_default.endpoint) as proxy, calling_servers(proxy.endpoint) as calls:
         cut = proxy.cut_answer(cut_after, request=b"/v3/watch")
         while len(seen) < 6:
             try:
@@ -477,11 +477,11 @@ async def test_opening_goes_past_members_that_are_down_or_have_no_quorum() -> No
                     raise AssertionError
 
 
-async def test_opening_and_closing_leaves_nothing_behind(etcd_debian: EtcdServer) -> None:
-    after = await put(etcd_debian, b"p/a")
+async def test_opening_and_closing_leaves_nothing_behind(etcd_default: EtcdServer) -> None:
+    after = await put(etcd_default, b"p/a")
 
     async def once() -> None:
-        async with calling_servers(etcd_debian.endpoint) as calls, open_watch(calls, named("p/", after), Clusters()):
+        async with calling_servers(etcd_default.endpoint) as calls, open_watch(calls, named("p/", after), Clusters()):
             pass
 
     await once()

@@ -443,7 +443,7 @@ async def obey(url: str, directory: str) -> None:
 async def test_processes_that_share_a_cache_never_give_an_id_twice(tmp_path: Path) -> None:
     """Also when it is damaged, when an old copy of it is put back, and when the store is restored from a backup."""
     directory, backup = tmp_path / "ids", tmp_path / "backup"
-    with EtcdServer("debian", name="ids") as server:
+    with EtcdServer("default", name="ids") as server:
         url = server.url("shop")
         async with child(url, directory) as one, child(url, directory) as two:
 

@@ -54,7 +54,7 @@ def other(request: pytest.FixtureRequest, servers: dict[str, EtcdServer]) -> Bac
     if request.param in MEMORY:
         return Backend(request.param)
     pytest.importorskip("leases.etcd")
-    binary = "wheel" if request.param == "etcd-wheel" else "debian"
+    binary = "alternate" if request.param == "etcd-alternate" else "default"
     if binary not in servers:
         server = EtcdServer(binary, name=f"beside-{binary}")
         server.start()

@@ -30,7 +30,7 @@ from leases import (
 from leases._store._lease_table import LeaseTable
 from leases.memory import Retention
 from leases.memory._engine import Engine
-from leases.memory._key_index import Names
+from leases.memory._key_index import KeyIndex
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -374,7 +374,7 @@ def test_keys_that_come_and_go_leave_nothing_behind() -> None:
 
 @given(st.lists(st.tuples(st.sampled_from(["add", "remove", "look"]), st.integers(0, 199)), max_size=300))
 def test_names_are_in_order_whenever_somebody_looks(steps: list[tuple[str, int]]) -> None:
-    names, there = Names(), set[str]()
+    names, there = KeyIndex(), set[str]()
     for number in range(0, 200, 2):
         names.add(f"{number}")
         there.add(f"{number}")

@@ -29,7 +29,7 @@ def payload_backend(request: pytest.FixtureRequest) -> Backend:
         request.getfixturevalue("virtual_time")
         return Backend(request.param)
     return Backend(
-        request.param, request.getfixturevalue("redis_server" if request.param == "redis" else "etcd_debian")
+        request.param, request.getfixturevalue("redis_server" if request.param == "redis" else "etcd_default")
     )
 
 

@@ -48,8 +48,8 @@ async def test_a_store_is_the_callers_and_stays_open() -> None:
                 pass
 
 
-async def test_servers_by_url(redis_server: RedisServer, etcd_debian: EtcdServer) -> None:
-    for url in (redis_server.url, store_url(etcd_debian.endpoint, "payloads-by-url")):
+async def test_servers_by_url(redis_server: RedisServer, etcd_default: EtcdServer) -> None:
+    for url in (redis_server.url, store_url(etcd_default.endpoint, "payloads-by-url")):
         async with open_payloads(url) as payloads:
             lease_id = (await payloads.grant(5)).id
             await payloads.put(lease_id, {"a": (b"1",)})

@@ -408,9 +408,9 @@ async def test_only_what_took_effect_is_recorded(autojump_clock: trio.testing.Mo
     ]  # fmt: skip
 
 
-async def test_it_records_on_etcd_what_it_records_on_the_embedded_store(etcd_debian: EtcdServer) -> None:
+async def test_it_records_on_etcd_what_it_records_on_the_embedded_store(etcd_default: EtcdServer) -> None:
     recorded: list[object] = []
-    for backend in (Backend("memory"), Backend("etcd-gateway", etcd_debian)):
+    for backend in (Backend("memory"), Backend("etcd-gateway", etcd_default)):
         async with backend.open() as store, backend.open("other") as client:
             log = StoreLog(store)
             a, b = (log.store(client, name, "Claim") for name in "ab")

@@ -41,7 +41,7 @@ SETTINGS = HubSettings(quiet=0.6, call_limit=1.0, retry_first=0.05, retry_most=0
 @pytest.fixture
 def server() -> Iterator[EtcdServer]:
     pytest.importorskip("leases.etcd")
-    with EtcdServer("debian") as server:
+    with EtcdServer("default") as server:
         yield server
 
 

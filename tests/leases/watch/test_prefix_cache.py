@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from leases import Batch, Change, Changed, KeyValue, Page, Removed
-from leases._watch._prefix_cache import Difference, Listing, Mirror
+from leases._watch._prefix_cache import Difference, Listing, PrefixCache
 
 
 def item(key: str, revision: int, *, created: int | None = None, value: bytes = b"") -> KeyValue:
@@ -21,8 +21,8 @@ def listing(revision: int, *items: KeyValue) -> Listing:
     return made
 
 
-def filled(revision: int, *items: KeyValue) -> Mirror:
-    mirror = Mirror()
+def filled(revision: int, *items: KeyValue) -> PrefixCache:
+    mirror = PrefixCache()
     assert mirror.replace(listing(revision, *items), "one") == Difference()
     return mirror
 
@@ -159,7 +159,7 @@ class Store:
 @given(STEPS)
 def test_changes_replay_to_what_is_whatever_was_seen(steps: list[tuple[str, str, str]]) -> None:
     """Watched, passed over and listed, or told twice: replayed, the changes give the store, and no key goes back."""
-    store, mirror = Store(), Mirror()
+    store, mirror = Store(), PrefixCache()
     mirror.replace(listing(1), "one")
     replayed: dict[str, KeyValue] = {}
     last: dict[str, int] = {}

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from leases import Batch, Changed, KeyValue, PrefixView, Removed, Resynced, ViewClosed
-from leases._watch._prefix_cache import Mirror
+from leases._watch._prefix_cache import PrefixCache
 
 
 @attrs.define
@@ -18,7 +18,7 @@ class Source:
     """Stands for the list and watch behind a view."""
 
     prefix: str = "p/"
-    mirror: Mirror = attrs.field(factory=lambda: Mirror(cluster="one", filled=True, revision=1))
+    mirror: PrefixCache = attrs.field(factory=lambda: PrefixCache(cluster="one", filled=True, revision=1))
     stale_since: float | None = None
 
 

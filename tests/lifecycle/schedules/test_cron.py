@@ -24,7 +24,7 @@ from lifecycle import (
     bounded_catch_up,
 )
 from lifecycle._schedules._cron import MOST_COUNTED
-from lifecycle._schedules._trigger import Last, Now
+from lifecycle._schedules._trigger import Now, TriggerState
 from tests.lifecycle._schedules import Job, Wall, driven, utc, virtual
 
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -310,7 +310,7 @@ async def test_set_back_a_repeating_job_soon_follows_the_new_time() -> None:
 @given(steps=st.lists(st.tuples(st.floats(0, 7200), st.floats(-5, 5)), max_size=60))
 def test_a_clock_that_is_adjusted_a_little_all_the_time_runs_each_tick_once(steps: list[tuple[float, float]]) -> None:
     cron = Cron("*/10 * * * *")
-    last = Last(Now(0.0, 1.0e9))
+    last = TriggerState(Now(0.0, 1.0e9))
     time, wall, ticks = 0.0, 1.0e9, []
     first = cron.after(wall)
     for passed, adjusted in steps:

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lifecycle import FixedDelay, FixedRate, Schedule
-from lifecycle._schedules._trigger import Last, Now, Tick, offset
+from lifecycle._schedules._trigger import Now, Tick, TriggerState, offset
 from tests.lifecycle._schedules import Job, driven, virtual
 
 periods = st.floats(min_value=0.001, max_value=1e6)
@@ -29,7 +29,7 @@ def test_with_jitter_the_grid_does_not_drift_and_each_start_is_within_its_bound(
 ) -> None:
     jitter = data.draw(st.floats(min_value=0, max_value=period))
     trigger = FixedRate(period, delay, jitter)
-    last = Last(Now(begun, 0))
+    last = TriggerState(Now(begun, 0))
     now = begun
     taken = 0
     for pause in data.draw(st.lists(st.floats(min_value=0, max_value=5), min_size=1, max_size=30)):
@@ -44,7 +44,7 @@ def test_with_jitter_the_grid_does_not_drift_and_each_start_is_within_its_bound(
             assert look.tick.time == grid(trigger, begun, look.tick.number)  # exactly: nothing adds up
             assert 0 <= look.expected - look.tick.time <= jitter * (1 + 1e-9) + 1e-9
             assert look.expected <= now
-        last = Last(last.begun, look.tick)
+        last = TriggerState(last.begun, look.tick)
         upcoming = grid(trigger, begun, taken)
         assert upcoming <= look.upcoming <= upcoming + jitter * (1 + 1e-9) + 1e-9
 
@@ -55,7 +55,7 @@ def test_however_late_a_look_is_it_counts_the_ticks_of_the_grid(
 ) -> None:
     trigger = FixedRate(period, delay)
     now = grid(trigger, begun, ahead)
-    look = trigger.look(Last(Now(begun, 0)), Now(now, 0), "job", 0)
+    look = trigger.look(TriggerState(Now(begun, 0)), Now(now, 0), "job", 0)
     assert look.due == ahead + 1
     assert look.tick == Tick(ahead, now, begun + delay)
 
@@ -63,7 +63,7 @@ def test_however_late_a_look_is_it_counts_the_ticks_of_the_grid(
 @pytest.mark.parametrize(("period", "number"), [(0.7, 87278), (0.3, 76064), (7.135750948009513, 263802)])
 def test_a_tick_is_not_taken_a_hair_before_its_time(period: float, number: int) -> None:
     due = number * period  # the quotient rounds up where the product does
-    early = FixedRate(period).look(Last(Now(0, 0)), Now(math.nextafter(due, 0), 0), "job", 0)
+    early = FixedRate(period).look(TriggerState(Now(0, 0)), Now(math.nextafter(due, 0), 0), "job", 0)
     assert (early.due, early.wake) == (number, due)
 
 
@@ -98,10 +98,10 @@ def test_a_fixed_delay_is_due_a_period_after_the_last_end(
     period: float, delay: float, begun: float, ended: float, jitter: float
 ) -> None:
     trigger = FixedDelay(period, delay, jitter)
-    first = trigger.look(Last(Now(begun, 0)), Now(begun, 0), "job", 0)
+    first = trigger.look(TriggerState(Now(begun, 0)), Now(begun, 0), "job", 0)
     assert begun + delay <= first.wake or first.due == 1
     tick = Tick(4, ended - 1)
-    last = Last(Now(begun, 0), tick, ended)
+    last = TriggerState(Now(begun, 0), tick, ended)
     due = ended + period + offset("job", 5, jitter)
     assert trigger.look(last, Now(due, 0), "job", 0).due == 1
     early = trigger.look(last, Now(ended, 0), "job", 0)

@@ -11,7 +11,7 @@ from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request
 
 from transport.link import HandshakeFailed, Identity, Lane, Link, LinkSettings
-from transport.link._handshake import Greeting
+from transport.link._handshake import Handshake
 from transport.link._websocket import PATH, SUBPROTOCOL
 
 TOKEN = b"a token for tests"
@@ -61,7 +61,7 @@ class Raw:
     def __init__(self, stream: trio.abc.Stream, *, dials: bool = False) -> None:
         self.stream = stream
         self.websocket = WSConnection(ConnectionType.CLIENT if dials else ConnectionType.SERVER)
-        self.greeting = Greeting(identity("raw"), 1 << 22, dials=dials)
+        self.greeting = Handshake(identity("raw"), 1 << 22, dials=dials)
         self.dials = dials
         self.events: list[object] = []
 

@@ -24,7 +24,7 @@ from transport.link import (
     WrongToken,
     WrongVersion,
 )
-from transport.link._handshake import Greeting
+from transport.link._handshake import Handshake
 
 
 async def meet(one: Identity, other: Identity) -> list[HandshakeFailed | None]:
@@ -74,7 +74,7 @@ async def test_what_is_wrong_is_told_to_both(
 
 
 async def test_versions_that_overlap_meet_at_the_newest_of_both(autojump_clock: trio.testing.MockClock) -> None:
-    one, other = Greeting(identity("a", versions=(1, 3)), 1, dials=True), Greeting(identity("b"), 1, dials=False)
+    one, other = Handshake(identity("a", versions=(1, 3)), 1, dials=True), Handshake(identity("b"), 1, dials=False)
     talk(one, other)
     assert one.peer is not None
     assert other.peer is not None
@@ -82,7 +82,7 @@ async def test_versions_that_overlap_meet_at_the_newest_of_both(autojump_clock: 
     assert (other.peer.version, other.peer.node, other.peer.dialed) == (1, "a", False)
 
 
-def talk(dialer: Greeting, acceptor: Greeting) -> list[bytes]:
+def talk(dialer: Handshake, acceptor: Handshake) -> list[bytes]:
     said = [dialer.begin()]
     sides = (acceptor, dialer)
     while said[-1]:
@@ -91,19 +91,19 @@ def talk(dialer: Greeting, acceptor: Greeting) -> list[bytes]:
 
 
 def test_the_token_is_never_sent_and_no_proof_can_be_used_again() -> None:
-    one = talk(Greeting(identity("a"), 1, dials=True), Greeting(identity("b"), 1, dials=False))
-    other = talk(Greeting(identity("a"), 1, dials=True), Greeting(identity("b"), 1, dials=False))
+    one = talk(Handshake(identity("a"), 1, dials=True), Handshake(identity("b"), 1, dials=False))
+    other = talk(Handshake(identity("a"), 1, dials=True), Handshake(identity("b"), 1, dials=False))
     assert not any(TOKEN in message for message in one)
     assert len(set(one[:4] + other[:4])) == 8
-    acceptor = Greeting(identity("b"), 1, dials=False)
+    acceptor = Handshake(identity("b"), 1, dials=False)
     acceptor.receive(one[0])  # the hello is heard again, and the proof that went with it
     with pytest.raises(WrongToken):
         acceptor.receive(one[2])
 
 
 def test_a_proof_sent_back_to_who_made_it_proves_nothing() -> None:
-    dialer = Greeting(identity("a"), 1, dials=True)
-    stranger = Greeting(identity("b", token=b"guessed, and wrongly"), 1, dials=False)
+    dialer = Handshake(identity("a"), 1, dials=True)
+    stranger = Handshake(identity("b", token=b"guessed, and wrongly"), 1, dials=False)
     proof = dialer.receive(stranger.receive(dialer.begin()))
     with pytest.raises(WrongToken):
         dialer.receive(proof)
@@ -112,15 +112,15 @@ def test_a_proof_sent_back_to_who_made_it_proves_nothing() -> None:
 
 def test_a_stranger_gets_nothing_made_with_the_token() -> None:
     """An acceptor proves itself only to who has proven to have the token, whose loss could else be worked out."""
-    stranger = Greeting(identity("x", token=b"guessed, and wrongly"), 1, dials=True)
-    acceptor = Greeting(identity("b"), 1, dials=False)
+    stranger = Handshake(identity("x", token=b"guessed, and wrongly"), 1, dials=True)
+    acceptor = Handshake(identity("b"), 1, dials=False)
     with pytest.raises(WrongToken):
         acceptor.receive(stranger.receive(acceptor.receive(stranger.begin())))
 
 
 @given(st.binary(max_size=300), st.booleans(), st.integers(0, 2))
 def test_any_bytes_are_a_typed_error(data: bytes, dials: bool, position: int) -> None:
-    ours, theirs = Greeting(identity("a"), 1, dials=dials), Greeting(identity("b"), 1, dials=not dials)
+    ours, theirs = Handshake(identity("a"), 1, dials=dials), Handshake(identity("b"), 1, dials=not dials)
     if position and dials:
         ours.receive(theirs.receive(ours.begin()))
     elif position:

@@ -11,17 +11,17 @@ from hypothesis import strategies as st
 
 from transport.link import AlreadyLinked, Identity, LinkSettings, LinkSettingsInvalid, Peer, Redial, StaleIncarnation
 from transport.link._flow_control import Window
-from transport.link._heartbeat import RoundTrip, Watchdog
+from transport.link._heartbeat import FailureDetector, RoundTrip
 from transport.link._outbox import COST, Outbox, item_of
-from transport.link._peer_table import Seats
+from transport.link._peer_table import PeerTable
 from transport.wire import BundleRefused, Frame, FrameUnfit, Operation, read_bundle, read_frame
 from transport.wire._bundle import LAST, PIECE
 
 # -- silence
 
 
-def watchdog(now: float = 0.0) -> Watchdog:
-    return Watchdog(now, step=1, suspect=3, dead=5)
+def watchdog(now: float = 0.0) -> FailureDetector:
+    return FailureDetector(now, step=1, suspect=3, dead=5)
 
 
 def test_silence_makes_a_peer_suspect_then_dead() -> None:
@@ -297,7 +297,7 @@ def test_two_that_dial_each_other_keep_the_same_connection() -> None:
     for first_at_a, first_at_b in itertools.product((True, False), repeat=2):
         kept = []
         for me, other, first in (("a", "b", first_at_a), ("b", "a", first_at_b)):
-            seats = Seats(me)
+            seats = PeerTable(me)
             seat = None
             for dialed in (first, not first):
                 try:
@@ -311,7 +311,7 @@ def test_two_that_dial_each_other_keep_the_same_connection() -> None:
 
 
 def test_a_new_run_of_a_node_is_told_apart_and_the_old_one_does_not_come_back() -> None:
-    seats = Seats("a")
+    seats = PeerTable("a")
     old, new = peer("b", dialed=False), peer("b", dialed=False, incarnation=2)
     assert not seats.take(old)
     seats.leave(old)

@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from transport.wire import ClassUnfit, MessageRefused, Messages, MessageUnfit, NamesReceived
-from transport.wire._type_check import Shapes
+from transport.wire._type_check import TypeChecker
 
 from .test_messages import Link, Percent, messages
 
@@ -327,7 +327,7 @@ def test_a_class_whose_fields_cannot_be_known_is_refused(cls: type[Any], problem
 
 def test_simple_classes_do_not_pass_through_python() -> None:
     """The figures in docs/wire.md depend on it."""
-    out, back = Shapes(reading=False), Shapes(reading=True)
+    out, back = TypeChecker(reading=False), TypeChecker(reading=True)
     assert [cls for cls in (Circle, IntBox, Keywords) if not (out.is_simple(cls) and back.is_simple(cls))] == []
     others = (Private, OwnInit, Even, Marked, Pair, Tree, Percent)
     assert [cls for cls in others if out.is_simple(cls) or back.is_simple(cls)] == []

@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from tests.leases.conftest import etcd_debian
+from tests.leases.conftest import etcd_default
 
-__all__ = ["etcd_debian"]
+__all__ = ["etcd_default"]

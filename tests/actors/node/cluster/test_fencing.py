@@ -18,11 +18,11 @@ pytest.importorskip("leases.etcd")
 TTL = 5
 
 
-async def test_a_member_that_was_stopped_past_its_ttl_is_fenced_in_both_directions(etcd_debian: EtcdServer) -> None:
+async def test_a_member_that_was_stopped_past_its_ttl_is_fenced_in_both_directions(etcd_default: EtcdServer) -> None:
     """The links would have held: only the lease says that it is lost. What it says late is not taken, nor does it do
     what was asked of it before the others gave it up."""
     settings = {
-        "store": etcd_debian.url("fencing"),
+        "store": etcd_default.url("fencing"),
         "ttl": TTL,
         "listen": ["tcp://127.0.0.1:0"],
         "links": {"beat": 0.3, "suspect": 30, "dead": 60},

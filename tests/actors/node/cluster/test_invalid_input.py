@@ -16,7 +16,7 @@ from wsproto.events import BytesMessage, CloseConnection
 from actors import Child, one_for_one, open_system
 from actors.node import Node, NodeKeeper, NodeSettings, NotGranted
 from actors.node._remoting._control import Find, Found
-from actors.node._remoting._error_codec import pack, read_told
+from actors.node._remoting._error_codec import pack, read_error
 from actors.node._remoting._session_manager import REFUSALS, Resume
 from actors.node._snapshot import look
 from actors.testing import eventually
@@ -41,7 +41,7 @@ from transport.link import (
     WrongToken,
     WrongVersion,
 )
-from transport.link._handshake import Greeting
+from transport.link._handshake import Handshake
 from transport.wire import Frame, Operation, read_frame
 
 if TYPE_CHECKING:
@@ -245,7 +245,7 @@ async def test_frames_without_sense_cost_themselves_and_many_of_them_the_link() 
         for frame in bad.values():
             link.press(frame)
         for id in bad:
-            assert read_told((await rogue.answer(Operation.ERROR, id)).meta).code
+            assert read_error((await rogue.answer(Operation.ERROR, id)).meta).code
         link.press(Frame(Operation.ASK, 20, speaker, meta=pack([name, {"text": "still here"}])))
         await rogue.answer(Operation.REPLY, 20)
         assert there.heard.count("still here") == 1
@@ -271,7 +271,7 @@ async def test_more_than_the_limit_ends_the_link_that_brings_it(what: str) -> No
                 assert link.lost.why in (Why.PEER_CLOSED, Why.BROKEN)
             else:
                 raw = Raw(await trio.open_tcp_stream("127.0.0.1", there.address.port), dials=True)
-                raw.greeting = Greeting(Identity("raw", token=TOKEN, fingerprint="v1"), 1 << 22, dials=True)
+                raw.greeting = Handshake(Identity("raw", token=TOKEN, fingerprint="v1"), 1 << 22, dials=True)
                 await raw.greet()
                 with suppress(trio.BrokenResourceError):
                     await raw.send(BytesMessage(data=bytes(8 << 20)))

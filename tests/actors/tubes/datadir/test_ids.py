@@ -12,7 +12,7 @@ import trio
 from actors.testing import FailingFiles, PowerCut, PowerCutFailed
 from actors.tubes._datadir import _ids, _ids_file
 from actors.tubes._datadir._directory import open_directory
-from actors.tubes._datadir._ids import AHEAD, RETRY, Numbers
+from actors.tubes._datadir._ids import AHEAD, RETRY, IdSequences
 from actors.tubes._datadir._ids_file import IdsFile
 from actors.tubes._datadir._topology import new_topology
 from actors.tubes._errors import NumbersExhausted
@@ -40,7 +40,7 @@ def ids(files: FileLayer) -> IdsFile:
 
 @pytest.mark.row("tubes:H1")
 async def test_without_a_directory_ids_are_dense_from_1() -> None:
-    numbers = Numbers()
+    numbers = IdSequences()
     assert numbers.has(10**9)
     assert await numbers.make(10**9)
     assert [numbers.job() for _ in range(3)] == [1, 2, 3]
@@ -56,7 +56,7 @@ async def test_a_clean_stop_leaves_no_gap(autojump_clock: object) -> None:
     expected = 1
     for count in (0, 3, 2600, 0, 1):
         directory = open_directory(cut.layer(), DATA, TOPOLOGY)
-        numbers = Numbers(directory.ids)
+        numbers = IdSequences(directory.ids)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(numbers.run, at_once)
             for _ in range(count):
@@ -74,7 +74,7 @@ async def test_ids_never_repeat_after_a_crash_and_leave_out_at_most_a_thousand(a
     cut = PowerCut()
     last = 0
     for count in (1, 499, 500, 501, 1000, 2345, 1):
-        numbers = Numbers(ids(cut.layer()))
+        numbers = IdSequences(ids(cut.layer()))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(numbers.run, at_once)
             assert await numbers.make(1)
@@ -89,7 +89,7 @@ async def test_ids_never_repeat_after_a_crash_and_leave_out_at_most_a_thousand(a
         cut.kill()  # every job may have been deleted: nothing but the mark knows of them
 
 
-async def give(cut: PowerCut, numbers: Numbers, count: int) -> None:
+async def give(cut: PowerCut, numbers: IdSequences, count: int) -> None:
     for _ in range(count):
         await numbers.make(1)
         cut.acknowledge(numbers.job())
@@ -116,7 +116,7 @@ async def live(cut: PowerCut) -> None:
     """Two servers, one after the other."""
     for count in (17, 9):
         directory = open_directory(cut.layer(), DATA, TOPOLOGY)
-        numbers = Numbers(directory.ids)
+        numbers = IdSequences(directory.ids)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(numbers.run, at_once)
             await give(cut, numbers, count)
@@ -143,7 +143,7 @@ async def test_a_mark_that_is_not_durable_in_time_is_found(
             waiting.append((fn, args))
 
         waiting: list[Any] = []
-        numbers = Numbers(ids(cut.layer()))
+        numbers = IdSequences(ids(cut.layer()))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(numbers.run, later)
             await give(cut, numbers, 3)
@@ -165,7 +165,7 @@ async def test_a_mark_that_is_not_durable_in_time_is_found(
 
 
 async def test_an_owner_can_wait_for_more_than_are_reserved(autojump_clock: object) -> None:
-    numbers = Numbers(ids(PowerCut().layer()))
+    numbers = IdSequences(ids(PowerCut().layer()))
     assert not numbers.has(1)
     with pytest.raises(NumbersExhausted):
         numbers.job()
@@ -191,7 +191,7 @@ async def test_ids_are_refused_while_the_disk_takes_none_and_go_on_after_that(
     layer = PowerCut().layer()
     ids(layer).release()
     failing = FailingFiles(layer, 1, times=6, only={"write"}, errno=errno.ENOSPC)
-    numbers = Numbers(IdsFile(failing, DATA / "ids", TOPOLOGY))
+    numbers = IdSequences(IdsFile(failing, DATA / "ids", TOPOLOGY))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(numbers.run, at_once)
         assert not await numbers.make(1)

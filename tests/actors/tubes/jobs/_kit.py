@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from actors.tubes._jobs._executor import Desk
+from actors.tubes._jobs._executor import CommandExecutor
 from actors.tubes._jobs._saved_job import SavedJob, in_order, save
 from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import Guest
+from actors.tubes._jobs._tube import ClientState
 from tests.actors.tubes._invariants import check
 from transport.beanstalk import CommandParser
 
@@ -66,14 +66,14 @@ class Room:
     def __init__(self, shelf: Shelf | None = None) -> None:
         self.numbers = Numbers()
         self.shelf = shelf
-        self.guests: dict[str, Guest] = {}
+        self.guests: dict[str, ClientState] = {}
         self.open(0.0)
 
     def open(self, now: float) -> None:
         """A new store, with what the journal has."""
         self.store = TubeStore(self.numbers, self.shelf, now=now)
         self.store.make(b"default").is_permanent = True
-        self.desk = Desk(self.store)
+        self.desk = CommandExecutor(self.store)
         self.guests.clear()
         if self.shelf is not None:
             self.store.restore(in_order(self.shelf.jobs.values()))
@@ -84,7 +84,7 @@ class Room:
 
     def arrive(self, *names: str) -> None:
         for name in names:
-            guest = self.guests[name] = Guest(name)
+            guest = self.guests[name] = ClientState(name)
             self.store.use(guest, b"default")
             self.store.watch(guest, b"default")
         self.check()

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import trio
 import trio.testing
 
-from actors.tubes._jobs._tube import Guest
+from actors.tubes._jobs._tube import ClientState
 from tests.actors.tubes._invariants import check
 from transport.beanstalk import (
     Command,
@@ -32,7 +32,7 @@ class DeskServer:
     def __init__(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
         self._room = Room()
-        self._guests: set[Guest] = set()
+        self._guests: set[ClientState] = set()
 
     async def connect(self) -> trio.StapledStream[trio.abc.SendStream, trio.abc.ReceiveStream]:
         """The client's end of a new connection."""
@@ -41,7 +41,7 @@ class DeskServer:
         return near
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
-        store, guest, parser = self._room.store, Guest(stream), CommandParser()
+        store, guest, parser = self._room.store, ClientState(stream), CommandParser()
         self._guests.add(guest)
         store.use(guest, b"default")
         store.watch(guest, b"default")
@@ -54,7 +54,7 @@ class DeskServer:
         store.leave(guest)
         check(store, self._guests)
 
-    def _replies(self, guest: Guest, commands: list[Command]) -> Iterator[bytes]:
+    def _replies(self, guest: ClientState, commands: list[Command]) -> Iterator[bytes]:
         store = self._room.store
         for command in commands:
             match command:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from actors import Ref, System
     from actors.testing import FaultPlan
-    from actors.tubes._frontend._server_state import Lobby
+    from actors.tubes._frontend._server_state import ServerState
 
 
 @final
@@ -34,7 +34,7 @@ class Served:
         """The living owner of each slot."""
         self.starts: list[int] = []
         """The slots whose owners have started, in order."""
-        self.lobby: Lobby
+        self.lobby: ServerState
         self.away = 0.0
         """Seconds that an owner is away after a crash."""
 
@@ -144,7 +144,7 @@ async def serving(
     session = Session if sessions is None else sessions.wrap(Session)
 
     class SeenFrontend(Frontend):
-        def __init__(self, lobby: Lobby, listeners: Any) -> None:
+        def __init__(self, lobby: ServerState, listeners: Any) -> None:
             super().__init__(lobby, listeners, session)
             served.lobby = lobby
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.leases.conftest import etcd_debian
+from tests.leases.conftest import etcd_default
 
 from ._servers import serving
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from ._servers import Served
 
-__all__ = ["etcd_debian"]
+__all__ = ["etcd_default"]
 
 
 @pytest.fixture(params=[1, 4], ids=["slots1", "slots4"])

@@ -133,10 +133,10 @@ async def test_without_a_directory_there_is_nothing_to_claim() -> None:
 
 
 async def test_with_an_etcd_the_next_machine_takes_over_and_one_that_was_stopped_moves_nothing(
-    tmp_path: Path, etcd_debian: EtcdServer
+    tmp_path: Path, etcd_default: EtcdServer
 ) -> None:
     """The first is killed. The second, in several processes, is stopped for longer than its lease."""
-    claimed = ("-b", tmp_path, "-f0", "--slots", 2, "--claim-in", etcd_debian.url("tubes"), "--claim-ttl", 5)
+    claimed = ("-b", tmp_path, "-f0", "--slots", 2, "--claim-in", etcd_default.url("tubes"), "--claim-ttl", 5)
     async with running(*claimed) as first, await first.connect() as client:
         jobs = [await client.put(b"%d" % number) for number in range(20)]
         async with running(*claimed, "--processes") as second:

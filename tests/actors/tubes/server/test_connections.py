@@ -13,7 +13,7 @@ from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_task
 
 from actors.testing import eventually, simulated
 from actors.tubes import Connect, GetAddresses, TubeClient, TubeDisconnected, TubeJob, TubeJobTooBig, TubeNotFound
-from actors.tubes._frontend._connection import Hangups, SocketWire
+from actors.tubes._frontend._connection import HangupMonitor, SocketWire
 
 from ._servers import outcome, serving, waiting
 
@@ -283,7 +283,7 @@ async def test_mistakes_of_one_client_are_its_own(served: Served) -> None:
 async def test_a_connection_can_end_after_nobody_listens_for_hang_ups_any_more() -> None:
     """When a server ends, its parts do so in any order."""
     ours, theirs = socket.socketpair()
-    hangups = Hangups()
+    hangups = HangupMonitor()
     wire = SocketWire(theirs, hangups)
     told: list[bool] = []
     with ours:

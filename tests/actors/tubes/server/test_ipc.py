@@ -30,16 +30,16 @@ from actors.tubes._multiprocess._ipc_codec import (
     unpack_figures,
     unpack_message,
 )
-from actors.tubes._multiprocess._ipc_connection import Line
-from actors.tubes._multiprocess._owner_proxy import Port
+from actors.tubes._multiprocess._ipc_connection import IpcConnection
+from actors.tubes._multiprocess._owner_proxy import OwnerProxy
 from actors.tubes._multiprocess._shared_memory import (
     END,
     EVERY,
     FAILING,
     NEEDED,
     NEXT,
-    Board,
-    SharedNumbers,
+    SharedCounters,
+    SharedIdSequences,
     SharedTraffic,
 )
 from actors.tubes._owner._messages import (
@@ -102,8 +102,8 @@ def test_so_are_figures() -> None:
 
 
 @pytest.fixture
-def board(tmp_path: Path) -> Iterator[Board]:
-    board = Board(tmp_path, 2, create=True)
+def board(tmp_path: Path) -> Iterator[SharedCounters]:
+    board = SharedCounters(tmp_path, 2, create=True)
     board.numbers[NEXT], board.numbers[END] = 1, EVERY
     yield board
     board.close()
@@ -113,13 +113,13 @@ TAKE = """
 import sys
 from pathlib import Path
 from types import SimpleNamespace
-from actors.tubes._multiprocess._shared_memory import Board, SharedNumbers
-numbers = SharedNumbers(Board(Path(sys.argv[1]), 2))
+from actors.tubes._multiprocess._shared_memory import SharedCounters, SharedIdSequences
+numbers = SharedIdSequences(SharedCounters(Path(sys.argv[1]), 2))
 print(*[numbers.job() for _ in range(3000)])
 """
 
 
-def test_ids_are_given_once_and_without_gaps_to_all_processes(board: Board, tmp_path: Path) -> None:
+def test_ids_are_given_once_and_without_gaps_to_all_processes(board: SharedCounters, tmp_path: Path) -> None:
     command = [sys.executable, "-c", TAKE, str(tmp_path)]
     takers = [subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) for _ in range(3)]
     found = [[int(word) for word in taker.communicate()[0].split()] for taker in takers]
@@ -127,8 +127,8 @@ def test_ids_are_given_once_and_without_gaps_to_all_processes(board: Board, tmp_
     assert sorted(chain.from_iterable(found)) == [*range(1, 9001)]
 
 
-def test_ids_that_no_job_has_come_for_are_given_back(board: Board) -> None:
-    one, other = SharedNumbers(board), SharedNumbers(board)
+def test_ids_that_no_job_has_come_for_are_given_back(board: SharedCounters) -> None:
+    one, other = SharedIdSequences(board), SharedIdSequences(board)
     assert one.has(5)
     assert (one.job(), other.job()) == (1, 6)
     one.give_back()
@@ -138,8 +138,8 @@ def test_ids_that_no_job_has_come_for_are_given_back(board: Board) -> None:
     assert [one.job(), one.job(), one.job(), other.job()] == [4, 5, 8, 9]
 
 
-async def test_more_ids_are_asked_for_and_waited_for(board: Board) -> None:
-    numbers, shared = SharedNumbers(board), board.numbers
+async def test_more_ids_are_asked_for_and_waited_for(board: SharedCounters) -> None:
+    numbers, shared = SharedIdSequences(board), board.numbers
     shared[END] = 3
     assert [numbers.job(), numbers.job()] == [1, 2]
     with pytest.raises(NumbersExhausted):
@@ -158,7 +158,7 @@ async def test_more_ids_are_asked_for_and_waited_for(board: Board) -> None:
     assert [*results, await numbers.make(50), numbers.job()] == [True, False, 3]
 
 
-def test_what_happens_at_all_frontends_is_added_up_and_outlives_them(board: Board) -> None:
+def test_what_happens_at_all_frontends_is_added_up_and_outlives_them(board: SharedCounters) -> None:
     one, two = SharedTraffic(board.frontend(0)), SharedTraffic(board.frontend(1))
     one.count([Put(0, 0, 0, b""), RefusedPut(b""), Delete(1)])
     two.count([Put(0, 0, 0, b"")])
@@ -180,7 +180,7 @@ def test_what_a_session_is_told_is_the_same_on_the_other_side(event: Any) -> Non
 
 async def test_a_line_carries_letters_of_every_size_in_their_order() -> None:
     """More than the system takes at once, while both sides write."""
-    here, there = map(Line, socket.socketpair())
+    here, there = map(IpcConnection, socket.socketpair())
     letters = [bytes([number % 251]) * (number**7 % 5003) for number in range(2000)]
     letters[100] = bytes(3_000_000)
     answers: list[bytes] = []
@@ -203,7 +203,7 @@ async def test_a_line_carries_letters_of_every_size_in_their_order() -> None:
 
 async def test_a_line_says_what_cannot_have_come() -> None:
     one, other = socket.socketpair()
-    line = Line(one)
+    line = IpcConnection(one)
     line.post(b"gone")
     other.close()
     with trio.fail_after(10):
@@ -212,10 +212,10 @@ async def test_a_line_says_what_cannot_have_come() -> None:
 
 
 @asynccontextmanager
-async def owner_port(place: Path) -> AsyncGenerator[tuple[Port, Callable[[], Awaitable[socket.socket]]]]:
+async def owner_port(place: Path) -> AsyncGenerator[tuple[OwnerProxy, Callable[[], Awaitable[socket.socket]]]]:
     """The way to an owner, and the next connection that comes by it."""
     plan: Any = SimpleNamespace(place=place, read_topology=lambda: new_topology(1))
-    port = Port(plan, 0)
+    port = OwnerProxy(plan, 0)
     with socket.socket(socket.AF_UNIX) as door:
         door.bind(str(place / "owner-0"))
         door.listen(1)
@@ -233,7 +233,7 @@ async def owner_port(place: Path) -> AsyncGenerator[tuple[Port, Callable[[], Awa
 
 async def owner(connection: socket.socket, answer: bytes | None) -> None:
     """Greets, and gives every question the same answer; without one it ends at the first question."""
-    line = Line(connection)
+    line = IpcConnection(connection)
 
     def take(letter: bytes) -> None:
         if not line.posted:

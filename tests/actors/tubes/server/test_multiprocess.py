@@ -26,7 +26,7 @@ from actors.tubes import (
     TubeTimedOut,
 )
 from actors.tubes._datadir._directory import claim_slot, look
-from actors.tubes._multiprocess._ipc_connection import Line
+from actors.tubes._multiprocess._ipc_connection import IpcConnection
 from lifecycle import LocalFiles
 
 from ._programs import LONGEST, children_of, running
@@ -285,10 +285,10 @@ async def test_a_process_with_another_topology_is_not_let_in(directory: Path) ->
             told: list[bytes] = []
             with trio.fail_after(LONGEST), socket.socket(socket.AF_UNIX) as connection:
                 connection.connect(str(folder / "owner-0"))
-                line = Line(connection)
+                line = IpcConnection(connection)
                 line.post(fingerprint)
 
-                def take(letter: bytes, line: Line = line, told: list[bytes] = told) -> None:
+                def take(letter: bytes, line: IpcConnection = line, told: list[bytes] = told) -> None:
                     told.append(letter)
                     line.hang_up()
 

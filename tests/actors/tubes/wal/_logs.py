@@ -10,11 +10,11 @@ from typing import Any
 import trio
 
 from actors.testing import CutState, PowerCut
-from actors.tubes._datadir._ids import Numbers
+from actors.tubes._datadir._ids import IdSequences
 from actors.tubes._jobs._job import Job
 from actors.tubes._jobs._saved_job import SavedJob, save
 from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import Guest
+from actors.tubes._jobs._tube import ClientState
 from actors.tubes._wal._log import SlotLog
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
@@ -114,12 +114,12 @@ class Play:
     def __init__(self, log: SlotLog, saved: list[SavedJob], cut: PowerCut | None = None) -> None:
         self.log = log
         self.witness = Witness(log, saved, cut)
-        numbers = Numbers()
+        numbers = IdSequences()
         for _ in range(log.highest):
             numbers.job()
         self.store = TubeStore(numbers, self.witness, now=trio.current_time())
         self.store.restore(saved)
-        self.guest = Guest("worker")
+        self.guest = ClientState("worker")
         for name in (b"a", b"b"):
             self.store.watch(self.guest, name)
 

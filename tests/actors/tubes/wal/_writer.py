@@ -8,9 +8,9 @@ from pathlib import Path
 
 import trio
 
-from actors.tubes._datadir._ids import Numbers
+from actors.tubes._datadir._ids import IdSequences
 from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import Guest
+from actors.tubes._jobs._tube import ClientState
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
 from lifecycle import LocalFiles
@@ -27,7 +27,7 @@ def say(word: str, number: int) -> None:
 async def main(directory: Path, policy: str) -> None:
     settings = LogSettings("always" if policy == "always" else "never" if policy == "never" else 0.01, 65_536)
     log, saved = open_log(LocalFiles(), directory, LABEL, settings, now=trio.current_time(), wall=time.time())
-    numbers = Numbers()
+    numbers = IdSequences()
     for _ in range(log.highest):
         numbers.job()
     store = TubeStore(numbers, log, now=trio.current_time())
@@ -41,7 +41,7 @@ async def main(directory: Path, policy: str) -> None:
             await progress.park()
 
     async def client(size: int) -> None:
-        guest = Guest(size)
+        guest = ClientState(size)
         store.watch(guest, b"a")
         while True:
             for _ in range(3):

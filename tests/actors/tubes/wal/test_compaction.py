@@ -8,10 +8,10 @@ import pytest
 import trio
 
 from actors.testing import PowerCut
-from actors.tubes._datadir._ids import Numbers
+from actors.tubes._datadir._ids import IdSequences
 from actors.tubes._jobs._saved_job import save
 from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import Guest
+from actors.tubes._jobs._tube import ClientState
 from actors.tubes._wal._records import JOB_SIZE
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles
@@ -27,7 +27,7 @@ async def test_a_loop_of_releases_does_not_fill_the_disk(autojump_clock: trio.ab
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 1 << 30)
     most = 0
     log, _ = open_at(disk.layer(), settings)
-    store, guest = TubeStore(Numbers(), log), Guest("worker")
+    store, guest = TubeStore(IdSequences(), log), ClientState("worker")
     store.watch(guest, b"a")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(log.run, at_once, store.jobs)
