@@ -7,7 +7,7 @@ import sys
 from typing import Final
 
 from actors._telemetry._metrics import METRICS as ACTORS
-from actors.mq._metrics import METRICS as CHANNELS
+from actors.mq._stats._metrics import METRICS as CHANNELS
 from actors.node._metrics import METRICS as NODES
 from actors.tubes._metrics import METRICS as TUBES
 from leases._keepalive._metrics import METRICS as LEASES

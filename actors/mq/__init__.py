@@ -55,9 +55,13 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
+    from ._actors import ConsumerActor, GetMessage, ProducerActor, PutMessages
+    from ._channel._keys import CHANNEL_KEYS
+    from ._channel._records import Fate
+    from ._channel._settings import MPMC, MPSC, ChannelSettings
     from ._client import ChannelOptions, KvClient
-    from ._consumer import Consumer
-    from ._endpoint import ConsumerActor, GetMessage, ProducerActor, PutMessages
+    from ._consumer._consumer import Consumer
+    from ._consumer._message import Message
     from ._errors import (
         ChannelBroken,
         ChannelClosed,
@@ -75,16 +79,14 @@ if TYPE_CHECKING:
         PutInterrupted,
         SettingRefused,
     )
-    from ._keys import CHANNEL_KEYS
-    from ._message import Message
-    from ._metrics import ChannelMetrics
     from ._open import open_kv_client
-    from ._payload import Headers, Payload, Scalar
-    from ._producer import Producer
-    from ._publisher import Outgoing
-    from ._records import Fate
-    from ._settings import MPMC, MPSC, ChannelSettings
-    from ._survey import (
+    from ._payload._codec import Headers, Payload, Scalar
+    from ._producer._engine import Outgoing
+    from ._producer._producer import Producer
+    from ._stats._inspector import channels
+    from ._stats._local import ConsumerSnapshot, FeedSnapshot, ProducerSnapshot, Tally
+    from ._stats._metrics import ChannelMetrics
+    from ._stats._snapshots import (
         ChannelSnapshot,
         DamagedRecord,
         DeadLettersSnapshot,
@@ -92,33 +94,31 @@ if TYPE_CHECKING:
         OffsetSnapshot,
         SubChannelSnapshot,
     )
-    from ._survey_local import ConsumerSnapshot, FeedSnapshot, ProducerSnapshot, Tally
-    from ._survey_reader import channels
     from ._worker import ChannelWorker
 else:
     from lifecycle._util._lazy import lazily
 
     _PLACES = {
         "_client": "ChannelOptions KvClient",
-        "_consumer": "Consumer",
-        "_endpoint": "ConsumerActor GetMessage ProducerActor PutMessages",
+        "_consumer._consumer": "Consumer",
+        "_actors": "ConsumerActor GetMessage ProducerActor PutMessages",
         "_errors": (
             "ChannelBroken ChannelClosed ChannelDiffers ChannelError ChannelNotFound ClientClosed CloseFailed "
             "ConsumerPresent DeliveryOver NoMessage PayloadDamaged PayloadRefused PayloadTooLarge PutInterrupted "
             "SettingRefused"
         ),
-        "_keys": "CHANNEL_KEYS",
-        "_message": "Message",
-        "_metrics": "ChannelMetrics",
+        "_channel._keys": "CHANNEL_KEYS",
+        "_consumer._message": "Message",
+        "_stats._metrics": "ChannelMetrics",
         "_open": "open_kv_client",
-        "_payload": "Headers Payload Scalar",
-        "_producer": "Producer",
-        "_publisher": "Outgoing",
-        "_records": "Fate",
-        "_settings": "MPMC MPSC ChannelSettings",
-        "_survey": "MemberSnapshot OffsetSnapshot SubChannelSnapshot DeadLettersSnapshot DamagedRecord ChannelSnapshot",
-        "_survey_local": "ProducerSnapshot FeedSnapshot ConsumerSnapshot Tally",
-        "_survey_reader": "channels",
+        "_payload._codec": "Headers Payload Scalar",
+        "_producer._producer": "Producer",
+        "_producer._engine": "Outgoing",
+        "_channel._records": "Fate",
+        "_channel._settings": "MPMC MPSC ChannelSettings",
+        "_stats._snapshots": "MemberSnapshot OffsetSnapshot SubChannelSnapshot DeadLettersSnapshot DamagedRecord ChannelSnapshot",
+        "_stats._local": "ProducerSnapshot FeedSnapshot ConsumerSnapshot Tally",
+        "_stats._inspector": "channels",
         "_worker": "ChannelWorker",
     }
 

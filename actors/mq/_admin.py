@@ -11,29 +11,29 @@ import attrs
 
 from leases import Compare, CompareFailed, Delete, Get, LeaseNotFound, OutcomeUnknown, Put
 
-from ._backlog import Backlog, BacklogLimits
+from ._channel._capacity import Room, Taking
+from ._channel._join import attach, find_channel, wrong_payload_store
+from ._channel._keys import DEAD, ChannelKeys, moved_line
+from ._channel._limits import PrefixScan
+from ._channel._members import sub_order
+from ._channel._records import FORMAT, Batch, Meta, Sub, encode_packed, read
+from ._channel._retention import revoke_lease, revoke_retired_lease
+from ._channel._retry import Retry
+from ._channel._settings import ChannelSettings
+from ._consumer._backlog import Backlog, BacklogLimits
+from ._consumer._log_reader import decode
+from ._consumer._offsets import Ledger
+from ._consumer._progress import size_of
 from ._errors import ChannelBroken, ChannelNotFound
-from ._join import attach, find_channel, wrong_payload_store
-from ._keys import DEAD, ChannelKeys, moved_line
-from ._ledger import Ledger
-from ._limits import PrefixScan
-from ._line import size_of
-from ._log_reader import decode
-from ._records import FORMAT, Batch, Meta, Sub, encode_packed, read
-from ._retention import revoke_lease, revoke_retired_lease
-from ._retry import Retry
-from ._room import Room, Taking
-from ._roster import sub_order
-from ._settings import ChannelSettings
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from leases import Action, KeyValue
 
-    from ._attachment import Attachment, RoleName
-    from ._records import Migration
-    from ._stores import Stores
+    from ._channel._client_context import Stores
+    from ._channel._membership import Attachment, RoleName
+    from ._channel._records import Migration
 
 _log = logging.getLogger("tenure.mq")
 

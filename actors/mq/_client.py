@@ -14,17 +14,17 @@ from actors._supervision._child import Child
 
 from .._errors import ActorStopped, StartFailed
 from . import _admin
-from ._children import Children
-from ._consumer import Consumer
-from ._endpoint import ConsumerActor, ProducerActor
+from ._actors import ConsumerActor, ProducerActor
+from ._channel._endpoint_registry import Children
+from ._channel._settings import ChannelSettings
+from ._consumer._consumer import Consumer
+from ._consumer._engine import Subscriber
+from ._consumer._receiver import ConsumerOptions
 from ._errors import ClientClosed
-from ._producer import Producer
-from ._publisher import Publisher
-from ._receiver import ConsumerOptions
-from ._settings import ChannelSettings
-from ._subscriber import Subscriber
-from ._survey_figures import Figures
-from ._survey_reader import Surveyor
+from ._producer._engine import Publisher
+from ._producer._producer import Producer
+from ._stats._counters import Figures
+from ._stats._inspector import Surveyor
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -32,11 +32,11 @@ if TYPE_CHECKING:
     from actors._core._ref import Ref
     from actors._supervision._handle import Supervision
 
-    from ._attachment import RoleName
-    from ._receiver import Delivery
-    from ._records import DeadLetterPolicy, Kind, Scope
-    from ._stores import Stores
-    from ._survey import ChannelSnapshot
+    from ._channel._client_context import Stores
+    from ._channel._membership import RoleName
+    from ._channel._records import DeadLetterPolicy, Kind, Scope
+    from ._consumer._receiver import Delivery
+    from ._stats._snapshots import ChannelSnapshot
 
 M = TypeVar("M")
 

@@ -18,10 +18,10 @@ from leases import CoordinatedPayloads, InstantStore, LeaseManager, WatchHub, op
 
 from .._errors import NameTaken
 from ..keepalive import LeaseKeepalive, WatchFollower
+from ._channel._client_context import Stores
+from ._channel._clock import DayClock
+from ._channel._limits import TransactionLimits
 from ._client import KvClient
-from ._clock import DayClock
-from ._limits import TransactionLimits
-from ._stores import Stores
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator

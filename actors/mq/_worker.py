@@ -11,10 +11,10 @@ from actors._supervision._backoff import Backoff
 from leases import LeasesError
 from lifecycle._util._background import running
 
+from ._channel._retry import Retry
+from ._channel._settings import ChannelSettings, check_whole
+from ._consumer._message import Message
 from ._errors import ChannelBroken, ChannelClosed, ClientClosed, ConsumerPresent, DeliveryOver, SettingRefused
-from ._message import Message
-from ._retry import Retry
-from ._settings import ChannelSettings, check_whole
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from actors._queue_worker import WorkerRun
 
     from ._client import ChannelOptions, KvClient
-    from ._consumer import Consumer
+    from ._consumer._consumer import Consumer
 
 _ACK_WITHIN: Final = 1800.0
 

@@ -20,7 +20,7 @@ import trio
 from trio.testing import MockClock
 
 from actors.mq import open_kv_client
-from actors.mq._keys import ids_name
+from actors.mq._channel._keys import ids_name
 from actors.testing import eventually, run_virtual
 from leases import MemoryPayloads, MemoryStore
 from leases.memory import MemoryClient

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from actors.mq._courier import Courier
-from actors.mq._queue import Queue
+from actors.mq._consumer._ready_queue import Queue
+from actors.mq._producer._commit_tracker import Courier
 from tests.soak._channels import soak_channels
 
 if TYPE_CHECKING:
-    from actors.mq._line import Item
-    from actors.mq._outbox import Shipment
+    from actors.mq._consumer._progress import Item
+    from actors.mq._producer._send_buffer import Shipment
 
 SEED = 4
 

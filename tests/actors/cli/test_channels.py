@@ -12,7 +12,7 @@ import trio
 from actors.cli import main
 from actors.cli._format import plain, size, span
 from actors.mq import MPSC, open_kv_client
-from actors.mq._keys import ChannelKeys
+from actors.mq._channel._keys import ChannelKeys
 from leases import NO_LEASE, open_store
 from tests.examples.programs import python
 from tests.leases._etcd import EtcdServer

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors.mq import open_kv_client
-from actors.mq._keys import ChannelKeys
+from actors.mq._channel._keys import ChannelKeys
 from leases import MemoryPayloads, MemoryStore
 from tests.leases.payload._faults import FaultyPayloads
 

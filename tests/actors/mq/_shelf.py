@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 from msgspec import msgpack
 
-from actors.mq._backlog import Backlog, BacklogLimits
-from actors.mq._line import size_of
-from actors.mq._records import FORMAT, Batch, Offsets, Stored, Total, Traits, encode_packed
+from actors.mq._channel._records import FORMAT, Batch, Offsets, Stored, Total, Traits, encode_packed
+from actors.mq._consumer._backlog import Backlog, BacklogLimits
+from actors.mq._consumer._progress import size_of
 
 if TYPE_CHECKING:
-    from actors.mq._changes import Changes
-    from actors.mq._line import Item
+    from actors.mq._consumer._offset_commit import Changes
+    from actors.mq._consumer._progress import Item
 
 Name = tuple[str, int]
 """A message: its producer and its number."""

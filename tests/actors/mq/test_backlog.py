@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from actors.mq._backlog import AHEAD, Backlog, BacklogLimits
-from actors.mq._records import Stored, Traits
+from actors.mq._channel._records import Stored, Traits
+from actors.mq._consumer._backlog import AHEAD, Backlog, BacklogLimits
 
 from ._shelf import Name, Shelf, name_of
 

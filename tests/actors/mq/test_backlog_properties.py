@@ -7,9 +7,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from actors.mq._backlog import Backlog, BacklogLimits
-from actors.mq._line import Item
-from actors.mq._records import Stored, Traits
+from actors.mq._channel._records import Stored, Traits
+from actors.mq._consumer._backlog import Backlog, BacklogLimits
+from actors.mq._consumer._progress import Item
 
 from ._shelf import Name, Shelf, Written, name_of
 

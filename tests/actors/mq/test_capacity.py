@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq._payload import pack
+from actors.mq._payload._codec import pack
 
 from ._clients import consume, in_every_way, is_empty, numbers, take
 
 if TYPE_CHECKING:
     from actors.mq import Producer
-    from actors.mq._records import Scope
+    from actors.mq._channel._records import Scope
 
     from ._clients import Process, Shared
 

@@ -14,7 +14,7 @@ import trio.testing
 
 from actors import open_system
 from actors.mq import ChannelClosed, ClientClosed, CloseFailed, open_kv_client
-from actors.mq._children import Children
+from actors.mq._channel._endpoint_registry import Children
 from actors.testing import run_virtual
 from leases import MemoryPayloads, MemoryStore, StoreClosed
 from tests.leases._recording import StoreLog

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq._dead_letters import AT_ONCE, KNOWN
+from actors.mq._consumer._dead_letters import AT_ONCE, KNOWN
 
 from ._clients import consume, in_every_way, is_empty, keys_of, numbers
 
 if TYPE_CHECKING:
     from actors.mq import Consumer
-    from actors.mq._records import DeadLetterPolicy
+    from actors.mq._channel._records import DeadLetterPolicy
 
     from ._clients import Process, Shared
 

@@ -11,7 +11,7 @@ import trio
 
 import actors.mq
 from actors.mq import MPSC, ChannelError, _errors
-from actors.mq._payload import unpack
+from actors.mq._payload._codec import unpack
 from leases import MemoryPayloads
 
 from ._clients import take

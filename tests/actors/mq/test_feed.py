@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from actors.mq import open_kv_client
-from actors.mq._upkeep import IDLE_FOR
+from actors.mq._consumer._maintenance import IDLE_FOR
 
 if TYPE_CHECKING:
     import trio.testing

@@ -14,7 +14,7 @@ from ._clients import consume, in_every_way, is_empty, numbers, payloads_of, tak
 
 if TYPE_CHECKING:
     from actors.mq import Message
-    from actors.mq._receiver import Delivery
+    from actors.mq._consumer._receiver import Delivery
 
     from ._clients import Process, Shared
 

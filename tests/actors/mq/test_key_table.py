@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from actors.mq import CHANNEL_KEYS, MPMC, MPSC, Consumer, KvClient, Producer, open_kv_client
-from actors.mq._keys import MEMBER, SHARED
+from actors.mq._channel._keys import MEMBER, SHARED
 from leases import LEASE_KEYS
 from tests.leases._recording import Deleted, StoreLog, Written
 

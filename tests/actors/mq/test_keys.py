@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from actors.mq import CHANNEL_KEYS
-from actors.mq._keys import DEAD, ChannelKeys, ids_name, moved_line, name_in, name_key, names_prefix
+from actors.mq._channel._keys import DEAD, ChannelKeys, ids_name, moved_line, name_in, name_key, names_prefix
 from leases import LEASE_KEYS, KeyNotInTable
 
 KEYS = ChannelKeys.of("main", 7)

@@ -10,8 +10,8 @@ import trio
 from prometheus_client import CollectorRegistry, generate_latest
 
 from actors.mq import ChannelMetrics, open_kv_client
-from actors.mq._metrics import EVENTS, METRICS
-from actors.mq._payload import pack
+from actors.mq._payload._codec import pack
+from actors.mq._stats._metrics import EVENTS, METRICS
 from leases import MemoryPayloads, MemoryStore
 from lifecycle import MetricsUnavailable
 from lifecycle._metrics._label_limit import MOST_NAMES, REST

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from actors.mq import ChannelBroken, open_kv_client
-from actors.mq._keys import name_in, name_key
+from actors.mq._channel._keys import name_in, name_key
 from leases import NO_LEASE, StoreUnavailable
 from tests.leases._recording import Deleted, StoreLog, Written
 

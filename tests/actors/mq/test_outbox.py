@@ -12,12 +12,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from actors.mq._keys import ChannelKeys
-from actors.mq._limits import MESSAGE_OVERHEAD, TransactionLimits
-from actors.mq._outbox import MOST_AT_ONCE, MOST_TARGETS, Outbox, Parcel, Shipment
-from actors.mq._records import Batch, Meta, Stored, Total, Traits, encode_packed, read
-from actors.mq._room import Room
-from actors.mq._roster import SubChannel
+from actors.mq._channel._capacity import Room
+from actors.mq._channel._keys import ChannelKeys
+from actors.mq._channel._limits import MESSAGE_OVERHEAD, TransactionLimits
+from actors.mq._channel._members import SubChannel
+from actors.mq._channel._records import Batch, Meta, Stored, Total, Traits, encode_packed, read
+from actors.mq._producer._send_buffer import MOST_AT_ONCE, MOST_TARGETS, Outbox, Parcel, Shipment
 from leases import KeyValue, Put, StoreLimits
 from leases.memory import Retention
 from leases.memory._engine import Engine

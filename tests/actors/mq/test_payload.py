@@ -16,7 +16,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from actors.mq import PayloadDamaged, PayloadRefused
-from actors.mq._payload import FORMAT, OUT_OF_BAND, Packed, Unpacked, pack, unpack
+from actors.mq._payload._codec import FORMAT, OUT_OF_BAND, Packed, Unpacked, pack, unpack
 
 MIB = 1024 * 1024
 

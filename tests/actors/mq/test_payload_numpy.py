@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from actors.mq import PayloadRefused
-from actors.mq._payload import OUT_OF_BAND, Packed, pack, unpack
+from actors.mq._payload._codec import OUT_OF_BAND, Packed, pack, unpack
 
 from .test_payload import Tensor, exactly
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from actors.mq import Fate
-from actors.mq._records import (
+from actors.mq._channel._records import (
     FORMAT,
     Batch,
     Meta,

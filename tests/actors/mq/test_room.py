@@ -12,10 +12,10 @@ import trio
 from msgspec.structs import replace
 
 from actors.mq import open_kv_client
-from actors.mq._keys import DEAD, ChannelKeys
-from actors.mq._limits import TransactionLimits
-from actors.mq._records import Meta, Total, encode_packed, read
-from actors.mq._room import Room, Taking
+from actors.mq._channel._capacity import Room, Taking
+from actors.mq._channel._keys import DEAD, ChannelKeys
+from actors.mq._channel._limits import TransactionLimits
+from actors.mq._channel._records import Meta, Total, encode_packed, read
 from leases import Changed, Compare, Get, KeyValue, MemoryStore, Put, Removed
 from leases.memory import Retention
 from leases.memory._engine import Engine

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq._keys import ChannelKeys
-from actors.mq._records import Role, Sub, encode_json
-from actors.mq._roster import Roster, SubChannel
+from actors.mq._channel._keys import ChannelKeys
+from actors.mq._channel._members import Roster, SubChannel
+from actors.mq._channel._records import Role, Sub, encode_json
 from leases import NewerFormat, RecordDamaged
 from tests.leases._simulated_processes import Played, played
 

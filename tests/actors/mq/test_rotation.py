@@ -8,7 +8,7 @@ import attrs
 from hypothesis import given
 from hypothesis import strategies as st
 
-from actors.mq._rotation import Rotation
+from actors.mq._consumer._stride_scheduler import Rotation
 
 
 @attrs.define(eq=False)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from actors.mq import ChannelDiffers, ChannelSettings, SettingRefused
-from actors.mq._settings import DEFAULT_CAPACITY, DEFAULT_DELIVERIES, DEFAULT_TTL
+from actors.mq._channel._settings import DEFAULT_CAPACITY, DEFAULT_DELIVERIES, DEFAULT_TTL
 from leases import StoreLimits
 
 FULL: dict[str, Any] = {

@@ -11,7 +11,7 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
-from actors.mq._share import Share, share_of
+from actors.mq._consumer._assignment import Share, share_of
 
 from ._clients import consume, keys_of, numbers
 

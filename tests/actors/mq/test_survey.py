@@ -24,12 +24,12 @@ from actors.mq import (
     channels,
     open_kv_client,
 )
-from actors.mq._keys import PAGE, ChannelKeys
-from actors.mq._payload import pack
-from actors.mq._records import FORMAT, Batch, Offsets, Stored, encode_packed
-from actors.mq._survey_log import Logged, read_log
-from actors.mq._survey_moment import Moment
-from actors.mq._upkeep import IDLE_FOR
+from actors.mq._channel._keys import PAGE, ChannelKeys
+from actors.mq._channel._records import FORMAT, Batch, Offsets, Stored, encode_packed
+from actors.mq._consumer._maintenance import IDLE_FOR
+from actors.mq._payload._codec import pack
+from actors.mq._stats._log_range import Logged, read_log
+from actors.mq._stats._revision_reader import Moment
 from leases import NO_LEASE, MemoryPayloads, MemoryStore
 from tests.leases._recording import StoreLog
 

@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from actors.mq import open_kv_client
-from actors.mq._keys import PAGE, ChannelKeys
-from actors.mq._records import Offsets, encode_packed
+from actors.mq._channel._keys import PAGE, ChannelKeys
+from actors.mq._channel._records import Offsets, encode_packed
 from leases import Put, open_store
 from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from actors.mq import ChannelClosed, DeliveryOver
-from actors.mq._work_sharing import WorkSharing
+from actors.mq._consumer._work_sharing import WorkSharing
 from leases import StoreUnavailable
 
 from ._clients import consume, in_every_way, is_empty, keys_of, lease_of_payloads, numbers, take

@@ -15,7 +15,7 @@ import attrs
 import trio
 
 from actors.mq import ChannelBroken
-from actors.mq._clock import DayClock
+from actors.mq._channel._clock import DayClock
 from actors.testing import run_virtual
 from leases import Compacted, LeaseNotFound, MemoryPayloads, MemoryStore, StoreUnavailable
 

@@ -14,8 +14,8 @@ import attrs
 import trio
 
 from actors.mq import KvClient, open_kv_client
-from actors.mq._keys import ids_name
-from actors.mq._records import Meta, read
+from actors.mq._channel._keys import ids_name
+from actors.mq._channel._records import Meta, read
 from actors.testing import eventually
 from leases import open_store
 

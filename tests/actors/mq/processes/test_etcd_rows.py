@@ -19,7 +19,7 @@ from actors.mq import (
     DeliveryOver,
     open_kv_client,
 )
-from actors.mq._keys import name_key
+from actors.mq._channel._keys import name_key
 from actors.testing import eventually
 from leases import NO_LEASE, OutcomeUnknown, StoreUnavailable, WatchLost, open_store
 from tests.leases.payload._redis import RedisServer

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors.mq import open_kv_client
-from actors.mq._keys import ids_name
+from actors.mq._channel._keys import ids_name
 from leases import NO_LEASE, CompareFailed, IdAllocator, MemoryPayloads, MemoryStore
 
 from .._clients import Remote

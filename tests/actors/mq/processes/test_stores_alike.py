@@ -16,7 +16,7 @@ from actors.testing import eventually
 
 if TYPE_CHECKING:
     from actors.mq import Message, Producer
-    from actors.mq._records import DeadLetterPolicy
+    from actors.mq._channel._records import DeadLetterPolicy
     from tests.leases._etcd import EtcdServer
     from tests.leases.payload._redis import RedisServer
 

@@ -1,0 +1,51 @@
+"""What a client has and its producers and consumers use: stores, what keeps leases and watches going, who it is."""
+
+from __future__ import annotations
+
+import logging
+from functools import cached_property
+from random import Random
+from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
+
+import attrs
+
+from leases._rate_limited_log import RateLimitedLog
+
+from ._limits import TransactionLimits
+
+if TYPE_CHECKING:
+    from actors.mq._producer._group_commit import Convoy
+    from leases import CoordinationStore, LeaseManager, PayloadStore, WatchHub
+
+    from ._clock import DayClock
+
+
+@attrs.frozen
+class Stores:
+    """`control` holds who owns what and which messages there are, `payloads` the large messages. `inline` is the size
+    in bytes up to which a message is in `control` itself, and `inline_batch` the same for all that are put together;
+    None: they always are."""
+
+    control: CoordinationStore
+    payloads: PayloadStore
+    manager: LeaseManager
+    hub: WatchHub
+    clock: DayClock
+    cluster: str
+    instance: str
+    inline: int = 4096
+    inline_batch: int | None = None
+    convoys: WeakValueDictionary[int, Convoy] = attrs.field(factory=lambda: WeakValueDictionary[int, "Convoy"]())
+    """The group committers that this client's producers share, by the channel's lease."""
+    random: Random = attrs.field(factory=Random)
+    warnings: RateLimitedLog = attrs.field(factory=lambda: RateLimitedLog(logging.getLogger("tenure.mq")))
+
+    @cached_property
+    def limits(self) -> TransactionLimits:
+        """How much fits into one transaction of `control`."""
+        return TransactionLimits.of(self.control.limits)
+
+    def new_lease_id(self) -> int:
+        """Return a random lease id."""
+        return self.random.getrandbits(62) + 1

@@ -1,0 +1,256 @@
+"""The state behind a producer or consumer handle, which outlives actor restarts and lost leases."""
+
+from __future__ import annotations
+
+import itertools
+from abc import ABC, abstractmethod
+from typing import TYPE_CHECKING, Final, Protocol
+
+import attrs
+import trio
+
+from actors.mq._errors import ChannelClosed, ChannelError, ChannelNotFound
+from leases import LeaseNotFound, LeasesError, ManagerClosed, StoreClosed
+from lifecycle._util._background import running
+
+from ._join import attach
+from ._records import Meta, read
+from ._retention import revoke_lease
+from ._retry import Retry
+from ._settings import ChannelSettings
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from ._client_context import Stores
+    from ._members import Roster
+    from ._membership import Attachment, RoleName
+
+CHANNEL_ENDED: Final = "the channel has ended: it expired or was deleted"
+LEASE_LOST: Final = "its member lease is gone, and only members of a channel with retention= rejoin"
+EVICTED: Final = "its member record is gone: an operator deleted it, or another consumer replaced it as stalled"
+
+_STABLE_AFTER: Final = 5.0  # seconds; a session that ends sooner counts as a consecutive failure
+
+
+class TrafficCounter(Protocol):
+    """An actor's count of handled messages."""
+
+    handled: int
+
+
+@attrs.define
+class _NoActor:
+    handled: int = 0
+
+
+class Engine(ABC):
+    """Runs one *session* after another, each as a new member of the same channel.
+
+    A session ends when its member lease is lost or its actor crashes. The engine then fences the old member and
+    rejoins. It closes itself if the channel is gone, if the member was evicted, or if it loses its lease on a channel
+    without retention. Such a channel lasts no longer than that lease, and its users rely on `ChannelClosed`.
+    """
+
+    def __init__(
+        self, stores: Stores, target: str | int | None, role: RoleName, settings: ChannelSettings, keep_shared: bool
+    ) -> None:
+        self.closed: ChannelClosed | None = None
+        """The error for new calls, once the engine accepts no more work."""
+        self.is_closed: bool = False
+        """Whether it has also left the channel."""
+        self.weight: int = 1
+        self.traffic: TrafficCounter = _NoActor()
+        """Direct calls bypass the mailbox, and are counted here so that they show in the actor tree."""
+        self.on_abandoned: Callable[[], None] = lambda: None
+        self.unregister: Callable[[], None] = lambda: None
+        self.on_closed: Callable[[], None] = lambda: None
+        self._stores: Stores = stores
+        self._target: str | int | None = target
+        self._role: RoleName = role
+        self._settings: ChannelSettings = settings
+        self._keep_shared: bool = keep_shared
+        self._attachment: Attachment | None = None
+        self._member_ids: Iterator[int] | None = None
+        self._started: trio.Event = trio.Event()
+        self._running: trio.CancelScope = trio.CancelScope()
+        self._session: trio.CancelScope = trio.CancelScope()
+        self._interruption: str = ""  # why the last session ended; empty while one may run
+
+    @property
+    def attachment(self) -> Attachment:
+        """The current or last membership."""
+        assert self._attachment is not None, "open() was called"
+        return self._attachment
+
+    @abstractmethod
+    async def _serve(self) -> None:
+        """Run one session until it is cancelled. Set `_started` when calls are accepted."""
+
+    @abstractmethod
+    def _suspend(self, reason: str) -> None:
+        """Stop using the current session."""
+
+    @abstractmethod
+    async def _finish_session(self) -> None:
+        """Resolve the writes that the session left in flight. The member may still hold its lease."""
+
+    @abstractmethod
+    async def _wind_up(self) -> None:
+        """Finish the last session within a few seconds, and wake every waiter even if that fails."""
+
+    async def open(self) -> None:
+        """Join the channel, unless this is a restart. Raises what `attach` raises."""
+        if self._attachment is None:
+            await self._join(self._target, self._settings)
+            # Ascending ids make the batches of successive sessions sort in the order in which they were put.
+            self._member_ids = itertools.count(self.attachment.lease + 1)
+
+    async def wait_started(self) -> None:
+        """Wait until the first session accepts calls."""
+        await self._started.wait()
+
+    async def run(self) -> None:
+        """Run sessions until the engine closes. After a crash it can be called again."""
+        retry = Retry(self._stores, self.attachment.name, f"rejoin as a {self._role}")
+        with trio.CancelScope() as self._running:
+            while self.closed is None:
+                # The channel's leases are renewed between sessions too, or payloads would expire while etcd is down.
+                async with running(self.attachment.keep_channel_alive):
+                    if not self._interruption:
+                        await self._run_session(retry)
+                    await self._rejoin(retry)
+
+    def interrupt(self, reason: str) -> None:
+        """End the current session. The engine rejoins unless it is closed."""
+        if not self._interruption:
+            self._interruption = reason
+            self._suspend(reason)
+            self._session.cancel()
+
+    def shut(self, reason: str) -> None:
+        """Accept no more work, and wake waiters with `ChannelClosed`."""
+        if self.closed is None and self._attachment is not None:
+            role = "producer" if self._role == "producer" else "consumer"
+            self.closed = ChannelClosed(self._attachment.name, role, reason)
+            self._running.cancel()
+
+    async def close(self, reason: str) -> None:
+        """Finish the session and leave the channel. If it fails, it can be called again."""
+        self.shut(reason)
+        if self._attachment is not None:
+            await self._wind_up()
+            if not self.is_closed:
+                await self._attachment.leave()
+        self.is_closed = True
+        self.unregister()
+        self.on_closed()
+
+    def abandon(self) -> None:
+        """Stop renewing leases and delete nothing, because the handle was garbage collected."""
+        if self._attachment is not None and not self.is_closed:
+            self.shut("its handle was garbage collected")
+            self._attachment.let_go()
+            self.is_closed = True
+        self.on_abandoned()
+
+    def _close_on_expiry(self) -> None:
+        """Close when the member lease runs out during an outage, unless the channel has retention."""
+        handle = self.attachment.handles["member"]
+
+        def lost() -> None:
+            if handle.reason != "gone":  # if the store has answered, `_rejoin` asks it for the cause
+                self.shut(LEASE_LOST)
+                self.interrupt(LEASE_LOST)
+
+        if self.attachment.meta.retention is None:
+            handle.on_lost(lost)
+
+    def _membership_problem(self, roster: Roster, revision: int) -> str:
+        """Return why the session must end according to the member list at `revision`, or an empty string."""
+        attachment = self.attachment
+        if roster.was_reset:
+            return "the store was restored or emptied"
+        if revision < attachment.created:  # a view shared with other members may lag behind this one's join
+            return ""
+        if roster.is_over:
+            return CHANNEL_ENDED
+        members = roster.producers if self._role == "producer" else roster.consumers
+        if self._role != "reader" and attachment.member not in members and attachment.key not in roster.damaged:
+            return "its member lease has ended"
+        return ""
+
+    async def _run_session(self, retry: Retry) -> None:
+        began = trio.current_time()
+        self._close_on_expiry()
+        try:
+            with trio.CancelScope() as self._session:
+                await self._serve()
+        except LeasesError as error:
+            if not self._started.is_set():
+                raise  # to the caller that is opening the handle
+            self.interrupt(f"{type(error).__name__}: {error}")
+        except Exception as error:
+            self.interrupt(f"its actor crashed with {error!r}")
+            raise
+        except BaseException:
+            self._interruption = self._interruption or "its actor was stopped"
+            raise
+        if trio.current_time() - began > _STABLE_AFTER:
+            retry.reset()
+        await retry.sleep()
+
+    async def _rejoin(self, retry: Retry) -> None:
+        old = self.attachment
+        self._suspend(self._interruption)
+        old.release_member_lease()
+        may_rejoin = False
+        while self.closed is None:
+            try:
+                if not may_rejoin and (reason := await self._reason_to_close()):
+                    self.shut(reason)
+                    return
+                may_rejoin = True
+                await self._finish_session()
+                await revoke_lease(self._stores.control, old.lease)
+                await self._join(old.channel, ChannelSettings())
+            except ChannelNotFound:
+                self.shut(CHANNEL_ENDED)
+            except (StoreClosed, ManagerClosed) as error:
+                self.shut(str(error))
+            except (LeasesError, ChannelError) as error:
+                await retry.wait(error)
+            else:
+                old.let_go()
+                message = "Channel %s: %s %s rejoined as %s. Cause: %s"
+                arguments = (old.name, self._role, old.member, self.attachment.member, self._interruption)
+                self._stores.warnings.warning(f"{old.name} {self._role} rejoined", message, *arguments)
+                self._interruption = ""
+                return
+
+    async def _reason_to_close(self) -> str:
+        """Ask the store what became of the member. Return why it must not rejoin, or an empty string."""
+        control, attachment = self._stores.control, self.attachment
+        item = await control.get(attachment.keys.meta)
+        if item is None:
+            return CHANNEL_ENDED
+        if (record := await control.get(attachment.key)) is not None and record.lease == attachment.lease:
+            return ""
+        try:
+            if (await control.time_to_live(attachment.lease)).remaining > 0:
+                return EVICTED
+        except LeaseNotFound:
+            pass
+        meta = read(Meta, control.uid, item)
+        return LEASE_LOST if meta.retention is None and meta.migration is None else ""
+
+    async def _join(self, target: str | int | None, settings: ChannelSettings) -> None:
+        self._attachment = await attach(
+            self._stores,
+            target,
+            self._role,
+            settings,
+            weight=self.weight,
+            keep_shared_leases=self._keep_shared,
+            member_ids=self._member_ids,
+        )

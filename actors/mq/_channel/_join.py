@@ -1,0 +1,302 @@
+"""Join a channel, creating it or raising its retention if needed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from actors.mq._errors import ChannelBroken, ChannelNotFound, ConsumerPresent
+from leases import (
+    NO_LEASE,
+    Compare,
+    CompareFailed,
+    Delete,
+    IdAllocator,
+    IdsContended,
+    LeaseNotFound,
+    OutcomeUnknown,
+    Put,
+    ServerError,
+    StoreFull,
+)
+from lifecycle._util._struct import replace
+
+from ._keys import DEAD, ChannelKeys, ids_name, name_key
+from ._membership import FIRST_SUB, Attachment, record_key, restore_payload_lease
+from ._records import Meta, Role, Sub, encode_json, read
+from ._retention import begin_migration, finish_migration
+from ._settings import stored_retention
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from leases import Action, KeyValue, LeaseHandle, LeaseStore
+
+    from ._client_context import Stores
+    from ._membership import LeaseName, RoleName
+    from ._settings import ChannelSettings
+
+_MAX_ALIASES: Final = 16
+_DIGITS: Final = 19  # of a channel's id, at most
+_TRIES: Final = 8  # times that a channel may come and go while somebody joins it
+
+
+async def attach(
+    stores: Stores,
+    target: str | int | None,
+    role: RoleName,
+    settings: ChannelSettings,
+    *,
+    weight: int = 1,
+    keep_shared_leases: bool = True,
+    member_ids: Iterator[int] | None = None,
+) -> Attachment:
+    """Join a channel by name (creating it if needed) or by id. None creates a channel without a name.
+
+    `member_ids` supplies the id of the member lease; by default it is random.
+
+    Raises ChannelNotFound (only by id), ChannelDiffers, ChannelBroken, ConsumerPresent, and what the stores raise. If
+    it raises, or is cancelled, nothing is held, and nothing stays without a lease.
+    """
+    settings.check_ttl(stores.control.limits)
+    settings.check_ttl(stores.payloads.limits)
+    for _ in range(_TRIES):
+        attempt = _Attempt(stores, role, settings, weight, keep_shared_leases, member_ids)
+        try:
+            found = await find_channel(stores, target) if isinstance(target, str) else target
+            if found is not None:
+                attached = await attempt.join(found)
+                if attempt.is_missing and isinstance(target, int):
+                    raise ChannelNotFound(str(target))
+            else:
+                assert not isinstance(target, int), "an id is always found"
+                attached = await attempt.make(target)
+            if attached is not None:
+                return attached
+        except BaseException:
+            attempt.undo()
+            raise
+        attempt.undo()
+    raise ChannelBroken(str(target), f"it changed {_TRIES} times during the attempt")
+
+
+async def find_channel(stores: Stores, name: str) -> int | None:
+    """Which channel has a name. One that is not there any more is forgotten: somebody has deleted it by hand."""
+    item = await stores.control.get(name_key(stores.cluster, name))
+    if item is None:
+        return None
+    if not item.value.isdigit() or len(item.value) > _DIGITS:
+        raise ChannelBroken(repr(name), f"{item.key!r} does not hold the id of a channel; delete or mend it")
+    channel = int(item.value)
+    if await stores.control.get(ChannelKeys.of(stores.cluster, channel).meta) is not None:
+        return channel
+    await stores.control.transact([Compare.unmodified(item.key, item.mod_revision)], [Delete(item.key)])
+    return None
+
+
+class _Attempt:
+    """One attempt to take part, and what it holds until it has succeeded."""
+
+    def __init__(
+        self,
+        stores: Stores,
+        role: RoleName,
+        settings: ChannelSettings,
+        weight: int,
+        keep_shared: bool,
+        member_ids: Iterator[int] | None,
+    ) -> None:
+        self.is_missing = False
+        self._member_ids = member_ids
+        self._stores = stores
+        self._role: RoleName = role
+        self._settings = settings
+        self._keep_shared = keep_shared
+        self._record = Role(instance=stores.instance, since=stores.clock.now(), weight=weight)
+        self._handles: list[LeaseHandle] = []
+        self._granted: list[tuple[LeaseStore, int]] = []
+
+    def undo(self) -> None:
+        """Hold nothing more. What was granted is revoked by the lease manager."""
+        for handle in self._handles:
+            handle.release()
+        for store, lease in self._granted:
+            self._stores.manager.leftovers.revoke(store, lease)
+
+    async def make(self, name: str | None) -> Attachment | None:
+        """Make the channel of a name, and take part. None if somebody else has made it meanwhile."""
+        stores, control = self._stores, self._stores.control
+        channel = await self._new_id(name)
+        if channel is None:
+            return None
+        keys = ChannelKeys.of(stores.cluster, channel)
+        least = max(control.limits.min_ttl, stores.payloads.limits.min_ttl)
+        wanted = self._settings.meta(name, 0, 0, "", least)
+        shared = await self._grant(control, wanted.ttl, f"channel {channel}", lifetime=wanted.lifetime)
+        label = f"payloads of channel {channel}"
+        payload = await self._grant(stores.payloads, wanted.ttl, label, lifetime=wanted.lifetime)
+        meta = self._settings.meta(name, shared.lease_id, payload.lease_id, stores.payloads.uid, least)
+        meta = replace(meta, since=self._record.since)
+        compares: list[Compare] = []
+        writes: list[Action] = [
+            Put(keys.meta, encode_json(meta), lease=shared.lease_id),
+            Put(keys.sub(FIRST_SUB), encode_json(Sub()), lease=shared.lease_id),
+        ]
+        if name is not None:
+            named = name_key(stores.cluster, name)
+            compares.append(Compare.absent(named))
+            writes.append(Put(named, b"%d" % channel, lease=shared.lease_id))
+        return await self._enter(channel, keys, meta, {"channel": shared, "payloads": payload}, compares, writes)
+
+    async def join(self, channel: int) -> Attachment | None:
+        """Join an existing channel. Return None if it is missing or has changed, so that the caller starts over."""
+        stores = self._stores
+        keys = ChannelKeys.of(stores.cluster, channel)
+        item = await stores.control.get(keys.meta)
+        if item is None:
+            self.is_missing = True
+            return None
+        meta = read(Meta, stores.control.uid, item)
+        self._settings.check(str(channel), meta)
+        shared = await self._contribute(stores.control, meta.shared_lease, meta.ttl, f"channel {channel}")
+        if shared is None:  # the channel has just expired, or moved to new leases
+            await trio.sleep(0.1)
+            return None
+        label = f"payloads of channel {channel}"
+        payload = await self._contribute(stores.payloads, meta.payload_lease, meta.ttl, label)
+        retention = stored_retention(self._settings)
+        if payload is None:
+            await self._restore_payloads(channel, keys, item, meta)
+        elif meta.migration is not None:
+            await finish_migration(stores, keys, item, meta)
+        elif retention is not None and retention > meta.lifetime:
+            await begin_migration(stores, item, meta, retention)
+        else:
+            writes: list[Action] = []
+            if not meta.knows_address(stores.payloads.uid):
+                meta = replace(meta, payload_aliases=(*meta.payload_aliases, stores.payloads.uid)[-_MAX_ALIASES:])
+                writes.append(Put(keys.meta, encode_json(meta), lease=meta.shared_lease))
+            compares = [Compare.unmodified(keys.meta, item.mod_revision)]
+            return await self._enter(channel, keys, meta, {"channel": shared, "payloads": payload}, compares, writes)
+        return None
+
+    # ---------------------------------------------------------------- steps
+
+    async def _new_id(self, name: str | None) -> int | None:
+        """The id of a new channel. None if very many want one, and somebody has made that of the name meanwhile."""
+        control, cluster = self._stores.control, self._stores.cluster
+        try:
+            return await IdAllocator(control, ids_name(cluster), lease=NO_LEASE, block=1).next()
+        except IdsContended as error:
+            contended = error
+        if name is None or await control.get(name_key(cluster, name)) is None:
+            raise contended
+        return None
+
+    async def _enter(
+        self,
+        channel: int,
+        keys: ChannelKeys,
+        meta: Meta,
+        handles: dict[LeaseName, LeaseHandle],
+        compares: list[Compare],
+        writes: list[Action],
+    ) -> Attachment | None:
+        """Write the record of the role, under a lease of its own, which is granted last: so that none of its time is
+        used up by what comes before."""
+        lease = 0 if self._member_ids is None else next(self._member_ids)
+        own = await self._grant(self._stores.control, meta.ttl, f"{self._role} of channel {channel}", lease=lease)
+        member = f"{own.lease_id:016x}"
+        key = record_key(keys, self._role, member)
+        record = member.encode() if self._role == "reader" else encode_json(self._record)
+        writes = [*writes, Put(key, record, lease=own.lease_id)]
+        if (owner := _only_owner(keys, meta, self._role)) is not None:
+            compares = [*compares, Compare.absent(owner)]
+            if owner != key:
+                writes.append(Put(owner, member.encode(), lease=own.lease_id))
+        revision = await self._write(compares, writes, key)
+        if not revision:
+            await self._check_consumer(channel, keys, meta)
+            return None
+        self._granted.clear()
+        while handles and not self._keep_shared:
+            handles.popitem()[1].release()
+        handles["member"] = own
+        return Attachment(self._stores, channel, keys, meta, self._role, member, self._record, revision, handles)
+
+    async def _write(self, compares: list[Compare], writes: list[Action], key: str) -> int:
+        """The revision at which it was written; 0 if the store is other than it was."""
+        try:
+            return (await self._stores.control.commit(compares, writes)).revision
+        except CompareFailed:
+            return 0
+        except trio.Cancelled:
+            self._may_be_shared()
+            raise
+        except (OutcomeUnknown, ServerError, StoreFull) as error:  # the commit may have been applied
+            self._may_be_shared()
+            unknown = error
+        item = await self._stores.control.get(key)  # which nobody else writes
+        if item is None:
+            raise unknown
+        return item.create_revision
+
+    def _may_be_shared(self) -> None:
+        """Others may be in the channel by now: only the lease of its own is revoked, the rest is left to the TTL."""
+        del self._granted[:-1]
+
+    async def _check_consumer(self, channel: int, keys: ChannelKeys, meta: Meta) -> None:
+        key = _only_owner(keys, meta, self._role)
+        owner = None if key is None else await self._stores.control.get(key)
+        if owner is not None:
+            item = await self._stores.control.get(keys.consumer(owner.value.decode()))
+            instance = "another" if item is None else read(Role, self._stores.control.uid, item).instance
+            raise ConsumerPresent(str(channel), instance)
+
+    async def _grant(
+        self, store: LeaseStore, ttl: int, label: str, *, lifetime: int = 0, lease: int = 0
+    ) -> LeaseHandle:
+        """Grant a lease that is renewed at the pace of `ttl`, so that a crash uses up little of a longer `lifetime`."""
+        manager = self._stores.manager
+        if lifetime <= ttl and not lease:
+            handle = await manager.grant(store, ttl, label=label)
+            self._granted.append((store, handle.lease_id))
+        else:
+            lease, since = lease or self._stores.new_lease_id(), trio.current_time()
+            self._granted.append((store, lease))  # first, because the reply may be lost
+            await store.grant(max(ttl, lifetime), lease_id=lease)
+            handle = await manager.register(lease, ttl, store, probe=False, since=since, label=label)
+        self._handles.append(handle)
+        return handle
+
+    async def _contribute(self, store: LeaseStore, lease: int, ttl: int, label: str) -> LeaseHandle | None:
+        try:
+            handle = await self._stores.manager.register(lease, ttl, store, label=label)
+        except LeaseNotFound:
+            return None
+        self._handles.append(handle)
+        return handle
+
+    async def _restore_payloads(self, channel: int, keys: ChannelKeys, item: KeyValue, meta: Meta) -> None:
+        """Handle a payload store that lacks the channel's lease: either it lost its data or it is the wrong store."""
+        stores = self._stores
+        if meta.knows_address(stores.payloads.uid):
+            await restore_payload_lease(stores, keys, meta)
+        elif await stores.control.get(keys.meta) == item:
+            raise wrong_payload_store(stores, channel, meta)
+
+
+def wrong_payload_store(stores: Stores, channel: int, meta: Meta) -> ChannelBroken:
+    """Return the error for a client whose payload store is not the channel's."""
+    problem = (
+        f"its payloads are in {(meta.migration or meta).payload_store}, but this client uses {stores.payloads.uid}"
+    )
+    return ChannelBroken(str(channel), problem)
+
+
+def _only_owner(keys: ChannelKeys, meta: Meta, role: RoleName) -> str | None:
+    """The claim without which one cannot take part."""
+    if role == "reader":
+        return keys.owner(DEAD)
+    return keys.owner(FIRST_SUB) if role == "consumer" and meta.kind == "mpsc" else None

@@ -1,0 +1,240 @@
+"""One membership in a channel: the leases that it renews, and how it leaves."""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from typing import TYPE_CHECKING, Final, Literal
+
+import attrs
+import trio
+
+from leases import LeaseNotFound, LeasesError, ManagerClosed, StoreClosed
+
+from ._keys import DEAD
+from ._records import Meta, read
+from ._retention import ensure_lease, revoke_lease
+from ._retry import Retry
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable
+
+    from leases import LeaseHandle
+
+    from ._client_context import Stores
+    from ._keys import ChannelKeys
+    from ._records import Role
+
+FIRST_SUB: Final = "1"
+"""The sub-channel that every channel starts with."""
+
+LEAVE_WITHIN: Final = 1.0
+"""Seconds that leaving a channel may take."""
+
+MAX_ORPHANS: Final = 100_000
+"""Payloads remembered for deletion. Channel maintenance finds the rest after their producer has left."""
+
+RoleName = Literal["producer", "consumer", "reader"]
+"""A member's role. A reader consumes the dead letters."""
+
+LeaseName = Literal["member", "channel", "payloads"]
+
+_log = logging.getLogger("tenure.mq")
+
+
+@attrs.define(eq=False)
+class Attachment:
+    """One member of a channel. `member` is the id of its lease in hexadecimal, and `created` the revision at which it
+    joined. `handles` are the leases that it renews."""
+
+    stores: Stores
+    channel: int
+    keys: ChannelKeys
+    meta: Meta
+    role: RoleName
+    member: str
+    record: Role
+    created: int
+    handles: dict[LeaseName, LeaseHandle]
+    dead_letters: int = 0  # how many this member has written
+    orphans: list[str] = attrs.field(factory=list[str])  # payloads still to be deleted
+
+    @property
+    def name(self) -> str:
+        """The channel's name and id, for messages."""
+        return str(self.channel) if self.meta.name is None else f"{self.meta.name!r} ({self.channel})"
+
+    @property
+    def lease(self) -> int:
+        """The id of the member lease."""
+        return int(self.member, 16)
+
+    @property
+    def key(self) -> str:
+        """The key of the member's record."""
+        return record_key(self.keys, self.role, self.member)
+
+    @property
+    def only_sub(self) -> str | None:
+        """The one sub-channel that this consumer reads, if it takes no part in rebalancing."""
+        if self.role == "reader":
+            return DEAD
+        return FIRST_SUB if self.role == "consumer" and self.meta.kind == "mpsc" else None
+
+    def retry(self, action: str) -> Retry:
+        """Return new backoff state for an operation on this channel."""
+        return Retry(self.stores, self.name, action)
+
+    # ---------------------------------------------------------------- leases
+
+    async def keep_channel_alive(self) -> None:
+        """Keep the channel's two leases alive through store outages, each independently of the other."""
+        if "channel" in self.handles:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self.keep_alive, "channel")
+                nursery.start_soon(self.keep_alive, "payloads")
+
+    async def keep_alive(self, name: LeaseName) -> None:
+        """Return when the store confirms that a lease is gone, or the client is closed.
+
+        The lease manager gives a lease up after one TTL without a renewal. The lease often survives that (etcd restarts
+        all TTLs after an outage, and retention makes them longer), so it is registered again.
+        """
+        stores, retry = self.stores, self.retry(f"renew the {name} lease")
+        store = stores.payloads if name == "payloads" else stores.control
+        while (lost := self.handles.get(name)) is not None:
+            await lost.lost.wait()
+            try:
+                if name == "payloads" and not await self.restore_payloads():
+                    return
+                handle = await stores.manager.register(lost.lease_id, self.meta.ttl, store, label=lost.label)
+            except (StoreClosed, ManagerClosed):
+                return
+            except LeasesError as error:
+                if isinstance(error, LeaseNotFound) and name != "payloads":
+                    return
+                await retry.wait(error)
+            else:
+                retry.reset()
+                lost.release()
+                if name in self.handles:
+                    self.handles[name] = handle
+                else:
+                    handle.release()
+
+    async def restore_payloads(self) -> bool:
+        """Make sure that the payload lease exists; see `restore_payload_lease`."""
+        lease = self.meta.payload_lease
+        if (await self.stores.payloads.keep_alive([lease])).get(lease):
+            return True
+        return await restore_payload_lease(self.stores, self.keys, self.meta)
+
+    def release_member_lease(self) -> None:
+        """Stop renewing the member lease."""
+        if (handle := self.handles.pop("member", None)) is not None:
+            handle.release()
+
+    def let_go(self) -> None:
+        """Stop renewing all leases. Deletes nothing."""
+        while self.handles:
+            self.handles.popitem()[1].release()
+
+    # ---------------------------------------------------------------- payload cleanup
+
+    def add_orphans(self, names: Iterable[str]) -> None:
+        """Remember payloads that no message refers to."""
+        self.orphans += names
+        del self.orphans[MAX_ORPHANS:]
+
+    async def delete_orphans(self) -> None:
+        """Delete the remembered payloads. After a store error they are kept for the next call."""
+        names, self.orphans = self.orphans, []
+        try:
+            if names:
+                await self.stores.payloads.delete(self.meta.payload_lease, names)
+                names = []
+        except LeasesError as error:
+            self.retry("delete payloads").warn(error)
+        finally:
+            self.add_orphans(names)
+
+    # ---------------------------------------------------------------- leaving
+
+    async def leave(self) -> None:
+        """Revoke the member lease, and renew the channel's leases so that their full lifetime starts now.
+
+        Shielded, and limited to twice `LEAVE_WITHIN`. Failures are logged as one warning; the lease then expires.
+        """
+        stores, meta = self.stores, self.meta
+        steps: dict[str, Callable[[], Awaitable[object]]] = {f"remove {self.key!r}": self._revoke}
+        if "channel" in self.handles:
+            steps["renew the channel lease"] = partial(stores.control.keep_alive, [meta.shared_lease])
+            steps["renew the payload lease"] = partial(stores.payloads.keep_alive, [meta.payload_lease])
+        self.release_member_lease()  # or its next renewal would report it as lost
+        problems = dict.fromkeys(steps, f"no reply within {LEAVE_WITHIN:g} s")
+
+        async def attempt(step: str) -> None:
+            try:
+                await steps[step]()
+            except LeasesError as error:
+                problems[step] = str(error)
+            else:
+                del problems[step]
+
+        with trio.move_on_after(LEAVE_WITHIN, shield=True):
+            for step in steps:
+                await attempt(step)
+        self.let_go()
+        with trio.move_on_after(0 if problems else LEAVE_WITHIN, shield=True):
+            if meta.retention is None:
+                await self._warn_if_expiring()
+            await self.delete_orphans()
+        if problems:
+            _log.warning(
+                "Left channel %s, but could not %s",
+                self.name,
+                "; ".join(f"{step}: {problem}" for step, problem in problems.items()),
+                extra={"channel": self.channel, "key": self.key, "lease": self.lease},
+            )
+
+    async def _revoke(self) -> None:
+        await revoke_lease(self.stores.control, self.lease)
+
+    async def _warn_if_expiring(self) -> None:
+        control, keys = self.stores.control, self.keys
+        try:
+            if await control.count(keys.producer("")) or await control.count(keys.consumer("")):
+                return
+            if not await control.count(keys.logs):
+                return
+        except LeasesError as error:
+            _log.warning("Cannot check whether channel %s still holds messages: %s", self.name, error)
+            return
+        _log.warning(
+            "The last member has left channel %s, which still holds messages. They will be deleted in %d s unless a "
+            "member joins. Set retention= to keep them longer.",
+            self.name,
+            self.meta.ttl,
+            extra={"channel": self.channel},
+        )
+
+
+async def restore_payload_lease(stores: Stores, keys: ChannelKeys, meta: Meta) -> bool:
+    """Grant a lost payload lease again, so that only the messages whose payloads were lost are affected.
+
+    Returns False if the channel no longer uses the lease, because it was deleted or migrated.
+    """
+    item = await stores.control.get(keys.meta)
+    if item is None or read(Meta, stores.control.uid, item).payload_lease != meta.payload_lease:
+        return False
+    if await ensure_lease(stores.payloads, meta.payload_lease, meta):
+        message = "%s has lost the payloads of channel %r. Messages that were stored there will become dead letters."
+        stores.warnings.warning(f"{keys.root} payloads lost", message, stores.payloads.uid, meta.name or keys.root)
+    return True
+
+
+def record_key(keys: ChannelKeys, role: RoleName, member: str) -> str:
+    """Return the key of a member's record."""
+    if role == "reader":
+        return keys.owner(DEAD)
+    return keys.producer(member) if role == "producer" else keys.consumer(member)

@@ -1,0 +1,66 @@
+"""The one policy for store errors: warn (rate limited), back off and try again."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, TypeVar, final
+
+import trio
+
+from actors._supervision._backoff import Backoff
+from leases import CertificateRefused, LeaseContractViolation, LeasesError, LoginRefused, NotAStore, PermissionRefused
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from ._client_context import Stores
+
+T = TypeVar("T")
+
+REFUSALS: Final = (LoginRefused, PermissionRefused, CertificateRefused, NotAStore, LeaseContractViolation)
+"""Errors of calls that had no effect and need an operator. A `put` raises them; background work retries them."""
+
+_BACKOFF: Final = Backoff(0.02, max=2.0, jitter=0.5)
+
+
+@final
+class Retry:
+    """Backoff state for one operation on one channel. `action` completes the sentence "Cannot ..." in the log."""
+
+    __slots__ = ("_action", "_channel", "_failures", "_stores")
+
+    def __init__(self, stores: Stores, channel: str, action: str) -> None:
+        self._stores = stores
+        self._channel = channel
+        self._action = action
+        self._failures = 0
+
+    def warn(self, error: Exception) -> None:
+        """Log the error, unless the same kind was logged recently for this action and channel."""
+        kind, action, channel = type(error).__name__, self._action, self._channel
+        message = "Channel %s: cannot %s, retrying. %s: %s"
+        self._stores.warnings.warning(f"{channel} {action}: {kind}", message, channel, action, kind, error)
+
+    async def wait(self, error: Exception) -> None:
+        """Log the error and back off."""
+        self.warn(error)
+        await self.sleep()
+
+    async def sleep(self) -> None:
+        """Back off. The delay grows with each consecutive failure."""
+        self._failures += 1
+        await trio.sleep(_BACKOFF.delay(self._failures, self._stores.random))
+
+    def reset(self) -> None:
+        """Record a success."""
+        self._failures = 0
+
+    async def call(self, operation: Callable[[], Awaitable[T]]) -> T:
+        """Repeat an idempotent store call until it succeeds."""
+        while True:
+            try:
+                result = await operation()
+            except LeasesError as error:
+                await self.wait(error)
+            else:
+                self.reset()
+                return result

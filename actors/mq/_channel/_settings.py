@@ -1,0 +1,134 @@
+"""What a channel can be, and what is asked for when one is joined."""
+
+from __future__ import annotations
+
+from math import ceil, inf
+from typing import TYPE_CHECKING, Any, Final, get_args
+
+import attrs
+
+from actors._supervision._backoff import is_number
+from actors.mq._errors import ChannelDiffers, SettingRefused
+
+from ._records import DeadLetterPolicy, Kind, Meta, Scope
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from leases import StoreLimits
+
+MPSC: Final = "mpsc"
+"""A channel with any number of producers and one consumer."""
+
+MPMC: Final = "mpmc"
+"""A channel with any number of producers and consumers."""
+
+DEFAULT_TTL: Final = 90
+DEFAULT_CAPACITY: Final = 65_536
+DEFAULT_DELIVERIES: Final = 10
+DEFAULT_DEAD_LETTERS: Final = 10_000
+FOREVER: Final = 100 * 365 * 86_400
+"""The stored form of `retention=math.inf`, because a lease needs a finite TTL."""
+
+
+def check_whole(value: object, setting: str, least: int = 1) -> None:
+    """Raises SettingRefused if it is no whole number, or less than `least`; True is none."""
+    if not isinstance(value, int) or isinstance(value, bool):
+        raise SettingRefused(setting, value, "it is a whole number")
+    if value < least:
+        raise SettingRefused(setting, value, f"it is at least {least}")
+
+
+@attrs.frozen(kw_only=True)
+class ChannelSettings:
+    """What is asked of a channel. What is None is taken as the channel has it, or by default if the channel is made.
+
+    `retention` is how many seconds the channel and its messages are kept with no member (`math.inf`: until it is
+    deleted). It is a minimum: a larger value raises the retention of an existing channel, and a smaller one changes
+    nothing. `ttl` (seconds, default 90) is how long it takes to detect a dead member, and the shortest retention.
+
+    `kind` is "mpmc" (default) or "mpsc". `capacity` is how many messages that are not done it takes
+    (default 65,536), `capacity_bytes` how many bytes (default: no limit), both in the whole channel, or, with
+    `scope="sub-channel"`, in each. After `max_deliveries` (default 10) that failed, a message is a dead letter.
+    Of these the channel keeps `max_dead_letters` (default 10,000); when there are more, `dead_letter_policy` says which
+    go: the oldest ("drop_oldest", the default), or those that have just come ("drop_newest").
+
+    Raises SettingRefused.
+    """
+
+    kind: Kind | None = None
+    ttl: int | None = None
+    capacity: int | None = None
+    capacity_bytes: int | None = None
+    scope: Scope | None = None
+    max_deliveries: int | None = None
+    max_dead_letters: int | None = None
+    dead_letter_policy: DeadLetterPolicy | None = None
+    retention: float | None = None
+
+    def __attrs_post_init__(self) -> None:
+        retention = self.retention
+        if retention is not None and retention != inf and not (is_number(retention) and retention > 0):
+            raise SettingRefused("retention", retention, "it must be a positive number of seconds or math.inf")
+        if self.kind is not None and self.kind not in get_args(Kind):
+            raise SettingRefused("kind", self.kind, "it is 'mpsc' or 'mpmc'")
+        if self.scope is not None and self.scope not in get_args(Scope):
+            raise SettingRefused("scope", self.scope, "it is 'channel' or 'sub-channel'")
+        if self.dead_letter_policy is not None and self.dead_letter_policy not in get_args(DeadLetterPolicy):
+            raise SettingRefused("dead_letter_policy", self.dead_letter_policy, "it is 'drop_oldest' or 'drop_newest'")
+        for setting in ("ttl", "capacity", "capacity_bytes", "max_deliveries", "max_dead_letters"):
+            if (value := getattr(self, setting)) is not None:
+                check_whole(value, setting)
+
+    @classmethod
+    def of(cls, settings: Mapping[str, Any]) -> ChannelSettings:
+        """Settings as they stand in a file. The mapping is left as it is. Raises SettingRefused also for a setting that
+        there is not."""
+        known = [field.name for field in attrs.fields(cls)]
+        for setting, value in settings.items():
+            if setting not in known:
+                raise SettingRefused(setting, value, f"there is no such setting; there are {', '.join(known)}")
+        return cls(**settings)
+
+    def check_ttl(self, limits: StoreLimits) -> None:
+        """Raises SettingRefused if the TTL is shorter than the store grants."""
+        if self.ttl is not None:
+            check_whole(self.ttl, "ttl", limits.min_ttl)
+        if (stored_retention(self) or 0) > limits.max_ttl:
+            raise SettingRefused("retention", self.retention, f"the store allows at most {limits.max_ttl} seconds")
+
+    def check(self, channel: str, meta: Meta) -> None:
+        """Raises ChannelDiffers if a channel is not as it is asked for."""
+        for setting in attrs.fields(type(self)):
+            asked, found = getattr(self, setting.name), getattr(meta, setting.name)
+            if asked is not None and asked != found and setting.name != "retention":
+                raise ChannelDiffers(channel, setting.name, asked, found)
+
+    def meta(self, name: str | None, shared_lease: int, payload_lease: int, payload_store: str, least_ttl: int) -> Meta:
+        """The record of a new channel."""
+        return Meta(
+            kind=self.kind or MPMC,
+            name=name,
+            ttl=self.ttl or max(DEFAULT_TTL, least_ttl),
+            capacity=self.capacity or DEFAULT_CAPACITY,
+            capacity_bytes=self.capacity_bytes,
+            scope=self.scope or "channel",
+            max_deliveries=self.max_deliveries or DEFAULT_DELIVERIES,
+            max_dead_letters=self.max_dead_letters or DEFAULT_DEAD_LETTERS,
+            dead_letter_policy=self.dead_letter_policy or "drop_oldest",
+            shared_lease=shared_lease,
+            payload_lease=payload_lease,
+            payload_store=payload_store,
+            retention=stored_retention(self),
+        )
+
+
+def stored_retention(settings: ChannelSettings) -> int | None:
+    """Return the requested retention in whole seconds."""
+    return None if settings.retention is None else ceil(min(settings.retention, FOREVER))
+
+
+def settings_of(meta: Meta) -> ChannelSettings:
+    """Return the settings of a stored channel. Raises SettingRefused if they are invalid."""
+    settings = ChannelSettings(**{field.name: getattr(meta, field.name) for field in attrs.fields(ChannelSettings)})
+    return attrs.evolve(settings, retention=inf) if meta.retention == FOREVER else settings

@@ -1,0 +1,119 @@
+"""A consumer, as its user has it."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, Self, final
+
+import trio
+
+from actors._core._current import current_cell
+from actors._core._shutdown_order import LOOK_EVERY
+from actors.mq._channel._endpoint import Endpoint
+from actors.mq._errors import ChannelClosed, NoMessage
+from lifecycle import leaves
+
+if TYPE_CHECKING:
+    from actors._core._ref import Ref
+    from actors.mq._actors import GetMessage
+    from actors.mq._stats._local import ConsumerSnapshot
+
+    from ._engine import Subscriber
+    from ._message import Message
+
+
+@final
+class Consumer(Endpoint):
+    """Gets messages out of a channel: `async for message in consumer`. Made by `KvClient.consumer`.
+
+    Every message is to be settled (`message.ack()`). What is not when the consumer ends, comes again, to another one.
+    Any number of tasks may get at the same time: each message goes to one of them.
+    """
+
+    def __init__(self, subscriber: Subscriber) -> None:
+        super().__init__(subscriber)
+        self._subscriber: Subscriber = subscriber
+
+    @property
+    def ref(self) -> Ref[GetMessage]:
+        """Its actor, for those who compose actors."""
+        assert self._actor is not None, "it is open"
+        return self._actor
+
+    def snapshot(self) -> ConsumerSnapshot:
+        """What it has got, what became of it, and what waits in the sub-channels that it reads. Sync, and asks nobody;
+        also when it is closed."""
+        return self._subscriber.snapshot()
+
+    async def get(self) -> Message:
+        """The next message. Waits for one: bound it by a cancel scope; cancelled, it has taken none. Raises
+        ChannelClosed."""
+        message = await self._subscriber.receiver.get()
+        self._subscriber.traffic.handled += 1
+        return message
+
+    def get_nowait(self) -> Message:
+        """The next message, if it is at hand. Sync. Raises NoMessage, ChannelClosed, and SettingRefused with
+        at-most-once delivery, which has to wait for the store."""
+        message = self._subscriber.receiver.take_nowait()
+        if message is None:
+            raise NoMessage(self._subscriber.attachment.name)
+        self._subscriber.traffic.handled += 1
+        return message
+
+    async def get_many(self, most: int, *, linger: float = 0.0) -> list[Message]:
+        """Up to `most` messages: waits for the first, takes what else is there, and waits up to `linger` seconds for
+        more. Cancelled, it has taken none. Raises ChannelClosed."""
+        receiver = self._subscriber.receiver
+        while True:
+            messages = [await receiver.get(settle=False)]
+            try:
+                with trio.move_on_after(linger):
+                    while len(messages) < most:
+                        message = receiver.take()
+                        if message is None and linger <= 0:
+                            break
+                        messages.append(await receiver.get(settle=False) if message is None else message)
+            except (trio.Cancelled, ChannelClosed):
+                receiver.put_back(messages)
+                raise
+            if messages := list(await receiver.settle(messages)):
+                self._subscriber.traffic.handled += len(messages)
+                return messages
+
+    async def flush(self) -> None:
+        """Wait until all earlier acks and nacks are written to the store. A checkpoint; cancelling it cancels no write.
+
+        Raises DeliveryOver if an ack since the last flush could not be written, because the consumer lost its lease or
+        its sub-channel. That message may be delivered again.
+        """
+        await self._subscriber.receiver.flush()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Message:
+        """Return the next message. Iteration ends when the consumer is closed or its actor system shuts down.
+
+        Raises ChannelClosed if the channel has expired or was deleted, or the consumer was evicted.
+        """
+        try:
+            message = await self._subscriber.receiver.get()
+        except ChannelClosed:
+            if not self._subscriber.is_draining:
+                raise
+        else:
+            self._subscriber.traffic.handled += 1
+            return message
+        # Supervisors stop their children in turn. An actor that returned before its turn would be restarted.
+        cell = current_cell()
+        while cell is not None and cell.system.stopping.is_set() and cell.ending is None and not self.is_closed:  # noqa: ASYNC110
+            await trio.sleep(LOOK_EVERY)
+        raise StopAsyncIteration
+
+    async def _prepare_close(self) -> None:
+        # Without this, a message that makes its handler raise would be retried forever.
+        error = sys.exception()
+        if error is not None and any(isinstance(one, Exception) for one in leaves(error)):
+            self._subscriber.has_failed = True
+        self._subscriber.drain("it was closed")

@@ -1,0 +1,106 @@
+"""Keeps the dead letters of a channel within their limit."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from actors.mq._channel._keys import DEAD, PAGE
+from actors.mq._channel._records import Batch, Stored, Total, encode_packed, read
+from leases import (
+    Compare,
+    CompareFailed,
+    Delete,
+    Get,
+    KeyValue,
+    LeasesError,
+    Put,
+    StoreError,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from actors.mq._channel._client_context import Stores
+    from actors.mq._channel._membership import Attachment
+
+AT_ONCE: Final = 50
+"""Dead letters that one transaction drops."""
+
+KNOWN: Final = 1000
+"""The oldest ones are looked for when so many are gone."""
+
+
+class DeadLetterLimit:
+    """For a consumer that has written some: drops what is too many, by the channel's policy. Each is counted."""
+
+    def __init__(self, stores: Stores, attachment: Attachment) -> None:
+        self.written: list[str] = []  # keys of the dead letters added since the limit was last enforced
+        self._stores: Stores = stores
+        self._attachment: Attachment = attachment
+        self._prefix: str = attachment.keys.log(DEAD)
+        self._oldest: list[str] = []  # as they were at the last look, the first of them last
+
+    async def enforce(self) -> None:
+        """Drop the surplus, if dead letters were `written`. After a store error the next call tries again."""
+        attachment, control = self._attachment, self._stores.control
+        newest, self.written = self.written, []
+        try:
+            while newest and (surplus := await control.count(self._prefix) - attachment.meta.max_dead_letters) > 0:
+                count = min(surplus, AT_ONCE, self._stores.limits.keys)
+                candidates = newest
+                if attachment.meta.dead_letter_policy == "drop_oldest":
+                    candidates = self._oldest = self._oldest or await self._look()
+                try:
+                    attachment.add_orphans(await self._drop(candidates[-count:]))
+                    del candidates[-count:]
+                except CompareFailed:  # some are gone, or another consumer is dropping too
+                    self._oldest = []
+                    if candidates is newest:
+                        newest = [key for key in newest if await control.get(key) is not None]
+            newest = []
+        except LeasesError as error:
+            attachment.retry("drop surplus dead letters").warn(error)
+        finally:
+            self.written[:0] = newest[-KNOWN:]
+
+    async def _look(self) -> list[str]:
+        control, found, more = self._stores.control, list[KeyValue](), True
+        while more:
+            page = await control.range(self._prefix, limit=PAGE, after=found[-1].key if found else "", keys_only=True)
+            found += page.items
+            more = page.more
+        found.sort(key=lambda item: item.create_revision)
+        return [item.key for item in reversed(found[:KNOWN])]
+
+    async def _drop(self, dropped: Sequence[str]) -> list[str]:
+        """Raises CompareFailed if one of them is gone, or somebody else has counted meanwhile."""
+        control, counter = self._stores.control, self._attachment.keys.dropped
+        item = await control.get(counter)
+        revision = 0 if item is None else item.mod_revision
+        total = Total(count=len(dropped) + (0 if item is None else count_in(control.uid, item)))
+        result = await control.commit(
+            [Compare.unmodified(counter, revision), *map(Compare.present, dropped)],
+            [
+                *map(Get, dropped),
+                *map(Delete, dropped),
+                Put(counter, encode_packed(total), lease=self._attachment.meta.shared_lease),
+            ],
+        )
+        letters = [answer for answer in result.answers if isinstance(answer, KeyValue)]
+        return [name for letter in letters for name in payloads_of(control.uid, letter)]
+
+
+def count_in(store: str, item: KeyValue) -> int:
+    """How many were dropped before. What is damaged begins anew: the limit holds all the same."""
+    try:
+        return read(Total, store, item).count
+    except StoreError:
+        return 0
+
+
+def payloads_of(store: str, item: KeyValue) -> list[str]:
+    """What a dead letter has in the payload store; nothing is known of one that is damaged."""
+    try:
+        return [body.name for body in read(Batch, store, item).bodies if isinstance(body, Stored)]
+    except StoreError:
+        return []

@@ -1,0 +1,128 @@
+"""A consumer's whole engine: its part in the channel, the sub-channels that it owns, and what it reads of them."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from actors.mq._channel._engine import Engine
+from actors.mq._channel._members import Roster
+from actors.mq._errors import ChannelClosed
+from actors.mq._stats._local import consumer_snapshot
+from lifecycle._util._background import running
+
+from ._maintenance import Upkeep
+from ._offsets import TAKEN_OVER
+from ._rebalance import Claims
+from ._receiver import Receiver
+from ._work_sharing import WorkSharing
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from actors.mq._channel._client_context import Stores
+    from actors.mq._channel._membership import RoleName
+    from actors.mq._channel._settings import ChannelSettings
+    from actors.mq._stats._local import ConsumerSnapshot
+    from leases import LeasesError
+
+    from ._receiver import ConsumerOptions
+
+FINISH_WITHIN: Final = 2.0
+"""Seconds for writing what was settled, when the consumer ends."""
+
+
+class Subscriber(Engine):
+    """Gets messages, by its `receiver`. See `Engine` for how it begins and ends."""
+
+    def __init__(
+        self,
+        stores: Stores,
+        target: str | int | None,
+        settings: ChannelSettings,
+        options: ConsumerOptions,
+        *,
+        role: RoleName = "consumer",
+        keep_shared_leases: bool = True,
+    ) -> None:
+        super().__init__(stores, target, role, settings, keep_shared_leases)
+        self._options: ConsumerOptions = options
+        self.receiver: Receiver = Receiver(stores, options)
+        self.is_draining: bool = False
+        """Whether delivery was stopped on request, so that `async for` ends without an error."""
+        self.has_failed: bool = False
+        """Whether the application is closing it because of an exception."""
+        self.set_aside: Mapping[str, LeasesError] = {}
+        """Sub-channels that cannot be read here, and why."""
+
+    def snapshot(self) -> ConsumerSnapshot:
+        """Its numbers."""
+        return consumer_snapshot(self.attachment, self.receiver, self.set_aside, self._stores.clock.now())
+
+    @property
+    def has_deliveries(self) -> bool:
+        """Whether the application holds messages that it can still settle."""
+        return any(feed.delivered and not feed.is_over for feed in self.receiver.feeds.values())
+
+    def drain(self, reason: str) -> None:
+        """Stop delivering. Messages in flight can be settled until `close`."""
+        if self.receiver.closed is None and self._attachment is not None:
+            self.is_draining = True
+            self.receiver.close(ChannelClosed(self.attachment.name, "consumer", reason))
+
+    def shut(self, reason: str) -> None:
+        super().shut(reason)
+        if self.closed is not None:
+            self.receiver.close(self.closed)
+
+    async def _serve(self) -> None:
+        stores, attachment, receiver = self._stores, self.attachment, self.receiver
+        # Delivery must stop before the store gives the sub-channels to other consumers.
+        attachment.handles["member"].on_lost(partial(self.interrupt, "its member lease was not renewed in time"))
+        async with stores.hub.view(attachment.keys.roster) as view:
+            roster = Roster(stores.control.uid, attachment.keys.roster, view)
+            claims = Claims(stores, attachment, roster, receiver)
+            self.set_aside = claims.set_aside
+
+            def changed() -> None:
+                claims.wake()
+                receiver.look(roster, view.revision)
+                if problem := self._membership_problem(roster, view.revision):
+                    self.interrupt(problem)
+
+            roster.on_change = changed
+            changed()
+            tasks = [receiver.run, Upkeep(stores, attachment, roster, receiver, self._options.stall_after).run]
+            if attachment.only_sub is None:
+                tasks.append(WorkSharing(attachment, roster, receiver).run)
+            async with running(*tasks):
+                self._started.set()
+                await claims.run(view)
+        for error in claims.set_aside.values():  # its only sub-channel is corrupt, which rejoining does not repair
+            self.shut(str(error))
+        self.interrupt(TAKEN_OVER)
+
+    def _suspend(self, reason: str) -> None:
+        for feed in list(self.receiver.feeds.values()):
+            feed.end(reason)
+
+    async def _finish_session(self) -> None:
+        feeds = list(self.receiver.feeds.values())
+        try:
+            with trio.move_on_after(FINISH_WITHIN):
+                async with trio.open_nursery() as nursery:
+                    for feed in feeds:
+                        nursery.start_soon(partial(feed.finish, failed=self.has_failed))
+        finally:
+            for feed in feeds:
+                feed.end()
+                if self.closed is None:  # the snapshot of a closed consumer shows its last sub-channels
+                    self.receiver.drop_feed(feed)
+
+    async def _wind_up(self) -> None:
+        if self.is_closed:  # abandoned, so nothing is written
+            self._suspend("its consumer was garbage collected")
+        else:
+            await self._finish_session()

@@ -1,0 +1,209 @@
+"""Read a sub-channel's log into a `Backlog`: scan it once, watch it, and load pages on demand.
+
+The watch hub is not used for logs, because its views keep every value in memory.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from os.path import commonprefix
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from actors.mq._channel._bundles import unbundled
+from actors.mq._channel._limits import PrefixScan
+from actors.mq._channel._records import Batch, read
+from leases import Changed, Compacted, Get, InstantStore, KeyValue, LeasesError, RevisionNotReached, StoreError
+
+from ._prefetch import fetch_payloads
+from ._progress import LogRecord
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    import leases
+    from actors.mq._channel._membership import Attachment
+
+    from ._backlog import Backlog
+    from ._progress import Page
+
+PAGE_PATIENCE: Final = 0.25
+"""Seconds that delivery waits for a page whose turn it is. After that, other producers' messages go first."""
+
+_log = logging.getLogger("tenure.mq")
+
+
+class LogReader:
+    """Reports each batch of a sub-channel to the backlog exactly once. Calls `on_change` when the backlog changed."""
+
+    def __init__(self, attachment: Attachment, sub: str, backlog: Backlog, on_change: Callable[[], None]) -> None:
+        self._attachment = attachment
+        self._stores = attachment.stores
+        self._store = attachment.stores.control
+        self._instant = self._store if isinstance(self._store, InstantStore) else None
+        self._sub = sub
+        self._prefix = attachment.keys.log(sub)
+        self._backlog = backlog
+        self._on_change = on_change
+        self._retry = attachment.retry("read messages")
+        self._revision = 0  # all batches created up to here were reported
+        self._partial_scans: list[PrefixScan] = []  # and those that scans cut short by a compaction had reached
+
+    async def run(self) -> None:
+        """Follow the log. Returns only if the store has lost data, which invalidates the backlog."""
+        async with trio.open_nursery() as nursery:
+            self._backlog.on_page_wanted = partial(self._page_wanted, nursery)
+            try:
+                await self._follow()
+            finally:
+                self._backlog.on_page_wanted = lambda _: None
+            nursery.cancel_scope.cancel()
+
+    async def _follow(self) -> None:
+        audit_at = -1.0
+        needs_scan = True
+        while True:
+            try:
+                if not needs_scan and self._backlog.is_empty and trio.current_time() >= audit_at:
+                    needs_scan, self._revision = True, 0  # finds batches whose watch event the server dropped
+                if needs_scan:
+                    await self._scan()
+                    needs_scan, audit_at = False, trio.current_time() + self._stores.hub.settings.relist_every
+                await self._watch()
+            except Compacted:
+                needs_scan = True
+                await self._retry.sleep()
+            except RevisionNotReached:
+                return
+            except LeasesError as error:
+                await self._retry.wait(error)
+
+    async def _scan(self) -> None:
+        scan, missing = PrefixScan(self._store, self._prefix, pinned=True), set(self._backlog.entries)
+        while scan.has_more:
+            try:
+                items = await scan.next()
+            except (Compacted, RevisionNotReached):
+                if scan.after:
+                    self._partial_scans.append(scan)
+                raise
+            except LeasesError as error:
+                await self._retry.wait(error)
+                continue
+            for item in items:
+                missing.discard(item.key)
+                if not any(
+                    item.key <= one.after and item.create_revision <= one.revision for one in self._partial_scans
+                ):
+                    self._report(item)
+        for key in missing:
+            self._backlog.vanished(key)
+        self._revision, self._partial_scans = scan.revision, []
+        self._retry.reset()
+        self._backlog.is_loaded = True
+        self._on_change()
+
+    async def _watch(self) -> None:
+        """Apply changes until the stream has been silent for a while; reopening it detects a dead connection."""
+        quiet = self._stores.hub.settings.silence(self._stores.random)
+        async with self._store.watch(self._prefix, after=self._revision) as stream:
+            if (on_batch := getattr(stream, "on_batch", None)) is not None:
+                on_batch(self._apply)  # an embedded store reports changes synchronously
+            revision = -1
+            while revision != self._revision:
+                revision = self._revision
+                with trio.move_on_after(quiet):
+                    while True:
+                        self._apply(await stream.receive())
+                self._retry.reset()
+
+    def _apply(self, batch: leases.Batch) -> None:
+        self._retry.reset()
+        for change in batch.changes:
+            if isinstance(change, Changed):
+                self._report(change.item)
+            else:
+                self._backlog.vanished(change.key)
+        self._revision = max(self._revision, batch.revision)
+        self._on_change()
+
+    def _report(self, item: KeyValue) -> None:
+        if item.create_revision > self._revision and (record := decode(self._attachment, self._prefix, item)):
+            self._backlog.arrived(*record, self._stores.clock.now())
+
+    # ---------------------------------------------------------------- pages
+
+    def _page_wanted(self, nursery: trio.Nursery, page: Page) -> None:
+        records = page.cached or self._read_now(page)
+        if records is not None and not any(record.batch.bundle for record in records):
+            self._backlog.loaded(page, records, self._stores.clock.now())
+        else:
+            nursery.start_soon(self._load, page, records)
+
+    async def _load(self, page: Page, records: list[LogRecord] | None) -> None:
+        if records is not None:
+            records = await self._with_bundles(records)
+        else:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._stop_waiting_for, page)
+                retry = self._attachment.retry("read messages")
+                records = await self._with_bundles(await retry.call(partial(self._read, page)))
+                nursery.cancel_scope.cancel()
+        assert records is not None
+        self._backlog.loaded(page, records, self._stores.clock.now())
+        self._on_change()
+
+    async def _stop_waiting_for(self, page: Page) -> None:
+        await trio.sleep(PAGE_PATIENCE)
+        page.blocks_others = False
+        self._on_change()
+
+    async def _with_bundles(self, records: list[LogRecord]) -> list[LogRecord]:
+        names = [record.batch.bundle for record in records if record.batch.bundle]
+        found = await fetch_payloads(self._attachment, names) if names else {}
+        return [
+            one._replace(batch=unbundled(one.batch, found.get(one.batch.bundle))) if one.batch.bundle else one
+            for one in records
+        ]
+
+    async def _read(self, page: Page) -> list[LogRecord]:
+        key_of = partial(self._attachment.keys.batch, self._sub, page.line.producer)
+        last = key_of(page.last_batch)
+        # etcd counts the whole prefix of a range, so the prefix is as narrow as possible.
+        prefix = commonprefix([key_of(page.first_batch), last])  # noqa: RUF071 (keys, not paths)
+        after = key_of(page.first_batch - 1) if page.first_batch else ""
+        found = await self._store.range(prefix, after=after, limit=page.batches)
+        records = (decode(self._attachment, self._prefix, item) for item in found.items if item.key <= last)
+        return [record for record in records if record is not None]
+
+    def _read_now(self, page: Page) -> list[LogRecord] | None:
+        """Read a page from an embedded store without a checkpoint, so that `get_nowait` sees the whole backlog."""
+        if self._instant is None:
+            return None
+        records, number = list[LogRecord](), page.first_batch
+        while number <= page.last_batch:
+            try:
+                key = self._attachment.keys.batch(self._sub, page.line.producer, number)
+                result = self._instant.commit_now((), [Get(key)])
+            except LeasesError:
+                result = None  # the asynchronous read reports it
+            if result is None:
+                return None
+            (item,) = result.answers
+            record = decode(self._attachment, self._prefix, item) if isinstance(item, KeyValue) else None
+            if record is not None:
+                records.append(record)
+            number += 1 if record is None else len(record.batch.bodies)
+        return records
+
+
+def decode(attachment: Attachment, prefix: str, item: KeyValue) -> LogRecord | None:
+    """Decode a key of the log at `prefix`. A corrupt one is logged, left in the store, and returned as None."""
+    producer, _, first = item.key.removeprefix(prefix).rpartition("/")
+    try:
+        return LogRecord(item.key, producer, int(first, 16), read(Batch, attachment.stores.control.uid, item))
+    except (StoreError, ValueError) as error:
+        _log.error("Skipping unreadable batch %r: %s", item.key, error, extra={"key": item.key})
+        return None

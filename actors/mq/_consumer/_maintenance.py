@@ -1,0 +1,193 @@
+"""What consumers do for a channel from time to time: forget who has gone, close what nobody needs, replace who is
+stuck."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from actors.mq._channel._keys import DEAD, producer_of
+from actors.mq._channel._limits import PrefixScan
+from actors.mq._channel._records import Batch, Stored, Sub, encode_json, read
+from actors.mq._channel._retention import revoke_retired_lease
+from leases import Compare, CompareFailed, Delete, DeletePrefix, LeasesError, Put
+
+if TYPE_CHECKING:
+    from actors.mq._channel._client_context import Stores
+    from actors.mq._channel._members import Roster
+    from actors.mq._channel._membership import Attachment
+    from leases import Action
+
+    from ._receiver import Receiver
+    from ._subchannel_reader import Feed
+
+IDLE_FOR: Final = 30.0
+"""Seconds for which a sub-channel that nobody needs has been empty before it is closed."""
+
+_log = logging.getLogger("tenure.mq")
+
+
+class Upkeep:
+    """Runs beside a consumer's feeds. Nothing of it is urgent: what fails is tried again the next time."""
+
+    def __init__(
+        self, stores: Stores, attachment: Attachment, roster: Roster, receiver: Receiver, stall_after: float
+    ) -> None:
+        self._stores: Stores = stores
+        self._attachment: Attachment = attachment
+        self._roster: Roster = roster
+        self._receiver: Receiver = receiver
+        self._stall_after: float = stall_after
+        self._every: float = min(IDLE_FOR, stall_after, attachment.meta.ttl) / 3
+        self._idle: dict[str, float] = {}
+        self._seen: dict[
+            str, tuple[int, float]
+        ] = {}  # of others' sub-channels: the last progress, and when it was seen
+        self._present: set[str] | None = None  # the producers that there were at the last look
+        self._departed: set[str] = set()  # those of which there may be payloads yet
+
+    async def run(self) -> None:
+        """Look after the channel, until cancelled."""
+        retry = self._attachment.retry("do maintenance")
+        while True:
+            await trio.sleep(self._every)
+            for step in (self._maintain_feeds, self._replace_the_stuck, self._delete_payloads_of_the_departed):
+                try:
+                    await step()
+                except LeasesError as error:
+                    retry.warn(error)
+
+    async def _maintain_feeds(self) -> None:
+        for feed in list(self._receiver.feeds.values()):
+            if feed.backlog.is_loaded and not feed.is_leaving and not feed.is_over:
+                feed.backlog.restate(is_working=feed.delivered > 0)
+                feed.settled()
+                await feed.clean_up()
+                await self._forget_the_departed(feed)
+                await self._close_if_idle(feed)
+
+    # ---------------------------------------------------------------- producers that have gone
+
+    async def _forget_the_departed(self, feed: Feed) -> None:
+        """Delete the offsets of finished producers that have left, and of finished moves."""
+        keys, control = self._attachment.keys, self._stores.control
+        absent = [one for one in feed.backlog.finished_producers() if one not in self._roster.producers]
+        # The member list may lag, and a live producer needs its offsets to resolve a lost reply.
+        departed = {one for one in absent if one != producer_of(one) or await control.get(keys.producer(one)) is None}
+        for producer in feed.backlog.finished_producers():
+            if producer in departed:
+                feed.backlog.forget(producer)
+                self._departed.add(producer_of(producer))
+        feed.settled()
+
+    async def _delete_payloads_of_the_departed(self) -> None:
+        await self._attachment.delete_orphans()
+        present = set(self._roster.producers)
+        if self._present is None:  # some may have left when nobody was here to see it
+            await revoke_retired_lease(self._stores, self._attachment.meta)
+            names = await self._stores.payloads.names(self._attachment.meta.payload_lease)
+            self._present = {name.partition("/")[0] for name in names}
+        self._departed |= self._present - present
+        self._present = present
+        for producer in sorted(self._departed):
+            await self._delete_payloads_of(producer)
+            self._departed.discard(producer)
+
+    async def _delete_payloads_of(self, producer: str) -> None:
+        """Payloads that a producer stored, and never put since it died, or that could not be deleted."""
+        keys, control, payloads = self._attachment.keys, self._stores.control, self._stores.payloads
+        if await control.get(keys.producer(producer)) is not None:
+            return  # the roster does not show it yet
+        # All logs are read at one revision, because messages move between them.
+        dead_letters = PrefixScan(control, keys.log(DEAD), pinned=True)
+        subs = await control.range(keys.sub(""), keys_only=True)
+        dead_letters.revision = subs.revision
+        for sub in subs.items:
+            log = keys.log(sub.key.removeprefix(keys.sub("")), producer)
+            if (await control.range(log, limit=1, keys_only=True, revision=subs.revision)).items:
+                return
+        lease = self._attachment.meta.payload_lease
+        names = set(await payloads.names(lease, f"{producer}/"))
+        while names and dead_letters.has_more:
+            for item in await dead_letters.next():
+                names -= {body.name for body in read(Batch, control.uid, item).bodies if isinstance(body, Stored)}
+        if names:
+            await payloads.delete(lease, sorted(names))
+
+    # ---------------------------------------------------------------- sub-channels that nobody needs
+
+    async def _close_if_idle(self, feed: Feed) -> None:
+        """There are more sub-channels than consumers once some have left. An empty one is closed to producers first;
+        when it is empty then, it goes."""
+        sub, now = self._roster.subs.get(feed.sub), trio.current_time()
+        if sub is None or not feed.backlog.is_empty or not self._is_surplus(feed):
+            self._idle.pop(feed.sub, None)
+            return
+        if now - self._idle.setdefault(feed.sub, now) < IDLE_FOR:
+            return
+        keys, meta = self._attachment.keys, self._attachment.meta
+        same = Compare.unmodified(keys.sub(feed.sub), sub.revision)
+        if sub.is_open:
+            closing = encode_json(Sub(closing=True))
+            await feed.commit([same], [Put(keys.sub(feed.sub), closing, lease=meta.shared_lease)])
+        elif not await self._stores.control.count(keys.log(feed.sub)):
+            gone: list[Action] = [
+                Delete(keys.sub(feed.sub)),
+                Delete(keys.owner(feed.sub)),
+                Delete(keys.idle(feed.sub)),
+                DeletePrefix(keys.offsets(feed.sub)),
+            ]
+            if await feed.commit([same], gone):
+                feed.end()
+
+    def _is_surplus(self, feed: Feed) -> bool:
+        """Whether the channel has enough others. The first is never closed, so that there always is one."""
+        sub = self._roster.subs[feed.sub]
+        open_subs = [one for one in self._roster.subs.values() if one.is_open]
+        return not sub.is_open or (
+            len(self._receiver.feeds) > 1
+            and len(open_subs) > max(1, len(self._roster.consumers))
+            and feed.sub != min(self._receiver.feeds, key=int)
+        )
+
+    # ---------------------------------------------------------------- consumers that are stuck
+
+    async def _replace_the_stuck(self) -> None:
+        """If this consumer has nothing to do, and another has had messages for long and done none of them, take its
+        place: it is closed, and learns of it."""
+        if self._attachment.only_sub is not None or any(
+            feed.backlog.left.count for feed in self._receiver.feeds.values()
+        ):
+            self._seen.clear()
+            return
+        keys, control, now = self._attachment.keys, self._stores.control, trio.current_time()
+        for sub, owner in list(self._roster.owners.items()):
+            if sub not in self._roster.subs or owner == self._attachment.member:
+                continue
+            freed = await control.get(keys.freed(sub))
+            progress = 0 if freed is None else freed.mod_revision
+            if self._seen.get(sub, (-1, 0.0))[0] != progress or not await control.count(keys.log(sub)):
+                self._seen[sub] = (progress, now)
+            elif now - self._seen[sub][1] >= max(self._stall_after, min(IDLE_FOR, self._attachment.meta.ttl)):
+                # The lower bound is three of the intervals at which a working consumer reports progress.
+                del self._seen[sub]
+                await self._replace(sub, owner, progress)
+
+    async def _replace(self, sub: str, stuck: str, progress: int) -> None:
+        keys = self._attachment.keys
+        try:
+            await self._stores.control.commit(
+                [Compare.value_is(keys.owner(sub), stuck.encode()), Compare.unmodified(keys.freed(sub), progress)],
+                [Delete(keys.owner(sub)), Delete(keys.consumer(stuck))],
+            )
+        except CompareFailed:
+            return
+        _log.warning(
+            "consumer %s of channel %s has done nothing for %g s, and was replaced",
+            stuck,
+            self._attachment.name,
+            self._stall_after,
+            extra={"channel": self._attachment.channel, "sub": sub, "member": stuck},
+        )

@@ -1,0 +1,241 @@
+"""What is stored about a sub-channel's messages, and written by the consumer that owns it, and by no other."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from actors.mq._channel._engine import CHANNEL_ENDED
+from actors.mq._channel._keys import DEAD, PAGE, producer_of
+from actors.mq._channel._records import FORMAT, Batch, Fate, Offsets, Total, encode_packed, read
+from leases import (
+    Compare,
+    CompareFailed,
+    Delete,
+    Get,
+    InstantStore,
+    KeyValue,
+    LeaseNotFound,
+    LeasesError,
+    Put,
+    StoreError,
+)
+
+from ._dead_letters import DeadLetterLimit
+from ._moves import MovePlan, MovePlanner
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from actors.mq._channel._client_context import Stores
+    from actors.mq._channel._membership import Attachment
+    from leases import Action, Answer
+
+    from ._backlog import Backlog
+    from ._offset_commit import Changes
+    from ._progress import Item
+
+MOST_WRITES: Final = 100
+"""Keys that one transaction writes, about."""
+
+
+TAKEN_OVER: Final = "its sub-channel has a new owner, or its lease has ended"
+
+
+class _Transaction(NamedTuple):
+    changes: Changes
+    moves: MovePlan | None
+    freed: bytes
+    compares: list[Compare]
+    actions: list[Action]
+
+
+class Ledger:
+    """Writes what a `Backlog` has to say. Each transaction compares the owner's key, and what the one before has
+    written: so nothing is moved by a consumer that has lost the sub-channel, nor by a transaction that comes late.
+
+    A transaction whose outcome is unknown is sent again unchanged until the outcome is known. It may create dead
+    letters or moved messages, which a rebuilt transaction would create a second time.
+    """
+
+    def __init__(self, stores: Stores, attachment: Attachment, sub: str, token: int) -> None:
+        self.lost: str = ""
+        """Why the sub-channel is lost; empty while it is not."""
+        self._stores: Stores = stores
+        self._attachment: Attachment = attachment
+        self._sub: str = sub
+        self._owner: str = attachment.keys.owner(sub)
+        self._token: int = token
+        self._freed: str = attachment.keys.freed(sub)
+        self._revision: int = 0  # when what is freed was last written
+        self._dead: dict[Item, int] = {}  # the numbers of those that are on their way to the dead letters
+        self._dead_limit: DeadLetterLimit = DeadLetterLimit(stores, attachment)
+        self._moves: MovePlanner = MovePlanner(attachment, sub)
+        self._unneeded: list[str] = []  # payloads of finished messages
+        self._retry = attachment.retry("write acknowledgments")
+        self._planning: Changes | None = None  # taken from the backlog, but not yet in `_pending`
+        self._pending: _Transaction | None = None
+        self._max_keys: int = min(MOST_WRITES, 2 * stores.limits.keys)
+        self._instant: InstantStore | None = stores.control if isinstance(stores.control, InstantStore) else None
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether a transaction is in flight, or its outcome is unknown."""
+        return self._pending is not None
+
+    def unwritten(self, backlog: Backlog) -> list[Item]:
+        """Return the settled messages that are not known to be written."""
+        changes = self._planning if self._pending is None else self._pending.changes
+        return [*(() if changes is None else changes.items), *backlog.unplanned()]
+
+    async def load(self, backlog: Backlog) -> None:
+        """Read the previous owner's offsets, retrying store errors. Raises RecordDamaged or NewerFormat."""
+        store, retry = self._stores.control, self._attachment.retry("read offsets")
+        freed = await retry.call(partial(store.get, self._freed))
+        if freed is not None:
+            backlog.freed, self._revision = read(Total, store.uid, freed), freed.mod_revision
+        prefix, after, more = self._attachment.keys.offsets(self._sub), "", True
+        while more:
+            page = await retry.call(partial(store.range, prefix, limit=PAGE, after=after))
+            for item in page.items:
+                backlog.load(item.key.removeprefix(prefix), read(Offsets, store.uid, item))
+                after = item.key
+            more = page.more
+
+    async def write(self, backlog: Backlog) -> None:
+        """Make one attempt at the next transaction. After a store error it backs off and returns. A checkpoint."""
+        try:
+            pending = self._pending = self._pending or await self._plan(backlog)
+            reads = [Get(self._owner), Get(self._freed)]
+            try:
+                revision = (await self._stores.control.commit(pending.compares, pending.actions, reads)).revision
+            except CompareFailed as error:
+                revision = self._applied_at(pending, error.answers)
+        except LeaseNotFound:
+            self.lost = CHANNEL_ENDED
+        except LeasesError as error:
+            await self._retry.wait(error)
+        else:
+            self._retry.reset()
+            self._pending = None
+            if revision:
+                self._written(backlog, pending, revision)
+                await self.clean_up()
+            else:
+                backlog.not_written(pending.changes)
+
+    def write_now(self, backlog: Backlog) -> bool:
+        """Write the next transaction synchronously, if the store is embedded. Return whether it was written."""
+        if self._instant is None or not self._instant.is_at_hand or self._pending is not None:
+            return False
+        changes = backlog.changes(self._max_keys, self._stores.limits.size)
+        if not changes.dead and not changes.moved:
+            transaction = self._transaction(backlog, changes, None)
+            try:
+                result = self._instant.commit_now(transaction.compares, transaction.actions)
+            except StoreError:  # `write` will get the same error, and handles it
+                result = None
+            if result is not None:
+                self._written(backlog, transaction, result.revision)
+                return True
+        backlog.not_written(changes)
+        return False
+
+    async def clean_up(self) -> None:
+        """Enforce the dead-letter limit and delete the payloads of finished messages."""
+        # While the payload store is failing, maintenance does the retrying, so that acknowledgments do not wait for it.
+        is_failing = bool(self._attachment.orphans)
+        self._attachment.add_orphans(self._unneeded)
+        self._unneeded = []
+        await self._dead_limit.enforce()
+        if not is_failing:
+            await self._attachment.delete_orphans()
+
+    async def give_up(self) -> None:
+        """Let others have the sub-channel. Everything must be written."""
+        while not self.lost:
+            if await self.commit((), [Delete(self._owner)]):
+                self.lost = "it was given up"
+
+    async def commit(self, compares: Sequence[Compare], actions: Sequence[Action]) -> bool:
+        """Do something else that only the owner may do, if the compares hold too. Whether it was done; if that is
+        unknown, it is False."""
+        owned = Compare.unmodified(self._owner, self._token)
+        try:
+            await self._stores.control.commit([owned, *compares], actions, [Get(self._owner)])
+        except CompareFailed as error:
+            self._check_owner(error.answers[0])
+        except LeasesError as error:
+            await self._retry.wait(error)
+        else:
+            return True
+        return False
+
+    # ---------------------------------------------------------------- inside
+
+    async def _plan(self, backlog: Backlog) -> _Transaction:
+        changes = self._planning = backlog.changes(self._max_keys, self._stores.limits.size)
+        try:
+            moves = await self._moves.plan(changes.moved, self._revision) if changes.moved else None
+        except BaseException:
+            backlog.not_written(changes)
+            raise
+        finally:
+            self._planning = None
+        return self._transaction(backlog, changes, moves)
+
+    def _transaction(self, backlog: Backlog, changes: Changes, moves: MovePlan | None) -> _Transaction:
+        keys, lease = self._attachment.keys, self._attachment.meta.shared_lease
+        compares = [Compare.unmodified(self._owner, self._token), Compare.unmodified(self._freed, self._revision)]
+        total = backlog.freed
+        total.in_hand = len(backlog.in_hand)
+        offsets: dict[str, Action] = {one: Delete(keys.offsets(self._sub, one)) for one in changes.forgotten}
+        for line, record in changes.lines:
+            offsets[line.producer] = Put(keys.offsets(self._sub, line.producer), encode_packed(record), lease=lease)
+        actions = [*offsets.values(), *(Delete(entry.key) for entry in changes.entries)]
+        actions += [self._dead_letter(item) for item in changes.dead]
+        if moves is not None:
+            compares += moves.compares
+            actions += moves.actions
+            total = Total(FORMAT, total.count + moves.freed.count, total.size + moves.freed.size, total.in_hand)
+        freed = encode_packed(total)
+        return _Transaction(changes, moves, freed, compares, [Put(self._freed, freed, lease=lease), *actions])
+
+    def _dead_letter(self, item: Item) -> Put:
+        """The message moves, and its payload stays where it is."""
+        keys, member = self._attachment.keys, self._attachment.member
+        if item not in self._dead:
+            self._dead[item] = self._attachment.dead_letters
+            self._attachment.dead_letters += 1
+        number = int(item.id_in(self._sub).rpartition("/")[2])  # its number before any move
+        fate = item.entry.fate or Fate(item.reason, item.failures, producer_of(item.entry.line.producer), number)
+        batch = Batch(FORMAT, item.put_at, 1, [item.body], None, fate)
+        key = keys.batch(DEAD, member, self._dead[item])
+        return Put(key, encode_packed(batch), lease=self._attachment.meta.shared_lease)
+
+    def _written(self, backlog: Backlog, transaction: _Transaction, revision: int) -> None:
+        changes, moves = transaction.changes, transaction.moves
+        self._revision = revision
+        self._unneeded += changes.payloads
+        keys, member = self._attachment.keys, self._attachment.member
+        self._dead_limit.written += [keys.batch(DEAD, member, self._dead.pop(item)) for item in changes.dead]
+        if moves is not None:
+            self._moves.committed(moves)
+            backlog.freed.count += moves.freed.count
+            backlog.freed.size += moves.freed.size
+        backlog.written(changes)
+
+    def _applied_at(self, transaction: _Transaction, answers: Sequence[Answer]) -> int:
+        """After a failed compare, return the revision at which an earlier attempt was applied, or 0."""
+        owner, freed = answers
+        self._check_owner(owner)
+        if self.lost or (freed.mod_revision if isinstance(freed, KeyValue) else 0) == self._revision:
+            return 0
+        if isinstance(freed, KeyValue) and freed.value == transaction.freed:
+            return freed.mod_revision
+        self.lost = "the offsets of its sub-channel were changed by another writer"
+        return 0
+
+    def _check_owner(self, owner: Answer) -> None:
+        if not isinstance(owner, KeyValue) or owner.mod_revision != self._token:
+            self.lost = TAKEN_OVER

@@ -1,0 +1,209 @@
+"""What one producer has put into one sub-channel, as its consumer sees it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from actors.mq._channel._records import Offsets, Stored
+from lifecycle._util._struct import Struct
+
+if TYPE_CHECKING:
+    import trio
+
+    from actors.mq._channel._records import Batch, Fate, Origin, Traits
+
+    from ._ready_queue import Lane
+
+
+class LogRecord(NamedTuple):
+    """A decoded key of a sub-channel's log. `first` is the number of the batch's first message."""
+
+    key: str
+    producer: str
+    first: int
+    batch: Batch
+
+
+class Line:
+    """The messages of one producer, and how far they are done."""
+
+    __slots__ = (
+        "done", "failures", "indexed", "is_closed", "lanes", "marked", "next_batch", "offsets", "open_pages", "pages",
+        "producer", "rank", "reached", "stream", "suspect_below", "suspects", "trials", "weight",
+    )  # fmt: skip
+
+    def __init__(self, producer: str, offsets: Offsets | None = None) -> None:
+        self.producer: str = producer
+        self.offsets: Offsets = Offsets() if offsets is None else offsets
+        self.done: set[int] = set(self.offsets.done)
+        self.failures: dict[int, int] = dict(self.offsets.failures)
+        self.trials: dict[int, int] = dict(self.offsets.trials)
+        self.suspect_below: int = self.offsets.handed
+        self.suspects: int = 0  # messages below it that nobody has tried since
+        self.marked: int = self.offsets.handed  # what is stored of `handed`
+        self.reached: int = self.offsets.next  # no higher number was ever to be handed over
+        self.lanes: dict[int, Lane] = {}  # by priority
+        self.weight: int = 1
+        self.is_closed: bool = False
+        self.stream: str = producer  # the sessions of one producer have the same stream, and share their lanes
+        self.rank: int = 0  # added to a message's number to order it within those lanes
+        self.pages: int = 0  # that are not loaded yet
+        self.open_pages: dict[tuple[int, bool], Page] = {}  # those that may take the next batch, by category
+        self.next_batch: int = 0  # the number that follows the last indexed batch
+        self.indexed: int = 0  # how many batches were indexed
+
+    def came(self, count: int, size: int) -> None:
+        """So many messages and bytes have been put in all."""
+        offsets = self.offsets
+        if count > offsets.put:
+            offsets.put, offsets.put_size = count, size
+
+    def failures_of(self, number: int) -> int:
+        """How many deliveries of a message have failed when it comes to this consumer.
+
+        Where a consumer has ended during a trial, the end that made the message a suspect counts too.
+        """
+        trials = self.trials.get(number, 0)
+        return self.failures.get(number, 0) + (trials + 1 if trials else 0)
+
+    def count_trial(self, number: int, change: int) -> None:
+        """The delivery of a suspect is about to begin (1), or has not ended its consumer (-1)."""
+        trials = self.trials.get(number, 0) + change
+        if trials:
+            self.trials[number] = trials
+        else:
+            del self.trials[number]
+
+    def finish(self, item: Item) -> None:
+        """A message is done, and the offsets are to say so. If it is the last of its batch, the batch goes with it."""
+        offsets, number = self.offsets, item.number
+        if number >= offsets.next:
+            offsets.next = number + 1
+        offsets.count += 1
+        offsets.size += item.size
+        if self.failures:
+            self.failures.pop(number, None)
+            offsets.due.pop(number, None)
+        if offsets.returns:
+            offsets.returns.pop(number, None)
+        if self.trials:
+            self.trials.pop(number, None)
+        if not item.is_last:
+            self.done.add(number)
+        elif self.done:
+            self.done.difference_update(range(item.entry.first, item.entry.first + item.entry.count))
+
+    def to_write(self, ahead: int) -> Offsets:
+        """The offsets as they are to be stored, with a mark that is well ahead of what is handed over next."""
+        offsets = self.offsets
+        reached = max(offsets.next, self.reached)
+        if self.is_closed:
+            offsets.handed = self.suspect_below if self.suspects else 0
+        elif offsets.handed < reached + ahead // 2:
+            offsets.handed = reached + ahead
+        offsets.done = sorted(self.done)
+        offsets.failures = self.failures
+        offsets.trials = self.trials
+        return offsets
+
+
+class Entry(Struct, eq=False):
+    """A batch that is in the store. `left` messages of it are not settled."""
+
+    key: str
+    line: Line
+    first: int
+    count: int
+    left: int
+    at: float
+    fate: Fate | None
+    bundle: str = ""  # the payload that goes with it
+    is_gone: bool = False  # whether somebody else has deleted it
+
+
+class Item(Struct, eq=False):
+    """One message that is not done. `hand` counts how often it was handed over by this consumer."""
+
+    entry: Entry
+    number: int
+    body: bytes | Stored
+    size: int  # its bytes, as they count for the capacity
+    traits: Traits | None = None
+    failures: int = 0  # deliveries that have failed, as far as is known
+    is_suspect: bool = False  # whether a consumer has ended that may have had it in hand
+    is_last: bool = False  # whether all others of its batch were settled before
+    hand: int = 0
+    deadline: float = 0.0
+    reason: str = ""  # why it is a dead letter
+    returns: int = 0  # deliveries that an orderly close cut short
+    origin: Origin | None = None  # set if it has moved, or is about to
+    move_to: str = ""  # the sub-channel that it is about to move to
+    acked_by: trio.lowlevel.Task | None = None
+
+    @property
+    def deliveries(self) -> int:
+        """The number of known deliveries, including the current one."""
+        return self.failures + self.returns + 1
+
+    @property
+    def line(self) -> Line:
+        """The progress record of its producer."""
+        return self.entry.line
+
+    @property
+    def priority(self) -> int:
+        """Higher priorities are delivered first."""
+        return 0 if self.traits is None else self.traits.priority
+
+    @property
+    def put_at(self) -> float:
+        """When it was first put, in seconds since the epoch."""
+        return self.entry.at if self.origin is None else self.origin.at
+
+    def id_in(self, sub: str) -> str:
+        """Return its id, given the sub-channel that it is in now. A move does not change the id."""
+        return f"{sub}/{self.entry.line.producer}/{self.number}" if self.origin is None else self.origin.id
+
+    def recount(self) -> None:
+        """Set `failures` and `returns` from the offsets and the history that moved with the message."""
+        line, origin = self.entry.line, self.origin
+        self.failures = line.failures_of(self.number) + (0 if origin is None else origin.failures)
+        self.returns = line.offsets.returns.get(self.number, 0) + (0 if origin is None else origin.returns)
+
+
+class Page(Struct, eq=False):
+    """A placeholder in the ready queue for `count` messages of `size` bytes that are not in memory.
+
+    They are the unfinished messages of one producer and category with numbers in `range(number, end)`. A page takes its
+    turn like a message and is then replaced by its messages, so paging does not change the delivery order.
+    """
+
+    line: Line
+    priority: int
+    due: float  # of its earliest message; 0 if its messages have no delay
+    at: float  # when its first batch was put
+    inherited: bool  # whether its batches existed when this consumer took over
+    number: int
+    first_batch: int
+    end: int = 0
+    last_batch: int = 0
+    batches: int = 1  # from the first to the last
+    ordinal: int = 0  # `Line.indexed` at its first batch
+    count: int = 0
+    size: int = 0
+    cached: list[LogRecord] | None = None  # its batches, if only their bundles have to be fetched
+    items: list[Item] | None = None  # set once it is loaded
+    is_wanted: bool = False  # whether loading has begun
+    is_postponed: bool = False  # whether it waits for `due`
+    is_held: bool = False  # whether its turn came before it was loaded
+    blocks_others: bool = True  # whether other producers then wait too, to keep weights and priorities exact
+
+    @property
+    def has_suspects(self) -> bool:
+        """Whether the previous owner may have delivered some of its messages."""
+        return self.inherited and self.number < self.line.suspect_below
+
+
+def size_of(body: bytes | Stored) -> int:
+    """The bytes of a message, as they count for the capacity."""
+    return len(body) if isinstance(body, bytes) else body.size

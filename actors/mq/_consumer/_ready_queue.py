@@ -1,0 +1,168 @@
+"""Messages that wait to be handed over, and which of them is next."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import deque
+from heapq import heappop, heappush
+from math import inf
+from typing import TYPE_CHECKING
+
+from ._progress import Page
+from ._stride_scheduler import Rotation
+
+if TYPE_CHECKING:
+    from ._progress import Item, Line
+
+
+class Queue:
+    """Of one producer, messages of one priority come in order; producers take turns by their weights; higher priorities
+    come first. What has a delay is in none of that until it is due."""
+
+    __slots__ = ("_last", "_later", "_order", "_turns", "delayed")
+
+    def __init__(self) -> None:
+        self._turns: dict[int, Rotation[Lane]] = {0: Rotation()}  # by priority, the highest first
+        self._last: Lane | None = None  # whose turn it was
+        self._later: list[tuple[float, int, Item | Page]] = []  # by when they are due
+        self._order: int = 0
+        self.delayed: int = 0
+        """How many messages are not due yet."""
+
+    def add(self, item: Item, now: float) -> None:
+        """A message has arrived, after all others of its producer."""
+        traits, line = item.traits, item.entry.line
+        if traits is not None or item.failures:
+            due = due_time(item)
+            if due > now:
+                self.postpone(item, due)
+                return
+        lane = (line.lanes.get(0) if traits is None else None) or self._lane(item)
+        lane.ready.append(item)
+        if not lane.is_queued:
+            lane.queue()
+
+    def take(self) -> Item | Page | None:
+        """Take the next message out."""
+        if self._last is not None and self._last.ready:
+            self._last.queue()  # only now: its producer may have to wait for what was taken
+        for turns in self._turns.values():
+            lane = turns.take()
+            if lane is not None:
+                lane.is_queued = False
+                self._last = lane
+                return lane.ready.popleft()
+        return None
+
+    def refund_turn(self, page: Page) -> None:
+        """Give back the turn that `page` has just used: only messages count toward a producer's weight."""
+        lane = self._lane(page)
+        lane.turn -= 1.0 / lane.weight
+
+    def page_after(self, page: Page) -> Page | None:
+        """Return the page that directly follows one that was just taken, if there is one."""
+        ready = self._lane(page).ready
+        return ready[0] if ready and isinstance(ready[0], Page) else None
+
+    def put_front(self, page: Page, items: list[Item]) -> None:
+        """Replace a page that was taken with its messages."""
+        lane = self._lane(page)
+        if items and lane.ready and _position(lane.ready[0]) < _position(items[-1]):
+            for item in reversed(items):
+                self.put_back(item)
+        else:
+            lane.ready.extendleft(reversed(items))
+            lane.queue()
+
+    def put_back(self, item: Item | Page) -> None:
+        """It comes again, in its place: before all that its producer has put later."""
+        lane = self._lane(item)
+        ready, position = lane.ready, _position(item)
+        if not ready or _position(ready[-1]) < position:
+            ready.append(item)
+        else:
+            ready.insert(bisect_left(ready, position, key=_position), item)
+        lane.queue()
+
+    def hold(self, item: Item | Page) -> None:
+        """A message that was taken out has to wait for something, and the later ones with it, until `go_on`."""
+        self._lane(item).waits += 1
+
+    def go_on(self, item: Item | Page) -> None:
+        """The later ones need not wait for it any more."""
+        lane = self._lane(item)
+        lane.waits -= 1
+        lane.queue()
+
+    # ---------------------------------------------------------------- time
+
+    def postpone(self, item: Item | Page, due: float) -> None:
+        """It does not come before it is due."""
+        self._order += 1
+        heappush(self._later, (due, self._order, item))
+        self._count_delayed(item, 1)
+
+    def next_time(self) -> float:
+        """When the next message is due that is not yet."""
+        return self._later[0][0] if self._later else inf
+
+    def advance(self, now: float) -> bool:
+        """It is so late now. Whether anything is due by that."""
+        moved = False
+        while self._later and self._later[0][0] <= now:
+            item = heappop(self._later)[2]
+            self._count_delayed(item, -1)
+            self.put_back(item)
+            moved = True
+        return moved
+
+    # ---------------------------------------------------------------- inside
+
+    def _count_delayed(self, item: Item | Page, sign: int) -> None:
+        if isinstance(item, Page):
+            item.is_postponed = sign > 0
+            sign *= item.count
+        self.delayed += sign
+
+    def _lane(self, item: Item | Page) -> Lane:
+        line, priority = item.line, item.priority
+        lane = line.lanes.get(priority)
+        if lane is None:
+            if priority not in self._turns:
+                self._turns = dict(sorted([*self._turns.items(), (priority, Rotation[Lane]())], reverse=True))
+            lane = line.lanes[priority] = Lane(line, self._turns[priority])
+        return lane
+
+
+class Lane:
+    """The messages of one producer that have the same priority, in their order. They take turns with other lanes."""
+
+    __slots__ = ("is_queued", "line", "ready", "turn", "turns", "waits")
+
+    def __init__(self, line: Line, turns: Rotation[Lane]) -> None:
+        self.line: Line = line
+        self.turns: Rotation[Lane] = turns
+        self.turn: float = 0.0
+        self.ready: deque[Item | Page] = deque()
+        self.is_queued: bool = False  # whether it is in the rotation
+        self.waits: int = 0  # for how many of its messages the later ones have to wait
+
+    @property
+    def weight(self) -> int:
+        """The producer's."""
+        return self.line.weight
+
+    def queue(self) -> None:
+        """Have a turn, if there is something to give."""
+        if self.ready and not self.waits and not self.is_queued:
+            self.is_queued = True
+            self.turns.put(self)
+
+
+def due_time(item: Item) -> float:
+    """Return when a message's put delay and nack delay are both over, in seconds since the epoch."""
+    return max(0.0 if item.traits is None else item.traits.due, item.entry.line.offsets.due.get(item.number, 0.0))
+
+
+def _position(item: Item | Page) -> int:
+    return item.line.rank + item.number

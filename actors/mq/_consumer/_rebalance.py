@@ -1,0 +1,186 @@
+"""Which sub-channels a consumer owns: it claims its share, gives up what others are due, and reads what it has."""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from itertools import count
+from math import inf
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from actors.mq._channel._members import sub_order
+from actors.mq._channel._records import Sub, encode_json
+from leases import (
+    Compare,
+    CompareFailed,
+    Get,
+    KeyValue,
+    LeasesError,
+    Put,
+    StoreError,
+)
+
+from ._assignment import share_of
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from actors.mq._channel._client_context import Stores
+    from actors.mq._channel._members import Roster
+    from actors.mq._channel._membership import Attachment
+    from leases import Action, PrefixView
+
+    from ._receiver import Receiver
+    from ._subchannel_reader import Feed
+
+HANDOVER_WITHIN: Final = 1.0
+"""Seconds that a consumer without a sub-channel waits for another to release one, before it creates its own."""
+
+RETRY_UNREADABLE_AFTER: Final = 60.0
+"""Seconds before a sub-channel with corrupt offsets is claimed again."""
+
+_log = logging.getLogger("tenure.mq")
+
+
+class Claims:
+    """Keeps a consumer's share of a channel's sub-channels, and runs a feed for each. `run` until cancelled."""
+
+    def __init__(self, stores: Stores, attachment: Attachment, roster: Roster, receiver: Receiver) -> None:
+        self.set_aside: dict[str, LeasesError] = {}
+        """Sub-channels that could not be read, and why. They trouble nobody else."""
+        self._stores: Stores = stores
+        self._attachment: Attachment = attachment
+        self._roster: Roster = roster
+        self._receiver: Receiver = receiver
+        self._news: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
+        self._has_news: bool = True
+        self._create_at: float = inf
+
+    def wake(self) -> None:
+        """The roster has changed."""
+        self._has_news = True
+        self._news.unpark_all()
+
+    async def run(self, view: PrefixView) -> None:
+        """Keep the share, as the roster's `view` tells it. Returns only if an exclusive sub-channel is lost."""
+        if self._attachment.only_sub is not None:
+            await self._read_only(self._attachment.only_sub)
+            return
+        retry = self._attachment.retry("claim a sub-channel")
+        async with trio.open_nursery() as nursery:
+            while True:
+                if not self._has_news:
+                    with trio.move_on_at(self._create_at):
+                        await self._news.park()
+                self._has_news = False
+                try:
+                    revision = await self._step(nursery)
+                except LeasesError as error:
+                    self._has_news = True
+                    await retry.wait(error)
+                    continue
+                retry.reset()
+                if revision:
+                    self._has_news = True
+                    await view.until(partial(_has_reached, revision=revision))
+
+    # ---------------------------------------------------------------- inside
+
+    async def _read_only(self, sub: str) -> None:
+        """Read a sub-channel that was claimed when the channel was joined: without it there is nothing to do."""
+        await self._read(self._receiver.open_feed(self._attachment, sub, self._attachment.created))
+
+    async def _step(self, nursery: trio.Nursery) -> int:
+        """Do one thing that is due. The revision at which it was done, or 0 if nothing is due."""
+        me, roster = self._attachment.member, self._roster
+        subs = sorted((sub for sub in roster.subs if sub not in self.set_aside), key=sub_order)
+        share = share_of(
+            me,
+            [one.member for one in sorted(roster.consumers.values(), key=lambda one: one.since)],
+            {sub: self._owner_of(sub) for sub in subs},
+            max((int(sub) for sub in (*roster.subs, *roster.owners, *roster.damaged_subs) if sub.isdigit()), default=0),
+        )
+        now, create_at, self._create_at = trio.current_time(), self._create_at, inf
+        # A claim whose reply was lost is this consumer's, whether or not it is part of its share.
+        unread = [sub for sub in subs if roster.owners.get(sub) == me]
+        for sub in (sub for sub in (*unread, *share.claim) if sub not in self._receiver.feeds):
+            return await self._claim(nursery, sub, is_new=False)
+        for sub in share.create:
+            return await self._claim(nursery, sub, is_new=True)
+        if not self._receiver.feeds:
+            if now >= create_at:
+                used = {*roster.subs, *roster.owners, *roster.damaged_subs}
+                return await self._claim(nursery, next(str(n) for n in count(1) if str(n) not in used), is_new=True)
+            self._create_at = min(create_at, now + HANDOVER_WITHIN)
+        # A sub-channel with messages in flight stays: releasing it would deliver them a second time.
+        feeds = [feed for feed in self._receiver.feeds.values() if not feed.is_leaving and not feed.delivered]
+        leaving = sum(feed.is_leaving for feed in self._receiver.feeds.values())
+        for feed in sorted(feeds, key=lambda feed: feed.backlog.left.count)[: max(0, share.surplus - leaving)]:
+            feed.leave()
+        return 0
+
+    def _owner_of(self, sub: str) -> str | None:
+        """Who reads a sub-channel. What this consumer has itself, it knows better than the roster, which may show one
+        that it has just given up, or one whose claim was done and never answered: that is claimed again."""
+        owner = self._roster.owners.get(sub)
+        return None if owner == self._attachment.member and sub not in self._receiver.feeds else owner
+
+    async def _claim(self, nursery: trio.Nursery, sub: str, *, is_new: bool) -> int:
+        """Become the owner of a sub-channel that has none. The store decides between several who try."""
+        attachment = self._attachment
+        keys, meta = attachment.keys, attachment.meta
+        owner = keys.owner(sub)
+        compares = [Compare.absent(owner), Compare.created_at(attachment.key, attachment.created)]
+        actions: list[Action] = [Put(owner, attachment.member.encode(), lease=attachment.lease)]
+        if is_new:
+            compares.append(Compare.absent(keys.sub(sub)))
+            actions.append(Put(keys.sub(sub), encode_json(Sub()), lease=meta.shared_lease))
+        else:
+            compares.append(Compare.present(keys.sub(sub)))
+        try:
+            revision = (await self._stores.control.commit(compares, actions, [Get(owner)])).revision
+        except CompareFailed as error:
+            revision = self._claimed_before(error.answers)
+            if not revision:
+                await trio.sleep(0.02)  # the roster is about to say who was faster
+                self._has_news = True
+                return 0
+        nursery.start_soon(self._own, self._receiver.open_feed(attachment, sub, revision))
+        return revision
+
+    def _claimed_before(self, answers: Sequence[object]) -> int:
+        """Whether the owner is this consumer, by a transaction whose answer was lost."""
+        item = answers[0]
+        mine = self._attachment.member.encode()
+        return item.mod_revision if isinstance(item, KeyValue) and item.value == mine else 0
+
+    async def _own(self, feed: Feed) -> None:
+        await self._read(feed)
+        if feed.sub in self.set_aside:
+            await trio.sleep(RETRY_UNREADABLE_AFTER)
+            del self.set_aside[feed.sub]
+            self.wake()
+
+    async def _read(self, feed: Feed) -> None:
+        """Read a sub-channel to the end of owning it. Cancelled, the feed stays: its consumer finishes it."""
+        try:
+            await feed.run()
+        except StoreError as error:
+            self.set_aside[feed.sub] = error
+            _log.error(
+                "Cannot read sub-channel %s of channel %s: %s",
+                feed.sub,
+                self._attachment.name,
+                error,
+                extra={"channel": self._attachment.channel, "sub": feed.sub},
+            )
+            feed.end(str(error))
+            await feed.give_up()
+        self._receiver.drop_feed(feed)
+        self.wake()
+
+
+def _has_reached(view: PrefixView, revision: int) -> bool:
+    return view.revision >= revision

@@ -1,0 +1,266 @@
+"""Gets messages for a consumer out of the sub-channels that it owns."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Literal, get_args
+from weakref import WeakKeyDictionary
+
+import attrs
+import trio
+
+from actors._supervision._backoff import is_number
+from actors.mq._channel._records import Stored
+from actors.mq._channel._settings import check_whole
+from actors.mq._errors import ChannelClosed, DeliveryOver, SettingRefused
+from actors.mq._stats._local import Tally
+from leases import InstantPayloads, InstantStore, LeasesError
+
+from ._backlog import BacklogLimits
+from ._message import Message
+from ._prefetch import Fetcher, content_of
+from ._subchannel_reader import Feed
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from actors.mq._channel._client_context import Stores
+    from actors.mq._channel._members import Roster
+    from actors.mq._channel._membership import Attachment
+
+    from ._prefetch import Taken
+
+AT_ONCE: Final = 16
+"""Messages that are handed over without giving other tasks a turn."""
+
+Delivery = Literal["at-least-once", "at-most-once"]
+
+
+@attrs.frozen(kw_only=True)
+class ConsumerOptions:
+    """How a consumer reads; see `KvClient.consumer`."""
+
+    prefetch: int = 16
+    window: int = 256
+    ack_within: float = 1800.0
+    delivery: Delivery = "at-least-once"
+    stall_after: float = 1800.0
+
+    def __attrs_post_init__(self) -> None:
+        for setting, least in (("prefetch", 0), ("window", 1)):
+            check_whole(getattr(self, setting), setting, least)
+        for setting in ("ack_within", "stall_after"):
+            if not is_number(getattr(self, setting)) or getattr(self, setting) <= 0:
+                raise SettingRefused(setting, getattr(self, setting), "it is a number of seconds, more than 0")
+        if self.delivery not in get_args(Delivery):
+            raise SettingRefused("delivery", self.delivery, "it is 'at-least-once' or 'at-most-once'")
+
+
+class Receiver:
+    """Takes messages from any number of feeds, in turn. `run` is needed where payloads are not at hand."""
+
+    def __init__(self, stores: Stores, options: ConsumerOptions) -> None:
+        self.feeds: dict[str, Feed] = {}
+        self.closed: ChannelClosed | None = None
+        self.activity: trio.Event = trio.Event()
+        """Set when the consumer may have become idle or busy; work sharing replaces it after each check."""
+        self.ran_empty: bool = False
+        """Set when the application asked for a message in vain although its window had space."""
+        self.got: int = 0
+        self.past: Tally = Tally()  # of feeds that have ended
+        self._stores: Stores = stores
+        self._lost_ack: str = ""  # the id of a message whose ack was lost, until a flush has reported it
+        self._lost_acks: WeakKeyDictionary[trio.lowlevel.Task, str] = WeakKeyDictionary()  # the same, by acking task
+        self._options: ConsumerOptions = options
+        self._order: list[Feed] = []
+        self._turn: int = 0
+        self._at_once: int = 0
+        self._ready: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
+        self._settled: set[Message] = set()  # and not handed over
+        self._kept: list[Message] = []  # those of them that come again, since whoever waited was cancelled
+        payloads, control = stores.payloads, stores.control
+        self._control: InstantStore | None = control if isinstance(control, InstantStore) else None
+        self._instant: InstantPayloads | None = payloads if isinstance(payloads, InstantPayloads) else None
+        self._fetcher: Fetcher = Fetcher(options.prefetch, options.ack_within, self._next_item, self.wake)
+
+    # ---------------------------------------------------------------- feeds
+
+    def open_feed(self, attachment: Attachment, sub: str, token: int) -> Feed:
+        """A feed for a sub-channel that is owned since the revision `token`. Whoever opens it runs it."""
+        options = self._options
+        resident = max(BacklogLimits().resident, 2 * (options.window + options.prefetch))
+        limits = BacklogLimits(options.window, options.ack_within, attachment.meta.max_deliveries, resident)
+        feed = self.feeds[sub] = Feed(self._stores, attachment, sub, token, limits, self._fetcher, self.wake)
+        feed.on_end = self._note_lost_acks
+        self._order = list(self.feeds.values())
+        return feed
+
+    def drop_feed(self, feed: Feed) -> None:
+        """It has ended."""
+        if self.feeds.get(feed.sub) is feed:
+            del self.feeds[feed.sub]
+            self.past.add(feed.backlog)
+            self._order = list(self.feeds.values())
+
+    def look(self, roster: Roster, revision: int) -> None:
+        """The roster has changed: sub-channels may have other owners, and producers other weights."""
+        self.activity.set()
+        for feed in self._order:
+            if feed.token <= revision and roster.owners.get(feed.sub) != feed.attachment.member:
+                feed.end("another consumer has taken it over")
+            for producer, line in feed.backlog.lines.items():
+                present = roster.producers.get(producer)
+                if present is not None:
+                    line.weight = present.role.weight
+
+    def wake(self) -> None:
+        """There may be something to get."""
+        self.activity.set()
+        if self._ready:
+            self._ready.unpark()
+
+    @property
+    def is_starved(self) -> bool:
+        """Whether the application is waiting for a message and has space for it."""
+        return bool(self._ready) and self._has_space()
+
+    def _has_space(self) -> bool:
+        return not any(feed.backlog.is_blocked for feed in self._order)
+
+    async def run(self) -> None:
+        """Fetch payloads until cancelled."""
+        await self._fetcher.run()
+
+    def close(self, error: ChannelClosed) -> None:
+        """Stop delivering and return prefetched messages. Messages in flight can still be settled."""
+        self.closed = error
+        self._fetcher.close()
+        self._ready.unpark_all()
+
+    async def flush(self) -> None:
+        """Wait until all settlements are written. Raises DeliveryOver if an acknowledgment was lost."""
+        lost = ""
+        for feed in self._order:
+            if not feed.is_over and not await feed.flush():
+                lost = next((item.id_in(feed.sub) for item in feed.unwritten_acks()), lost)
+        if not self._order:
+            await trio.lowlevel.checkpoint()
+        lost, self._lost_ack = self._lost_acks.pop(trio.lowlevel.current_task(), lost) or self._lost_ack, ""
+        if lost:
+            raise DeliveryOver(lost)
+
+    def _note_lost_acks(self, feed: Feed) -> None:
+        items = feed.unwritten_acks()
+        if not items or self._options.delivery == "at-most-once":  # there, such messages were never delivered
+            return
+        for item in items:
+            assert item.acked_by is not None
+            self._lost_ack = self._lost_acks[item.acked_by] = item.id_in(feed.sub)
+        name = feed.attachment.name
+        message = "Channel %s: %d acknowledgments were not written, so their messages may be redelivered. Cause: %s"
+        self._stores.warnings.warning(f"{name} acks lost", message, name, len(items), feed.lost)
+
+    # ---------------------------------------------------------------- getting
+
+    async def get(self, *, settle: bool = True) -> Message:
+        """The next message. Waits for one; cancelled, it has taken none. Raises ChannelClosed. Without `settle`, the
+        caller calls that."""
+        self._at_once += 1
+        if self._at_once % AT_ONCE:
+            await trio.lowlevel.checkpoint_if_cancelled()
+        else:
+            await trio.lowlevel.checkpoint()
+        while True:
+            while (message := self.take()) is None:
+                await self._ready.park()
+            if self._options.delivery == "at-least-once" or not settle or await self.settle((message,)):
+                return message
+
+    def take(self) -> Message | None:
+        """The next message, if there is one at hand. Raises ChannelClosed."""
+        if self.closed is not None:
+            raise attrs.evolve(self.closed)
+        if self._kept:
+            return self._kept.pop()
+        message = self._take_next()
+        if message is None and self._control is not None and self._control.catch_up():
+            message = self._take_next()
+        if message is not None:
+            self.got += 1
+            if self._ready:
+                self._ready.unpark()  # there may be more, for the next who waits
+        elif not self.ran_empty and self._has_space():
+            self.ran_empty = True
+            self.activity.set()
+        return message
+
+    def _take_next(self) -> Message | None:
+        return self._take_now() if self._instant is not None else self._take_fetched()
+
+    def take_nowait(self) -> Message | None:
+        """As `take`, for somebody who cannot wait. Raises SettingRefused with at-most-once delivery."""
+        if self._options.delivery == "at-most-once":
+            raise SettingRefused("delivery", "at-most-once", "with it, a message can only be waited for: await get()")
+        return self.take()
+
+    async def settle(self, messages: Sequence[Message]) -> Sequence[Message]:
+        """With at-most-once delivery, write that messages are done before anybody has them; those of which it is
+        written. Cancelled, they come again, here."""
+        if self._options.delivery == "at-least-once":
+            return messages
+        for message in messages:
+            if message.is_in_hand:
+                await message.ack()
+                self._settled.add(message)
+        settled = [message for message in messages if message in self._settled]
+        try:
+            written = {feed for feed in dict.fromkeys(one.feed for one in settled) if await feed.flush()}
+        except trio.Cancelled:
+            self.put_back(messages)
+            raise
+        self._settled.difference_update(settled)
+        return [message for message in settled if message.feed in written]
+
+    def put_back(self, messages: Sequence[Message]) -> None:
+        """Nobody has got these messages after all: they come again, before others."""
+        for message in reversed(messages):
+            if message.is_in_hand:
+                message.put_back()
+            elif message in self._settled:
+                self._kept.append(message)
+        self.wake()
+
+    # ---------------------------------------------------------------- inside
+
+    def _next_item(self) -> Taken | None:
+        """The next message of the feed whose turn it is."""
+        now, order = self._stores.clock.now(), self._order
+        for _ in order:
+            self._turn += 1
+            feed = order[self._turn % len(order)]
+            item = feed.take(now)
+            if item is not None:
+                return feed, item
+        return None
+
+    def _take_now(self) -> Message | None:
+        assert self._instant is not None
+        while (taken := self._next_item()) is not None:
+            feed, item = taken
+            body = item.body
+            if isinstance(body, Stored):
+                try:
+                    parts = self._instant.get_now(feed.attachment.meta.payload_lease, (body.name,)).get(body.name)
+                except LeasesError:
+                    feed.put_back(item)
+                    self._instant = None  # the fetcher logs and retries
+                    return self._take_fetched()
+            else:
+                parts = (body,)
+            content = content_of(feed, item, parts)
+            if content is not None:
+                return Message(feed, item, content)
+        return None
+
+    def _take_fetched(self) -> Message | None:
+        slot = self._fetcher.take(len(self._ready) + 1)
+        return None if slot is None or slot.content is None else Message(slot.feed, slot.item, slot.content)

@@ -1,0 +1,319 @@
+"""A producer's whole engine: its part in the channel, what it wants to put, and the loop that puts it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import attrs
+import trio
+
+from actors._supervision._backoff import is_number
+from actors.mq._channel._engine import CHANNEL_ENDED, Engine
+from actors.mq._channel._members import Roster
+from actors.mq._channel._records import Stored, Traits
+from actors.mq._channel._retry import REFUSALS
+from actors.mq._channel._settings import check_whole
+from actors.mq._errors import ChannelClosed, PayloadTooLarge, PutInterrupted, SettingRefused
+from actors.mq._payload._codec import pack
+from actors.mq._stats._local import ProducerSnapshot
+from leases import InstantPayloads, InstantStore, LeaseNotFound, LeasesError, ValueTooLarge
+from lifecycle._util._background import running
+
+from ._group_commit import Convoy
+from ._send_buffer import Outbox, Parcel
+from ._sender import Sender
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from actors.mq._channel._client_context import Stores
+    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._settings import ChannelSettings
+    from actors.mq._payload._codec import Headers, Packed, Payload
+    from leases.payload import Parts
+
+FINISH_WITHIN: Final = 1.0
+"""Seconds for finding out what became of a message that was on its way when the producer ended."""
+
+
+@attrs.frozen
+class Outgoing:
+    """A message to be put, and what is special about it; see `Producer.put`."""
+
+    payload: Payload
+    headers: Headers | None = None
+    ttl: float | None = None
+    delay: float = 0.0
+    priority: int = 0
+
+    def traits(self, now: float) -> Traits | None:
+        """What the consumer must know before it reads the message; None for most. Raises SettingRefused."""
+        return traits_of(self.ttl, self.delay, self.priority, now)
+
+
+def traits_of(ttl: float | None, delay: float, priority: int, now: float) -> Traits | None:
+    """What the consumer must know of a message before it reads it; None for most. Raises SettingRefused."""
+    if ttl is None and delay == 0 and priority == 0:
+        return None
+    if not is_number(delay) or delay < 0:
+        raise SettingRefused("delay", delay, "it is a number of seconds, 0 or more")
+    if ttl is not None and (not is_number(ttl) or ttl <= 0):
+        raise SettingRefused("ttl", ttl, "it is a number of seconds, more than 0")
+    check_whole(priority, "priority", -1000)
+    check_whole(-priority, "priority", -1000)
+    return Traits(priority, now + delay if delay else 0.0, 0.0 if ttl is None else now + ttl)
+
+
+class Publisher(Engine):
+    """The engine of a producer. A put that a session could not write continues in the next one."""
+
+    def __init__(
+        self,
+        stores: Stores,
+        target: str | int | None,
+        settings: ChannelSettings,
+        *,
+        weight: int,
+        keep_shared_leases: bool,
+    ) -> None:
+        check_whole(weight, "weight")
+        super().__init__(stores, target, "producer", settings, keep_shared_leases)
+        self.weight = weight
+        self._small: int = 0  # bytes up to which a message is inline and cannot exceed the capacity
+        self._instant = stores.payloads if isinstance(stores.payloads, InstantPayloads) else None
+        self._tickets: int = 0
+        self._storing: set[trio.CancelScope] = set()
+        self._sender: Sender | None = None
+        self._awaiting_session: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
+        self._stream: str = ""  # the member id of the first session
+        self._past_put: int = 0  # totals of earlier sessions
+        self._past_bytes: int = 0
+
+    def snapshot(self) -> ProducerSnapshot:
+        """Return the producer's counters."""
+        sender, attachment = self._sender, self.attachment
+        assert sender is not None, "the first session has started"
+        sender.catch_up()
+        return ProducerSnapshot(
+            channel=attachment.channel,
+            name=attachment.meta.name,
+            put=self._past_put + sender.put,
+            size=self._past_bytes + sender.put_bytes,
+            waiting=sender.waiting + len(self._awaiting_session),
+            closed=None if self.closed is None else self.closed.reason,
+        )
+
+    async def weigh(self, weight: int) -> None:
+        """Change the weight, also for messages that were put earlier. A checkpoint."""
+        check_whole(weight, "weight")
+        sender = await self._current_sender()
+        self.weight = weight
+        await sender.weigh(weight)
+
+    # ---------------------------------------------------------------- putting
+
+    async def put(self, outgoing: Iterable[Outgoing], *, persist: bool = False) -> None:
+        """Put messages in order; see `Producer.put`.
+
+        `persist` is for messages whose sender cannot be given an error. Refused writes are then retried, and so are
+        writes whose outcome is unknown, at the risk of a duplicate.
+        """
+        now = self._stores.clock.now()
+        messages = [(pack(one.payload, one.headers), one.traits(now)) for one in outgoing]
+        if messages:
+            await self._put(messages, persist)
+        else:
+            await trio.lowlevel.checkpoint()
+
+    async def put_one(
+        self, payload: Payload, headers: Headers | None, ttl: float | None, delay: float, priority: int
+    ) -> None:
+        """Put one message, by a shorter path if it is small."""
+        content = pack(payload, headers)
+        is_plain = ttl is None and delay == 0 and priority == 0
+        traits = None if is_plain else traits_of(ttl, delay, priority, self._stores.clock.now())
+        if self._sender is not None and not content.buffers and len(content.head) <= self._small:
+            parcel = Parcel(content.head, traits)
+            try:
+                await self._sender.ship((parcel,))
+                return
+            except ChannelClosed:
+                if not parcel.is_unsent:
+                    raise
+        await self._put([(content, traits)], False)
+
+    async def _put(self, messages: Sequence[tuple[Packed, Traits | None]], persist: bool) -> None:
+        retry, total = None, len(messages)
+        parcels: list[Parcel] = []
+
+        def outcome() -> PutInterrupted:
+            is_unsent = len(messages) == total and all(parcel.is_unsent for parcel in parcels)
+            return PutInterrupted("not put" if is_unsent else "unknown")
+
+        while True:
+            try:
+                sender = await self._current_sender()
+            except (trio.Cancelled, ChannelClosed) as error:
+                raise error from outcome()
+            if parcels:  # of the last attempt, whose outcome is final by now
+                for parcel in parcels:
+                    if parcel.state == "sent" and parcel.error is not None and not persist:
+                        raise parcel.error
+                messages = [one for one, parcel in zip(messages, parcels, strict=True) if parcel.state != "put"]
+            stored: dict[str, Packed] = {}
+            parcels = [Parcel(self._body(content, stored), traits) for content, traits in messages]
+            try:
+                await self._send(sender, parcels, stored)
+                return
+            except trio.Cancelled as cancelled:
+                raise cancelled from outcome()
+            except ChannelClosed:
+                continue  # only the session has ended, unless the next round raises
+            except LeasesError as error:
+                if not persist:
+                    raise
+                retry = retry or self.attachment.retry("put messages")
+                await retry.wait(error)
+
+    async def _current_sender(self) -> Sender:
+        """Return the sender of the running session, waiting for a rejoin if needed. Raises ChannelClosed."""
+        while self.closed is None:
+            if self._sender is not None and self._sender.closed is None:
+                return self._sender
+            await self._awaiting_session.park()
+        raise attrs.evolve(self.closed)
+
+    async def _send(self, sender: Sender, parcels: Sequence[Parcel], stored: dict[str, Packed]) -> None:
+        attachment = self.attachment
+        try:
+            if stored and not self._store_now(attachment, stored):
+                with trio.CancelScope() as scope:  # cancelled when the session ends; ship() then raises
+                    self._storing.add(scope)
+                    try:
+                        await self._store(attachment, stored)
+                    finally:
+                        self._storing.remove(scope)
+            await sender.ship(parcels)
+        except BaseException:
+            attachment.add_orphans(one.body.name for one in parcels if one.is_unsent and isinstance(one.body, Stored))
+            raise
+
+    def _body(self, content: Packed, stored: dict[str, Packed]) -> bytes | Stored:
+        size = content.size
+        limit = self.attachment.meta.capacity_bytes
+        if limit is not None and size > limit:
+            raise PayloadTooLarge(self.attachment.name, size, limit)
+        if not content.buffers and size <= self._stores.inline:
+            return content.head
+        self._tickets += 1
+        name = f"{self.attachment.member}/{self._tickets}"
+        stored[name] = content
+        return Stored(name, size)
+
+    def _store_now(self, attachment: Attachment, stored: dict[str, Packed]) -> bool:
+        """Store payloads synchronously if the store is embedded. Return whether that worked."""
+        if self._instant is None or attachment.orphans:
+            return False
+        try:
+            self._instant.put_now(attachment.meta.payload_lease, _values(stored))
+        except LeasesError:  # `_store` handles it
+            return False
+        return True
+
+    async def _store(self, attachment: Attachment, stored: dict[str, Packed]) -> None:
+        """Store payloads, retrying while the payload store is full or failing."""
+        retry, is_lease_lost = None, False
+        values = _values(stored)
+        while True:
+            try:
+                if is_lease_lost and not await attachment.restore_payloads():
+                    self.interrupt(CHANNEL_ENDED)
+                if attachment.orphans:
+                    await attachment.delete_orphans()
+                await self._stores.payloads.put(attachment.meta.payload_lease, values)
+                return
+            except ValueTooLarge as error:
+                raise PayloadTooLarge(attachment.name, error.size, error.limit) from error
+            except REFUSALS:
+                raise
+            except LeasesError as error:
+                is_lease_lost = isinstance(error, LeaseNotFound)
+                retry = retry or attachment.retry("store payloads")
+                await retry.wait(error)
+
+    # ---------------------------------------------------------------- sessions
+
+    async def _serve(self) -> None:
+        attachment, stores = self.attachment, self._stores
+
+        async def keep_member_lease() -> None:
+            # The store fences every put, so the session can outlast an outage for as long as the lease does.
+            await attachment.keep_alive("member")
+            self.interrupt("its member lease has expired")
+
+        async with stores.hub.view(attachment.keys.roster) as view, running(keep_member_lease):
+            roster = Roster(stores.control.uid, attachment.keys.roster, view)
+            sender = self._new_sender(roster)
+
+            def changed() -> None:
+                sender.wake()
+                if problem := self._membership_problem(roster, view.revision):
+                    self.interrupt(problem)
+
+            roster.on_change = changed
+            changed()
+            self._started.set()
+            self._awaiting_session.unpark_all()
+            try:
+                await sender.run()
+            except LeasesError as error:  # such as a corrupt capacity record, which rejoining does not repair
+                sender.fail_waiting(error)
+                raise
+
+    def _new_sender(self, roster: Roster) -> Sender:
+        attachment, stores = self.attachment, self._stores
+        convoy = Convoy(stores, attachment)
+        shared = stores.convoys.setdefault(attachment.meta.shared_lease, convoy)
+        if isinstance(stores.control, InstantStore):  # each producer writes synchronously, so there are no groups
+            convoy.room = shared.room
+        else:
+            convoy = shared
+        outbox = Outbox(attachment.keys, attachment.meta, roster, convoy.room, attachment.member, self.weight)
+        outbox.revision, outbox.stream = attachment.created, self._stream
+        self._small = min(stores.inline, attachment.meta.capacity_bytes or stores.inline)
+        self._stream = self._stream or attachment.member
+        if self._sender is not None:
+            convoy.room.forget()  # the store may have been restored since
+            self._past_put += self._sender.put
+            self._past_bytes += self._sender.put_bytes
+        self._sender = Sender(stores, attachment, outbox, convoy)
+        self._sender.on_closed = self.interrupt
+        return self._sender
+
+    def shut(self, reason: str) -> None:
+        super().shut(reason)
+        self._suspend(reason)
+        self._awaiting_session.unpark_all()
+
+    def _suspend(self, reason: str) -> None:
+        if self._sender is not None:
+            self._sender.close(reason)
+        for scope in self._storing:
+            scope.cancel()
+
+    async def _finish_session(self) -> None:
+        if self._sender is not None:
+            await self._sender.finish()
+            self._sender.abandon()
+
+    async def _wind_up(self) -> None:
+        if self._sender is not None:
+            try:
+                with trio.move_on_after(FINISH_WITHIN):
+                    await self._sender.finish()
+            finally:
+                self._sender.abandon()
+
+
+def _values(stored: dict[str, Packed]) -> dict[str, Parts]:
+    return {name: (content.head, *content.buffers) for name, content in stored.items()}

@@ -1,0 +1,264 @@
+"""Reads from a store what there is of channels. Nothing is written, and no lease is held."""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING, Final
+
+from actors.mq._channel._clock import DayClock
+from actors.mq._channel._keys import DEAD, ChannelKeys, name_key, producer_of
+from actors.mq._channel._records import Meta, Offsets, Role, Sub, Total
+from actors.mq._channel._settings import ChannelSettings, settings_of
+from actors.mq._errors import ChannelNotFound, SettingRefused
+from leases import Compacted, LeaseNotFound, open_payloads, open_store
+
+from ._log_range import read_log
+from ._revision_reader import LAST, Moment
+from ._snapshots import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot, OffsetSnapshot, SubChannelSnapshot
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    from leases import CoordinationStore, KeyValue, PayloadStore, PayloadUsage
+
+    from ._log_range import Logged
+
+_TRIES: Final = 3  # times that the past of a store may be forgotten while it is read
+
+
+async def channels(
+    control: str | CoordinationStore,
+    *wanted: str | int,
+    payload: str | PayloadStore | CoordinationStore | None = None,
+    cluster: str = "default",
+) -> tuple[ChannelSnapshot, ...]:
+    """What there is of channels in a store: of those that are named, by text or id, or of all, in the order of their
+    ids. For programs that take part in none; see `KvClient.channels` for what it costs.
+
+    `control` and `cluster` are those of `open_kv_client`. If `payload` is given too, it is said what is there. Raises
+    ChannelNotFound, and what the stores raise. Cancelled, it leaves nothing behind.
+    """
+    async with open_store(control) as store, AsyncExitStack() as stack:
+        payloads = None if payload is None else await stack.enter_async_context(open_payloads(payload))
+        surveyor = Surveyor(store, cluster, DayClock.of_run().now, payloads)
+        return tuple([await surveyor.channel(one) for one in wanted] if wanted else await surveyor.channels())
+
+
+class Surveyor:
+    """Looks at the channels of a cluster. `now` gives the time of day; `payloads` is asked too, if it is given."""
+
+    def __init__(
+        self, store: CoordinationStore, cluster: str, now: Callable[[], float], payloads: PayloadStore | None = None
+    ) -> None:
+        self._store: CoordinationStore = store
+        self._cluster: str = cluster
+        self._now: Callable[[], float] = now
+        self._payloads: PayloadStore | None = payloads
+
+    async def channels(self) -> list[ChannelSnapshot]:
+        """All channels, in the order of their ids."""
+        snapshots = [await self._channel(channel) for channel in sorted(await self._ids())]
+        return [snapshot for snapshot in snapshots if snapshot is not None]
+
+    async def channel(self, target: str | int) -> ChannelSnapshot:
+        """The channel of a name, or of an id. Raises ChannelNotFound."""
+        channel = target if isinstance(target, int) else await self._named(target)
+        snapshot = None if channel is None else await self._channel(channel)
+        if snapshot is None:
+            raise ChannelNotFound(str(target) if isinstance(target, int) else repr(target))
+        return snapshot
+
+    # ---------------------------------------------------------------- which there are
+
+    async def _ids(self) -> list[int]:
+        """One call for each channel: all keys of one are passed over at once."""
+        prefix, found = f"channels/{self._cluster}/", list[int]()
+        page = await self._store.range(prefix, limit=1, keys_only=True)
+        while page.items:
+            channel = page.items[0].key.removeprefix(prefix).partition("/")[0]
+            if channel.isdecimal():
+                found.append(int(channel))
+            page = await self._store.range(prefix, limit=1, keys_only=True, after=f"{prefix}{channel}/{LAST}")
+        return found
+
+    async def _named(self, name: str) -> int | None:
+        item = await self._store.get(name_key(self._cluster, name))
+        return int(item.value) if item is not None and item.value.isdigit() else None
+
+    # ---------------------------------------------------------------- one of them
+
+    async def _channel(self, channel: int) -> ChannelSnapshot | None:
+        """None if it has gone."""
+        for _ in range(_TRIES - 1):
+            try:
+                return await self._read(channel)
+            except Compacted:  # the moment that was looked at is forgotten: look at another one
+                continue
+        return await self._read(channel)
+
+    async def _read(self, channel: int) -> ChannelSnapshot | None:
+        moment, keys, now = Moment(self._store), ChannelKeys.of(self._cluster, channel), self._now()
+        roster = _Roster(moment, keys, await moment.items(keys.roster))
+        item = await moment.get(keys.meta)
+        if item is None and not (roster.subs or moment.damaged):
+            return None
+        meta = None if item is None else moment.read(Meta, item)
+        room = _Totals(moment, keys, await moment.items(keys.room))
+        subs = await _subs(moment, keys, roster, room, now)
+        count, size = room.left()
+        return ChannelSnapshot(
+            id=channel,
+            name=None if meta is None else meta.name,
+            settings=None if meta is None else _settings(moment, keys, meta),
+            age=max(0.0, now - meta.since) if meta is not None and meta.since else None,
+            revision=moment.revision,
+            messages=count,
+            size=size,
+            in_hand=sum(sub.in_hand for sub in subs),
+            oldest=max((sub.oldest for sub in subs if sub.oldest is not None), default=None),
+            producers=tuple(roster.producers),
+            consumers=tuple(roster.consumers),
+            subs=subs,
+            dead_letters=await _dead_letters(moment, keys, roster.owners.get(DEAD), now),
+            damaged=moment.report(),
+            payloads=None if meta is None else await self._stored(meta),
+        )
+
+    async def _stored(self, meta: Meta) -> PayloadUsage | None:
+        """None if nobody is to be asked, or the channel's payloads are elsewhere."""
+        if self._payloads is None:
+            return None
+        try:
+            await self._payloads.time_to_live(meta.payload_lease)
+        except LeaseNotFound:
+            return None
+        return await self._payloads.usage(meta.payload_lease)
+
+
+# ---------------------------------------------------------------- parts of a channel
+
+
+class _Roster:
+    """Who takes part, as the roster's keys say."""
+
+    def __init__(self, moment: Moment, keys: ChannelKeys, items: Iterable[KeyValue]) -> None:
+        self.subs: dict[str, bool] = {}
+        self.owners: dict[str, str] = {}
+        self.producers: list[MemberSnapshot] = []
+        self.consumers: list[MemberSnapshot] = []
+        for item in sorted(items, key=lambda item: item.create_revision):
+            kind, _, name = item.key.removeprefix(keys.roster).partition("/")
+            if kind == "owners":
+                self.owners[name] = item.value.decode(errors="replace")
+            elif kind == "subs":
+                sub = moment.read(Sub, item)
+                if sub is not None:
+                    self.subs[name] = not sub.closing
+            elif kind in ("producers", "consumers"):
+                role = moment.read(Role, item)
+                if role is not None:
+                    members = self.producers if kind == "producers" else self.consumers
+                    members.append(MemberSnapshot(name, role.instance, role.weight, role.since))
+
+
+class _Totals:
+    """What was ever put, and what is done, as the keys of the room say. Where room was taken ahead, nothing is yet."""
+
+    def __init__(self, moment: Moment, keys: ChannelKeys, items: Iterable[KeyValue]) -> None:
+        self.taken: list[Total] = []
+        self.spare: list[Total] = []
+        self.freed: dict[str, Total] = {}
+        for item in items:
+            total = moment.read(Total, item)
+            if total is None:
+                continue
+            if item.key.startswith(keys.taken("")):
+                self.taken.append(total)
+            elif item.key.startswith(keys.spare("")):
+                self.spare.append(total)
+            elif item.key != keys.freed(DEAD):  # dead letters were counted as done when they became such
+                self.freed[item.key.removeprefix(keys.freed(""))] = total
+
+    def left(self) -> tuple[int, int]:
+        """Messages and bytes that are not done."""
+        freed = [*self.freed.values(), *self.spare]
+        count = sum(total.count for total in self.taken) - sum(total.count for total in freed)
+        size = sum(total.size for total in self.taken) - sum(total.size for total in freed)
+        return max(0, count), max(0, size)
+
+
+async def _subs(
+    moment: Moment, keys: ChannelKeys, roster: _Roster, room: _Totals, now: float
+) -> tuple[SubChannelSnapshot, ...]:
+    """The sub-channels, in their order."""
+    offsets, found = await _offsets(moment, f"{keys.root}/offsets/"), list[SubChannelSnapshot]()
+    for name, is_open in sorted(roster.subs.items(), key=lambda sub: (len(sub[0]), sub[0])):
+        log, owner = await read_log(moment, keys.log(name)), roster.owners.get(name)
+        rows = _by_producer(_rows(log, offsets.get(name, {})))
+        sub = SubChannelSnapshot(
+            name=name,
+            is_open=is_open,
+            owner=owner,
+            messages=sum(row.put - row.done for row in rows),
+            size=sum(row.size for row in rows),
+            in_hand=0 if owner is None or name not in room.freed else room.freed[name].in_hand,
+            oldest=_oldest(log, now),
+            offsets=rows,
+        )
+        found.append(sub)
+    return tuple(found)
+
+
+async def _offsets(moment: Moment, prefix: str) -> dict[str, dict[str, Offsets]]:
+    """What is stored about each producer in each sub-channel."""
+    found: dict[str, dict[str, Offsets]] = {}
+    for item in await moment.items(prefix):
+        sub, _, producer = item.key.removeprefix(prefix).partition("/")
+        offsets = moment.read(Offsets, item)
+        if offsets is not None:
+            found.setdefault(sub, {})[producer] = offsets
+    return found
+
+
+def _rows(log: Mapping[str, Logged], offsets: Mapping[str, Offsets]) -> Iterable[OffsetSnapshot]:
+    for producer in sorted({*log, *offsets}):
+        logged, stored = log.get(producer), offsets.get(producer)
+        if stored is None:
+            assert logged is not None, "it is in one of them"
+            yield OffsetSnapshot(producer, logged.put, logged.first, logged.size - logged.before)
+            continue
+        # Of what was put, the last may be done already, and gone from the log.
+        put, size = max((stored.put, stored.put_size), (0, 0) if logged is None else (logged.put, logged.size))
+        yield OffsetSnapshot(producer, put, stored.count, size - stored.size)
+
+
+def _by_producer(rows: Iterable[OffsetSnapshot]) -> tuple[OffsetSnapshot, ...]:
+    """Add the rows of moved messages to those of their producers."""
+    totals: dict[str, OffsetSnapshot] = {}
+    for row in rows:
+        producer = producer_of(row.producer)
+        total = totals.get(producer, OffsetSnapshot(producer, 0, 0, 0))
+        totals[producer] = OffsetSnapshot(producer, total.put + row.put, total.done + row.done, total.size + row.size)
+    return tuple(totals.values())
+
+
+def _settings(moment: Moment, keys: ChannelKeys, meta: Meta) -> ChannelSettings | None:
+    try:
+        return settings_of(meta)
+    except SettingRefused as error:
+        moment.damaged[keys.meta] = str(error)
+        return None
+
+
+def _oldest(log: Mapping[str, Logged], now: float) -> float | None:
+    return max((max(0.0, now - logged.at) for logged in log.values()), default=None)
+
+
+async def _dead_letters(moment: Moment, keys: ChannelKeys, owner: str | None, now: float) -> DeadLettersSnapshot:
+    """Each is a key of its own."""
+    item = await moment.get(keys.dropped)
+    total = None if item is None else moment.read(Total, item)
+    dropped = 0 if total is None else total.count
+    page = await moment.page(keys.log(DEAD), limit=1, keys_only=True)
+    oldest = _oldest(await read_log(moment, keys.log(DEAD)), now) if page.items else None
+    return DeadLettersSnapshot(page.count, oldest, owner, dropped)

@@ -1,0 +1,111 @@
+"""What producers and consumers know of themselves: plain numbers, for which nobody is asked."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import attrs
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from actors.mq._channel._membership import Attachment
+    from actors.mq._consumer._backlog import Backlog
+    from actors.mq._consumer._receiver import Receiver
+    from actors.mq._consumer._subchannel_reader import Feed
+
+
+@attrs.frozen
+class ProducerSnapshot:
+    """Where a producer stands. It has put `put` messages of `size` bytes, and `waiting` more wait to be put. `closed`
+    says why it takes none any more; None while it does."""
+
+    channel: int
+    name: str | None
+    put: int
+    size: int
+    waiting: int
+    closed: str | None
+
+
+@attrs.frozen
+class FeedSnapshot:
+    """What a consumer has of one sub-channel: `messages` of `size` bytes that are not done, `in_hand` of them in hand.
+    `oldest` is for how many seconds the first of them has been in the channel; None if there is none."""
+
+    sub: str
+    messages: int
+    size: int
+    in_hand: int
+    oldest: float | None
+
+
+@attrs.frozen
+class ConsumerSnapshot:
+    """Where a consumer stands. Of the messages that it has got, `acked` are done; `failed` deliveries have failed,
+    `expired` messages were too old to be handed over, and `dead` became dead letters. `feeds` are the sub-channels that
+    it reads, `set_aside` those that it cannot read, with the reason. `closed` says why it hands nothing over any more;
+    None while it does."""
+
+    channel: int
+    name: str | None
+    got: int
+    acked: int
+    failed: int
+    expired: int
+    dead: int
+    in_hand: int
+    feeds: tuple[FeedSnapshot, ...]
+    set_aside: Mapping[str, str]
+    closed: str | None
+
+
+class Tally:
+    """What became of messages, summed up over sub-channels."""
+
+    __slots__ = ("acked", "dead", "expired", "failed")
+
+    def __init__(self) -> None:
+        self.acked: int = 0
+        self.failed: int = 0
+        self.expired: int = 0
+        self.dead: int = 0
+
+    def add(self, part: Backlog | Tally) -> None:
+        """Count what was counted there too."""
+        self.acked += part.acked
+        self.failed += part.failed
+        self.expired += part.expired
+        self.dead += part.dead
+
+
+def consumer_snapshot(
+    attachment: Attachment, receiver: Receiver, set_aside: Mapping[str, Exception], now: float
+) -> ConsumerSnapshot:
+    """The numbers of a consumer at this time of day."""
+    tally = Tally()
+    tally.add(receiver.past)
+    for feed in receiver.feeds.values():
+        tally.add(feed.backlog)
+    feeds = tuple(_feed_snapshot(feed, now) for feed in receiver.feeds.values())
+    return ConsumerSnapshot(
+        channel=attachment.channel,
+        name=attachment.meta.name,
+        got=receiver.got,
+        acked=tally.acked,
+        failed=tally.failed,
+        expired=tally.expired,
+        dead=tally.dead,
+        in_hand=sum(feed.in_hand for feed in feeds),
+        feeds=feeds,
+        set_aside={sub: str(error) for sub, error in set_aside.items()},
+        closed=None if receiver.closed is None else receiver.closed.reason,
+    )
+
+
+def _feed_snapshot(feed: Feed, now: float) -> FeedSnapshot:
+    backlog = feed.backlog
+    messages, size = backlog.left.count, backlog.left.size
+    times = [*(entry.at for entry in backlog.entries.values() if entry.left), *(page.at for page in backlog.pages)]
+    oldest = max(0.0, now - min(times)) if times else None
+    return FeedSnapshot(feed.sub, messages, size, len(backlog.in_hand), oldest)
