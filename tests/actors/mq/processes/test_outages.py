@@ -88,7 +88,7 @@ async def a_long_outage_ends_a_member(site: Site) -> None:
         put, got = far.order("put"), far.order("get", count=100)
         for order, reason in (
             (put, "in flight"),
-            (got, "lease was lost"),
+            (got, "member lease"),
         ):
             with trio.fail_after(TTL + SLOW), pytest.raises(Refused) as refused:  # and not only when it is back
                 await far.answer(order)

@@ -61,7 +61,7 @@ async def a_consumer_sleeps(site: Site) -> None:
     sleeps.go_on()
     closed = await refusal(sleeps, sleeps.order("get", count=8))
     assert closed.error == "ChannelClosed"
-    assert "lease was lost" in closed.reason
+    assert "member lease" in closed.reason
     try:
         await sleeps.answer(acks)
     except Refused as error:
