@@ -5,315 +5,144 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-__all__ = [
-    "LEASE_KEYS",
-    "NO_LEASE",
-    "Action",
-    "Answer",
-    "ArgumentRefused",
-    "Batch",
-    "BlockCache",
-    "CertificateRefused",
-    "Change",
-    "Changed",
-    "Claim",
-    "ClaimHolder",
-    "ClaimLost",
-    "ClaimRefused",
-    "ClaimTaken",
-    "Compacted",
-    "Compare",
-    "CompareFailed",
-    "ComparedField",
-    "CoordinatedPayloads",
-    "CoordinationStore",
-    "CoredisMissing",
-    "Delete",
-    "DeletePrefix",
-    "Election",
-    "Etcd3PyMissing",
-    "EtcdStore",
-    "EtcdUrl",
-    "Get",
-    "HandlesExhausted",
-    "HeldClaim",
-    "Holding",
-    "HoldingError",
-    "HubAlreadyRunning",
-    "HubCounts",
-    "HubSettings",
-    "HubSnapshot",
-    "IdAllocator",
-    "IdCounterBound",
-    "IdCounterDamaged",
-    "IdRewind",
-    "IdsClosed",
-    "IdsContended",
-    "IdsExhausted",
-    "IdsSnapshot",
-    "InstantPayloads",
-    "InstantStore",
-    "Joined",
-    "KeepaliveSettings",
-    "KeptBackend",
-    "KeptLease",
-    "KeyExists",
-    "KeyNotInTable",
-    "KeyRefused",
-    "KeyRule",
-    "KeyTable",
-    "KeyValue",
-    "Leader",
-    "Leaders",
-    "Leadership",
-    "LeaseBackend",
-    "LeaseContractViolation",
-    "LeaseExists",
-    "LeaseGrant",
-    "LeaseHandle",
-    "LeaseInfo",
-    "LeaseLost",
-    "LeaseManager",
-    "LeaseManagerSnapshot",
-    "LeaseMetrics",
-    "LeaseNotFound",
-    "LeaseReleased",
-    "LeaseStore",
-    "Leases",
-    "LeasesError",
-    "Left",
-    "List",
-    "LoginRefused",
-    "LossEvent",
-    "LossReason",
-    "ManagerAlreadyRunning",
-    "ManagerClosed",
-    "ManagerNotRunning",
-    "Member",
-    "MemberEvent",
-    "MemberInfo",
-    "Members",
-    "Membership",
-    "MembershipLost",
-    "MemoryClient",
-    "MemoryFaults",
-    "MemoryPayloads",
-    "MemoryState",
-    "MemoryStore",
-    "Mutex",
-    "MutexReentered",
-    "NewerFormat",
-    "NotAStore",
-    "NotHolding",
-    "OutcomeUnknown",
-    "Page",
-    "PayloadStore",
-    "PayloadUsage",
-    "PayloadsFull",
-    "PermissionRefused",
-    "PrefixSnapshot",
-    "PrefixView",
-    "Put",
-    "RecordDamaged",
-    "RedisPayloads",
-    "Relation",
-    "Removed",
-    "Resynced",
-    "RevisionNotReached",
-    "RewindReason",
-    "ServerError",
-    "StoreBusy",
-    "StoreClosed",
-    "StoreError",
-    "StoreFull",
-    "StoreLimits",
-    "StoreSilent",
-    "StoreStatus",
-    "StoreUnavailable",
-    "StoreUrlInvalid",
-    "SuspendMeter",
-    "TransactionRefused",
-    "TransactionResult",
-    "TtlMismatch",
-    "TtlRefused",
-    "Updated",
-    "ValueRefused",
-    "ValueTooLarge",
-    "ViewClosed",
-    "WatchHub",
-    "WatchLost",
-    "WatchStream",
-    "join",
-    "members",
-    "open_leases",
-    "open_payloads",
-    "open_store",
-]
-
 if TYPE_CHECKING:
-    from ._claims._claim import Claim, ClaimHolder
-    from ._claims._election import Election, Leader, Leaders, Leadership
-    from ._claims._held import HeldClaim
-    from ._claims._mutex import Mutex
+    from ._claims._claim import Claim as Claim, ClaimHolder as ClaimHolder
+    from ._claims._election import Election as Election, Leader as Leader, Leaders as Leaders, Leadership as Leadership
+    from ._claims._held import HeldClaim as HeldClaim
+    from ._claims._mutex import Mutex as Mutex
     from ._errors import (
-        ArgumentRefused,
-        CertificateRefused,
-        ClaimLost,
-        ClaimRefused,
-        ClaimTaken,
-        Compacted,
-        CompareFailed,
-        CoredisMissing,
-        Etcd3PyMissing,
-        HandlesExhausted,
-        HoldingError,
-        HubAlreadyRunning,
-        IdCounterBound,
-        IdCounterDamaged,
-        IdsClosed,
-        IdsContended,
-        IdsExhausted,
-        KeyExists,
-        KeyNotInTable,
-        KeyRefused,
-        LeaseContractViolation,
-        LeaseExists,
-        LeaseLost,
-        LeaseNotFound,
-        LeaseReleased,
-        LeasesError,
-        LoginRefused,
-        ManagerAlreadyRunning,
-        ManagerClosed,
-        ManagerNotRunning,
-        MembershipLost,
-        MutexReentered,
-        NewerFormat,
-        NotAStore,
-        NotHolding,
-        OutcomeUnknown,
-        PayloadsFull,
-        PermissionRefused,
-        RecordDamaged,
-        RevisionNotReached,
-        ServerError,
-        StoreBusy,
-        StoreClosed,
-        StoreError,
-        StoreFull,
-        StoreSilent,
-        StoreUnavailable,
-        StoreUrlInvalid,
-        TransactionRefused,
-        TtlMismatch,
-        TtlRefused,
-        ValueRefused,
-        ValueTooLarge,
-        ViewClosed,
-        WatchLost,
+        ArgumentRefused as ArgumentRefused,
+        CertificateRefused as CertificateRefused,
+        ClaimLost as ClaimLost,
+        ClaimRefused as ClaimRefused,
+        ClaimTaken as ClaimTaken,
+        Compacted as Compacted,
+        CompareFailed as CompareFailed,
+        CoredisMissing as CoredisMissing,
+        Etcd3PyMissing as Etcd3PyMissing,
+        HandlesExhausted as HandlesExhausted,
+        HoldingError as HoldingError,
+        HubAlreadyRunning as HubAlreadyRunning,
+        IdCounterBound as IdCounterBound,
+        IdCounterDamaged as IdCounterDamaged,
+        IdsClosed as IdsClosed,
+        IdsContended as IdsContended,
+        IdsExhausted as IdsExhausted,
+        KeyExists as KeyExists,
+        KeyNotInTable as KeyNotInTable,
+        KeyRefused as KeyRefused,
+        LeaseContractViolation as LeaseContractViolation,
+        LeaseExists as LeaseExists,
+        LeaseLost as LeaseLost,
+        LeaseNotFound as LeaseNotFound,
+        LeaseReleased as LeaseReleased,
+        LeasesError as LeasesError,
+        LoginRefused as LoginRefused,
+        ManagerAlreadyRunning as ManagerAlreadyRunning,
+        ManagerClosed as ManagerClosed,
+        ManagerNotRunning as ManagerNotRunning,
+        MembershipLost as MembershipLost,
+        MutexReentered as MutexReentered,
+        NewerFormat as NewerFormat,
+        NotAStore as NotAStore,
+        NotHolding as NotHolding,
+        OutcomeUnknown as OutcomeUnknown,
+        PayloadsFull as PayloadsFull,
+        PermissionRefused as PermissionRefused,
+        RecordDamaged as RecordDamaged,
+        RevisionNotReached as RevisionNotReached,
+        ServerError as ServerError,
+        StoreBusy as StoreBusy,
+        StoreClosed as StoreClosed,
+        StoreError as StoreError,
+        StoreFull as StoreFull,
+        StoreSilent as StoreSilent,
+        StoreUnavailable as StoreUnavailable,
+        StoreUrlInvalid as StoreUrlInvalid,
+        TransactionRefused as TransactionRefused,
+        TtlMismatch as TtlMismatch,
+        TtlRefused as TtlRefused,
+        ValueRefused as ValueRefused,
+        ValueTooLarge as ValueTooLarge,
+        ViewClosed as ViewClosed,
+        WatchLost as WatchLost,
     )
-    from ._ids._allocator import IdAllocator, IdsSnapshot
-    from ._ids._block import IdRewind, RewindReason
-    from ._ids._cache import BlockCache
-    from ._keepalive._handle import Holding, LeaseHandle, LossEvent
-    from ._keepalive._manager import LeaseManager
-    from ._keepalive._metrics import LeaseMetrics
-    from ._keepalive._registry_entry import LossReason
-    from ._keepalive._settings import KeepaliveSettings
-    from ._keepalive._snapshot import KeptBackend, KeptLease, LeaseManagerSnapshot
-    from ._keepalive._suspend_clock import SuspendMeter
-    from ._leases import Leases, open_leases
-    from ._membership._member import Member, MemberInfo
-    from ._membership._members import Members, members
-    from ._membership._membership import Membership, join
-    from ._membership._roster import Joined, Left, MemberEvent, Updated
-    from ._open import open_store
-    from ._store._keys import LEASE_KEYS, KeyRule, KeyTable
-    from ._store._protocol import CoordinationStore, InstantStore, LeaseBackend, LeaseStore, WatchStream
-    from ._store._transaction import Action, Answer, Compare, Delete, DeletePrefix, Get, List, Put, TransactionResult
+    from ._ids._allocator import IdAllocator as IdAllocator, IdsSnapshot as IdsSnapshot
+    from ._ids._block import IdRewind as IdRewind, RewindReason as RewindReason
+    from ._ids._cache import BlockCache as BlockCache
+    from ._keepalive._handle import Holding as Holding, LeaseHandle as LeaseHandle, LossEvent as LossEvent
+    from ._keepalive._manager import LeaseManager as LeaseManager
+    from ._keepalive._metrics import LeaseMetrics as LeaseMetrics
+    from ._keepalive._registry_entry import LossReason as LossReason
+    from ._keepalive._settings import KeepaliveSettings as KeepaliveSettings
+    from ._keepalive._snapshot import (
+        KeptBackend as KeptBackend,
+        KeptLease as KeptLease,
+        LeaseManagerSnapshot as LeaseManagerSnapshot,
+    )
+    from ._keepalive._suspend_clock import SuspendMeter as SuspendMeter
+    from ._leases import Leases as Leases, open_leases as open_leases
+    from ._membership._member import Member as Member, MemberInfo as MemberInfo
+    from ._membership._members import Members as Members, members as members
+    from ._membership._membership import Membership as Membership, join as join
+    from ._membership._roster import Joined as Joined, Left as Left, MemberEvent as MemberEvent, Updated as Updated
+    from ._open import open_store as open_store
+    from ._store._keys import LEASE_KEYS as LEASE_KEYS, KeyRule as KeyRule, KeyTable as KeyTable
+    from ._store._protocol import (
+        CoordinationStore as CoordinationStore,
+        InstantStore as InstantStore,
+        LeaseBackend as LeaseBackend,
+        LeaseStore as LeaseStore,
+        WatchStream as WatchStream,
+    )
+    from ._store._transaction import (
+        Action as Action,
+        Answer as Answer,
+        Compare as Compare,
+        Delete as Delete,
+        DeletePrefix as DeletePrefix,
+        Get as Get,
+        List as List,
+        Put as Put,
+        TransactionResult as TransactionResult,
+    )
     from ._store._values import (
-        NO_LEASE,
-        Batch,
-        Change,
-        Changed,
-        ComparedField,
-        KeyValue,
-        LeaseGrant,
-        LeaseInfo,
-        Page,
-        Relation,
-        Removed,
-        StoreLimits,
-        StoreStatus,
+        NO_LEASE as NO_LEASE,
+        Batch as Batch,
+        Change as Change,
+        Changed as Changed,
+        ComparedField as ComparedField,
+        KeyValue as KeyValue,
+        LeaseGrant as LeaseGrant,
+        LeaseInfo as LeaseInfo,
+        Page as Page,
+        Relation as Relation,
+        Removed as Removed,
+        StoreLimits as StoreLimits,
+        StoreStatus as StoreStatus,
     )
-    from ._watch._hub import WatchHub
-    from ._watch._settings import HubSettings
-    from ._watch._snapshot import HubCounts, HubSnapshot, PrefixSnapshot
-    from ._watch._view import PrefixView
-    from ._watch._view_queue import Resynced
-    from .etcd import EtcdStore, EtcdUrl
-    from .memory import MemoryClient, MemoryFaults, MemoryState, MemoryStore
+    from ._watch._hub import WatchHub as WatchHub
+    from ._watch._settings import HubSettings as HubSettings
+    from ._watch._snapshot import HubCounts as HubCounts, HubSnapshot as HubSnapshot, PrefixSnapshot as PrefixSnapshot
+    from ._watch._view import PrefixView as PrefixView
+    from ._watch._view_queue import Resynced as Resynced
+    from .etcd import EtcdStore as EtcdStore, EtcdUrl as EtcdUrl
+    from .memory import (
+        MemoryClient as MemoryClient,
+        MemoryFaults as MemoryFaults,
+        MemoryState as MemoryState,
+        MemoryStore as MemoryStore,
+    )
     from .payload import (
-        CoordinatedPayloads,
-        InstantPayloads,
-        MemoryPayloads,
-        PayloadStore,
-        PayloadUsage,
-        RedisPayloads,
-        open_payloads,
+        CoordinatedPayloads as CoordinatedPayloads,
+        InstantPayloads as InstantPayloads,
+        MemoryPayloads as MemoryPayloads,
+        PayloadStore as PayloadStore,
+        PayloadUsage as PayloadUsage,
+        RedisPayloads as RedisPayloads,
+        open_payloads as open_payloads,
     )
 else:
-    from lifecycle._util._lazy import lazily
+    from lifecycle._util._lazy import export_lazily
 
-    # A name is loaded with its module when it is first used: an import of the package alone loads no library.
-    _PLACES = {
-        "_claims._claim": "Claim ClaimHolder",
-        "_claims._election": "Election Leader Leaders Leadership",
-        "_claims._held": "HeldClaim",
-        "_claims._mutex": "Mutex",
-        "_errors": (
-            "ArgumentRefused CertificateRefused ClaimLost ClaimRefused ClaimTaken Compacted CompareFailed "
-            "CoredisMissing Etcd3PyMissing HandlesExhausted HoldingError HubAlreadyRunning IdCounterBound "
-            "IdCounterDamaged IdsClosed IdsContended IdsExhausted KeyExists KeyNotInTable KeyRefused "
-            "LeaseContractViolation LeaseExists LeaseLost LeaseNotFound LeaseReleased LeasesError LoginRefused "
-            "ManagerAlreadyRunning ManagerClosed ManagerNotRunning MembershipLost MutexReentered NewerFormat NotAStore "
-            "NotHolding OutcomeUnknown PayloadsFull PermissionRefused RecordDamaged RevisionNotReached ServerError "
-            "StoreBusy StoreClosed StoreError StoreFull StoreSilent StoreUnavailable StoreUrlInvalid "
-            "TransactionRefused TtlMismatch TtlRefused ValueRefused ValueTooLarge ViewClosed WatchLost"
-        ),
-        "_ids._allocator": "IdAllocator IdsSnapshot",
-        "_ids._block": "IdRewind RewindReason",
-        "_ids._cache": "BlockCache",
-        "_keepalive._handle": "Holding LeaseHandle LossEvent",
-        "_keepalive._manager": "LeaseManager",
-        "_keepalive._metrics": "LeaseMetrics",
-        "_keepalive._registry_entry": "LossReason",
-        "_keepalive._settings": "KeepaliveSettings",
-        "_keepalive._snapshot": "KeptBackend KeptLease LeaseManagerSnapshot",
-        "_keepalive._suspend_clock": "SuspendMeter",
-        "_leases": "Leases open_leases",
-        "_membership._member": "Member MemberInfo",
-        "_membership._members": "Members members",
-        "_membership._membership": "Membership join",
-        "_membership._roster": "Joined Left MemberEvent Updated",
-        "_open": "open_store",
-        "_store._keys": "KeyRule KeyTable LEASE_KEYS",
-        "_store._protocol": "CoordinationStore InstantStore LeaseBackend LeaseStore WatchStream",
-        "_store._transaction": "Action Answer Compare Delete DeletePrefix Get List Put TransactionResult",
-        "_store._values": (
-            "Batch Change Changed ComparedField KeyValue LeaseGrant LeaseInfo NO_LEASE Page Relation Removed "
-            "StoreLimits StoreStatus"
-        ),
-        "_watch._hub": "WatchHub",
-        "_watch._settings": "HubSettings",
-        "_watch._snapshot": "HubCounts HubSnapshot PrefixSnapshot",
-        "_watch._view": "PrefixView",
-        "_watch._view_queue": "Resynced",
-        "etcd": "EtcdStore EtcdUrl",
-        "memory": "MemoryClient MemoryFaults MemoryState MemoryStore",
-        "payload": (
-            "CoordinatedPayloads InstantPayloads MemoryPayloads PayloadStore PayloadUsage RedisPayloads open_payloads"
-        ),
-    }
-
-    __getattr__, __dir__ = lazily(globals(), _PLACES)
+    export_lazily()

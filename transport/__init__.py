@@ -5,57 +5,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-__all__ = [
-    "AcceptFailed",
-    "AdminTokenRefused",
-    "HttpAnswer",
-    "HttpFile",
-    "HttpPage",
-    "HttpRequest",
-    "HttpSettings",
-    "HttpSettingsInvalid",
-    "HttpSite",
-    "HttpSocket",
-    "HttpSurface",
-    "ListenFailed",
-    "NotBound",
-    "ProbeServer",
-    "SocketClosed",
-    "TransportError",
-]
-
 if TYPE_CHECKING:
     from ._errors import (
-        AcceptFailed,
-        AdminTokenRefused,
-        HttpSettingsInvalid,
-        ListenFailed,
-        NotBound,
-        SocketClosed,
-        TransportError,
+        AcceptFailed as AcceptFailed,
+        AdminTokenRefused as AdminTokenRefused,
+        HttpSettingsInvalid as HttpSettingsInvalid,
+        ListenFailed as ListenFailed,
+        NotBound as NotBound,
+        SocketClosed as SocketClosed,
+        TransportError as TransportError,
     )
-    from ._http._probes import ProbeServer
-    from ._http._request import HttpAnswer, HttpRequest
-    from ._http._routes import HttpPage
-    from ._http._server import HttpSurface
-    from ._http._settings import HttpSettings
-    from ._http._site import HttpFile, HttpSite
-    from ._http._websocket import HttpSocket
+    from ._http._probes import ProbeServer as ProbeServer
+    from ._http._request import HttpAnswer as HttpAnswer, HttpRequest as HttpRequest
+    from ._http._routes import HttpPage as HttpPage
+    from ._http._server import HttpSurface as HttpSurface
+    from ._http._settings import HttpSettings as HttpSettings
+    from ._http._site import HttpFile as HttpFile, HttpSite as HttpSite
+    from ._http._websocket import HttpSocket as HttpSocket
 else:
-    from lifecycle._util._lazy import lazily
+    from lifecycle._util._lazy import export_lazily
 
-    # A name is loaded with its module when it is first used: an import of the package alone loads no library.
-    _PLACES = {
-        "_errors": (
-            "AcceptFailed AdminTokenRefused HttpSettingsInvalid ListenFailed NotBound SocketClosed TransportError"
-        ),
-        "_http._probes": "ProbeServer",
-        "_http._request": "HttpAnswer HttpRequest",
-        "_http._routes": "HttpPage",
-        "_http._server": "HttpSurface",
-        "_http._settings": "HttpSettings",
-        "_http._site": "HttpFile HttpSite",
-        "_http._websocket": "HttpSocket",
-    }
-
-    __getattr__, __dir__ = lazily(globals(), _PLACES)
+    export_lazily()

@@ -4,122 +4,58 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-__all__ = [
-    "CHANNEL_KEYS",
-    "MPMC",
-    "MPSC",
-    "ChannelBroken",
-    "ChannelClosed",
-    "ChannelDiffers",
-    "ChannelError",
-    "ChannelMetrics",
-    "ChannelNotFound",
-    "ChannelOptions",
-    "ChannelSettings",
-    "ChannelSnapshot",
-    "ChannelWorker",
-    "ClientClosed",
-    "CloseFailed",
-    "Consumer",
-    "ConsumerActor",
-    "ConsumerPresent",
-    "ConsumerSnapshot",
-    "DamagedRecord",
-    "DeadLettersSnapshot",
-    "DeliveryOver",
-    "Fate",
-    "FeedSnapshot",
-    "GetMessage",
-    "Headers",
-    "KvClient",
-    "MemberSnapshot",
-    "Message",
-    "NoMessage",
-    "OffsetSnapshot",
-    "Outgoing",
-    "Payload",
-    "PayloadDamaged",
-    "PayloadRefused",
-    "PayloadTooLarge",
-    "Producer",
-    "ProducerActor",
-    "ProducerSnapshot",
-    "PutInterrupted",
-    "PutMessages",
-    "Scalar",
-    "SettingRefused",
-    "SubChannelSnapshot",
-    "Tally",
-    "channels",
-    "open_kv_client",
-]
-
 if TYPE_CHECKING:
-    from ._actors import ConsumerActor, GetMessage, ProducerActor, PutMessages
-    from ._channel._keys import CHANNEL_KEYS
-    from ._channel._records import Fate
-    from ._channel._settings import MPMC, MPSC, ChannelSettings
-    from ._client import ChannelOptions, KvClient
-    from ._consumer._consumer import Consumer
-    from ._consumer._message import Message
+    from ._actors import (
+        ConsumerActor as ConsumerActor,
+        GetMessage as GetMessage,
+        ProducerActor as ProducerActor,
+        PutMessages as PutMessages,
+    )
+    from ._channel._keys import CHANNEL_KEYS as CHANNEL_KEYS
+    from ._channel._records import Fate as Fate
+    from ._channel._settings import MPMC as MPMC, MPSC as MPSC, ChannelSettings as ChannelSettings
+    from ._client import ChannelOptions as ChannelOptions, KvClient as KvClient
+    from ._consumer._consumer import Consumer as Consumer
+    from ._consumer._message import Message as Message
     from ._errors import (
-        ChannelBroken,
-        ChannelClosed,
-        ChannelDiffers,
-        ChannelError,
-        ChannelNotFound,
-        ClientClosed,
-        CloseFailed,
-        ConsumerPresent,
-        DeliveryOver,
-        NoMessage,
-        PayloadDamaged,
-        PayloadRefused,
-        PayloadTooLarge,
-        PutInterrupted,
-        SettingRefused,
+        ChannelBroken as ChannelBroken,
+        ChannelClosed as ChannelClosed,
+        ChannelDiffers as ChannelDiffers,
+        ChannelError as ChannelError,
+        ChannelNotFound as ChannelNotFound,
+        ClientClosed as ClientClosed,
+        CloseFailed as CloseFailed,
+        ConsumerPresent as ConsumerPresent,
+        DeliveryOver as DeliveryOver,
+        NoMessage as NoMessage,
+        PayloadDamaged as PayloadDamaged,
+        PayloadRefused as PayloadRefused,
+        PayloadTooLarge as PayloadTooLarge,
+        PutInterrupted as PutInterrupted,
+        SettingRefused as SettingRefused,
     )
-    from ._open import open_kv_client
-    from ._payload._codec import Headers, Payload, Scalar
-    from ._producer._engine import Outgoing
-    from ._producer._producer import Producer
-    from ._stats._inspector import channels
-    from ._stats._local import ConsumerSnapshot, FeedSnapshot, ProducerSnapshot, Tally
-    from ._stats._metrics import ChannelMetrics
+    from ._open import open_kv_client as open_kv_client
+    from ._payload._codec import Headers as Headers, Payload as Payload, Scalar as Scalar
+    from ._producer._engine import Outgoing as Outgoing
+    from ._producer._producer import Producer as Producer
+    from ._stats._inspector import channels as channels
+    from ._stats._local import (
+        ConsumerSnapshot as ConsumerSnapshot,
+        FeedSnapshot as FeedSnapshot,
+        ProducerSnapshot as ProducerSnapshot,
+        Tally as Tally,
+    )
+    from ._stats._metrics import ChannelMetrics as ChannelMetrics
     from ._stats._snapshots import (
-        ChannelSnapshot,
-        DamagedRecord,
-        DeadLettersSnapshot,
-        MemberSnapshot,
-        OffsetSnapshot,
-        SubChannelSnapshot,
+        ChannelSnapshot as ChannelSnapshot,
+        DamagedRecord as DamagedRecord,
+        DeadLettersSnapshot as DeadLettersSnapshot,
+        MemberSnapshot as MemberSnapshot,
+        OffsetSnapshot as OffsetSnapshot,
+        SubChannelSnapshot as SubChannelSnapshot,
     )
-    from ._worker import ChannelWorker
+    from ._worker import ChannelWorker as ChannelWorker
 else:
-    from lifecycle._util._lazy import lazily
+    from lifecycle._util._lazy import export_lazily
 
-    _PLACES = {
-        "_client": "ChannelOptions KvClient",
-        "_consumer._consumer": "Consumer",
-        "_actors": "ConsumerActor GetMessage ProducerActor PutMessages",
-        "_errors": (
-            "ChannelBroken ChannelClosed ChannelDiffers ChannelError ChannelNotFound ClientClosed CloseFailed "
-            "ConsumerPresent DeliveryOver NoMessage PayloadDamaged PayloadRefused PayloadTooLarge PutInterrupted "
-            "SettingRefused"
-        ),
-        "_channel._keys": "CHANNEL_KEYS",
-        "_consumer._message": "Message",
-        "_stats._metrics": "ChannelMetrics",
-        "_open": "open_kv_client",
-        "_payload._codec": "Headers Payload Scalar",
-        "_producer._producer": "Producer",
-        "_producer._engine": "Outgoing",
-        "_channel._records": "Fate",
-        "_channel._settings": "MPMC MPSC ChannelSettings",
-        "_stats._snapshots": "MemberSnapshot OffsetSnapshot SubChannelSnapshot DeadLettersSnapshot DamagedRecord ChannelSnapshot",
-        "_stats._local": "ProducerSnapshot FeedSnapshot ConsumerSnapshot Tally",
-        "_stats._inspector": "channels",
-        "_worker": "ChannelWorker",
-    }
-
-    __getattr__, __dir__ = lazily(globals(), _PLACES)
+    export_lazily()

@@ -4,72 +4,30 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-__all__ = [
-    "Cluster",
-    "ClusterKeeper",
-    "ClusterMember",
-    "DeliveryUnknown",
-    "GetMembers",
-    "GetNode",
-    "NameExported",
-    "Node",
-    "NodeError",
-    "NodeKeeper",
-    "NodeLost",
-    "NodeMetrics",
-    "NodeSettings",
-    "NodeSnapshot",
-    "NodeStopped",
-    "NotDelivered",
-    "NotExported",
-    "NotGranted",
-    "NotPortable",
-    "PeerSnapshot",
-    "ProcessDied",
-    "ProcessOverran",
-    "RemoteFailure",
-    "in_process",
-]
-
 if TYPE_CHECKING:
-    from ._cluster._cluster import Cluster, ClusterMember
-    from ._cluster._keeper import ClusterKeeper, GetMembers
+    from ._cluster._cluster import Cluster as Cluster, ClusterMember as ClusterMember
+    from ._cluster._keeper import ClusterKeeper as ClusterKeeper, GetMembers as GetMembers
     from ._errors import (
-        DeliveryUnknown,
-        NameExported,
-        NodeError,
-        NodeLost,
-        NodeStopped,
-        NotDelivered,
-        NotExported,
-        NotGranted,
-        NotPortable,
-        ProcessDied,
-        ProcessOverran,
-        RemoteFailure,
+        DeliveryUnknown as DeliveryUnknown,
+        NameExported as NameExported,
+        NodeError as NodeError,
+        NodeLost as NodeLost,
+        NodeStopped as NodeStopped,
+        NotDelivered as NotDelivered,
+        NotExported as NotExported,
+        NotGranted as NotGranted,
+        NotPortable as NotPortable,
+        ProcessDied as ProcessDied,
+        ProcessOverran as ProcessOverran,
+        RemoteFailure as RemoteFailure,
     )
-    from ._keeper import GetNode, NodeKeeper
-    from ._metrics import NodeMetrics
-    from ._node import Node
-    from ._process._in_process import in_process
-    from ._settings import NodeSettings
-    from ._snapshot import NodeSnapshot, PeerSnapshot
+    from ._keeper import GetNode as GetNode, NodeKeeper as NodeKeeper
+    from ._metrics import NodeMetrics as NodeMetrics
+    from ._node import Node as Node
+    from ._process._in_process import in_process as in_process
+    from ._settings import NodeSettings as NodeSettings
+    from ._snapshot import NodeSnapshot as NodeSnapshot, PeerSnapshot as PeerSnapshot
 else:
-    from lifecycle._util._lazy import lazily
+    from lifecycle._util._lazy import export_lazily
 
-    _PLACES = {
-        "_cluster._cluster": "Cluster ClusterMember",
-        "_cluster._keeper": "ClusterKeeper GetMembers",
-        "_errors": (
-            "DeliveryUnknown NameExported NodeError NodeLost NodeStopped NotDelivered NotExported NotGranted "
-            "NotPortable ProcessDied ProcessOverran RemoteFailure"
-        ),
-        "_keeper": "GetNode NodeKeeper",
-        "_metrics": "NodeMetrics",
-        "_node": "Node",
-        "_process._in_process": "in_process",
-        "_settings": "NodeSettings",
-        "_snapshot": "NodeSnapshot PeerSnapshot",
-    }
-
-    __getattr__, __dir__ = lazily(globals(), _PLACES)
+    export_lazily()

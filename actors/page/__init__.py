@@ -7,15 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-__all__ = ["GetAddress", "LivePage", "PageSettings", "PageSources"]
-
 if TYPE_CHECKING:
-    from ._live_page import GetAddress, LivePage
-    from ._panels import PageSources
-    from ._settings import PageSettings
+    from ._live_page import GetAddress as GetAddress, LivePage as LivePage
+    from ._panels import PageSources as PageSources
+    from ._settings import PageSettings as PageSettings
 else:
-    from lifecycle._util._lazy import lazily
+    from lifecycle._util._lazy import export_lazily
 
-    _PLACES = {"_live_page": "GetAddress LivePage", "_panels": "PageSources", "_settings": "PageSettings"}
-
-    __getattr__, __dir__ = lazily(globals(), _PLACES)
+    export_lazily()

@@ -7,63 +7,31 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-__all__ = [
-    "CutReport",
-    "CutRule",
-    "CutState",
-    "CutStates",
-    "Deadlocked",
-    "Endless",
-    "FailingFiles",
-    "Fault",
-    "FaultPlan",
-    "FileCall",
-    "FileOperation",
-    "InjectedCrash",
-    "NotReplayed",
-    "PowerCut",
-    "PowerCutFailed",
-    "Probe",
-    "UncleanSystem",
-    "Unexpected",
-    "eventually",
-    "explore",
-    "explored",
-    "open_probe",
-    "open_test_system",
-    "run_virtual",
-    "seeded_scheduler",
-    "simulated",
-]
-
 if TYPE_CHECKING:
-    from ._errors import Deadlocked, Endless, InjectedCrash, NotReplayed, PowerCutFailed, UncleanSystem, Unexpected
-    from ._eventually import eventually
-    from ._explore._explorer import explore, explored
-    from ._faults import Fault, FaultPlan
-    from ._files._crash_states import CutState, CutStates
-    from ._files._failing_files import FailingFiles, FileCall, FileOperation
-    from ._files._power_cut import CutReport, CutRule, PowerCut
-    from ._open import open_test_system
-    from ._probe import Probe, open_probe
-    from ._scheduler import run_virtual, seeded_scheduler
-    from ._simulated import simulated
+    from ._errors import (
+        Deadlocked as Deadlocked,
+        Endless as Endless,
+        InjectedCrash as InjectedCrash,
+        NotReplayed as NotReplayed,
+        PowerCutFailed as PowerCutFailed,
+        UncleanSystem as UncleanSystem,
+        Unexpected as Unexpected,
+    )
+    from ._eventually import eventually as eventually
+    from ._explore._explorer import explore as explore, explored as explored
+    from ._faults import Fault as Fault, FaultPlan as FaultPlan
+    from ._files._crash_states import CutState as CutState, CutStates as CutStates
+    from ._files._failing_files import (
+        FailingFiles as FailingFiles,
+        FileCall as FileCall,
+        FileOperation as FileOperation,
+    )
+    from ._files._power_cut import CutReport as CutReport, CutRule as CutRule, PowerCut as PowerCut
+    from ._open import open_test_system as open_test_system
+    from ._probe import Probe as Probe, open_probe as open_probe
+    from ._scheduler import run_virtual as run_virtual, seeded_scheduler as seeded_scheduler
+    from ._simulated import simulated as simulated
 else:
-    from lifecycle._util._lazy import lazily
+    from lifecycle._util._lazy import export_lazily
 
-    # The pytest plugin is in this package, and pytest loads it for all who have Tenure installed: most never use it.
-    _PLACES = {
-        "_errors": "Deadlocked Endless InjectedCrash NotReplayed PowerCutFailed UncleanSystem Unexpected",
-        "_eventually": "eventually",
-        "_explore._explorer": "explore explored",
-        "_faults": "Fault FaultPlan",
-        "_files._crash_states": "CutState CutStates",
-        "_files._failing_files": "FailingFiles FileCall FileOperation",
-        "_files._power_cut": "CutReport CutRule PowerCut",
-        "_open": "open_test_system",
-        "_probe": "Probe open_probe",
-        "_scheduler": "run_virtual seeded_scheduler",
-        "_simulated": "simulated",
-    }
-
-    __getattr__, __dir__ = lazily(globals(), _PLACES)
+    export_lazily()

@@ -8,100 +8,44 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-__all__ = [
-    "Connect",
-    "DirectoryDamaged",
-    "DirectoryFailed",
-    "DirectoryOfBeanstalkd",
-    "DirectoryRefused",
-    "DirectoryTaken",
-    "Drain",
-    "GetAddresses",
-    "LogDamaged",
-    "LogFailed",
-    "LogFileMissing",
-    "LogForeign",
-    "LogTooNew",
-    "TopologyDamaged",
-    "TopologyDiffers",
-    "TopologyMissing",
-    "TopologyTooNew",
-    "TubeClient",
-    "TubeDeadlineSoon",
-    "TubeDisconnected",
-    "TubeDraining",
-    "TubeJob",
-    "TubeJobTooBig",
-    "TubeMetrics",
-    "TubeNotFound",
-    "TubeNotIgnored",
-    "TubeRefused",
-    "TubeServer",
-    "TubeSettings",
-    "TubeSettingsInvalid",
-    "TubeTimedOut",
-    "TubeWorker",
-    "TubesError",
-    "claim_slots",
-]
-
 if TYPE_CHECKING:
     from ._client import (
-        TubeClient,
-        TubeDeadlineSoon,
-        TubeDisconnected,
-        TubeDraining,
-        TubeJob,
-        TubeJobTooBig,
-        TubeNotFound,
-        TubeNotIgnored,
-        TubeRefused,
-        TubeTimedOut,
+        TubeClient as TubeClient,
+        TubeDeadlineSoon as TubeDeadlineSoon,
+        TubeDisconnected as TubeDisconnected,
+        TubeDraining as TubeDraining,
+        TubeJob as TubeJob,
+        TubeJobTooBig as TubeJobTooBig,
+        TubeNotFound as TubeNotFound,
+        TubeNotIgnored as TubeNotIgnored,
+        TubeRefused as TubeRefused,
+        TubeTimedOut as TubeTimedOut,
     )
-    from ._datadir._claim import claim_slots
+    from ._datadir._claim import claim_slots as claim_slots
     from ._errors import (
-        DirectoryDamaged,
-        DirectoryFailed,
-        DirectoryOfBeanstalkd,
-        DirectoryRefused,
-        DirectoryTaken,
-        LogDamaged,
-        LogFailed,
-        LogFileMissing,
-        LogForeign,
-        LogTooNew,
-        TopologyDamaged,
-        TopologyDiffers,
-        TopologyMissing,
-        TopologyTooNew,
-        TubesError,
-        TubeSettingsInvalid,
+        DirectoryDamaged as DirectoryDamaged,
+        DirectoryFailed as DirectoryFailed,
+        DirectoryOfBeanstalkd as DirectoryOfBeanstalkd,
+        DirectoryRefused as DirectoryRefused,
+        DirectoryTaken as DirectoryTaken,
+        LogDamaged as LogDamaged,
+        LogFailed as LogFailed,
+        LogFileMissing as LogFileMissing,
+        LogForeign as LogForeign,
+        LogTooNew as LogTooNew,
+        TopologyDamaged as TopologyDamaged,
+        TopologyDiffers as TopologyDiffers,
+        TopologyMissing as TopologyMissing,
+        TopologyTooNew as TopologyTooNew,
+        TubesError as TubesError,
+        TubeSettingsInvalid as TubeSettingsInvalid,
     )
-    from ._frontend._frontend import Connect
-    from ._metrics import TubeMetrics
-    from ._server import Drain, GetAddresses, TubeServer
-    from ._settings import TubeSettings
-    from ._worker import TubeWorker
+    from ._frontend._frontend import Connect as Connect
+    from ._metrics import TubeMetrics as TubeMetrics
+    from ._server import Drain as Drain, GetAddresses as GetAddresses, TubeServer as TubeServer
+    from ._settings import TubeSettings as TubeSettings
+    from ._worker import TubeWorker as TubeWorker
 else:
-    from lifecycle._util._lazy import lazily
+    from lifecycle._util._lazy import export_lazily
 
-    # The command line listens before it loads anything of this.
-    _PLACES = {
-        "_client": (
-            "TubeClient TubeDeadlineSoon TubeDisconnected TubeDraining TubeJob TubeJobTooBig TubeNotFound "
-            "TubeNotIgnored TubeRefused TubeTimedOut"
-        ),
-        "_datadir._claim": "claim_slots",
-        "_errors": (
-            "DirectoryDamaged DirectoryFailed DirectoryOfBeanstalkd DirectoryRefused DirectoryTaken LogDamaged "
-            "LogFailed LogFileMissing LogForeign LogTooNew TopologyDamaged TopologyDiffers TopologyMissing "
-            "TopologyTooNew TubeSettingsInvalid TubesError"
-        ),
-        "_frontend._frontend": "Connect",
-        "_metrics": "TubeMetrics",
-        "_server": "Drain GetAddresses TubeServer",
-        "_settings": "TubeSettings",
-        "_worker": "TubeWorker",
-    }
-
-    __getattr__, __dir__ = lazily(globals(), _PLACES)
+    export_lazily()

@@ -1,19 +1,26 @@
-"""Packages whose names are loaded with their module when they are first used, so that importing one costs little."""
+"""Lazy package exports: a name's module is imported when the name is first used, which keeps startup fast."""
 
 from __future__ import annotations
 
+import sys
+from dis import get_instructions
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from types import CodeType
 
 
-def lazily(package: dict[str, Any], places: Mapping[str, str]) -> tuple[Callable[[str], Any], Callable[[], list[str]]]:
-    """The `__getattr__` and `__dir__` of the package with these globals; `places` has the names of each module, with
-    spaces between them."""
+def export_lazily() -> None:
+    """Define `__all__`, `__getattr__` and `__dir__` in the calling package.
+
+    The package declares each export once, as `from ._module import Name as Name` under `if TYPE_CHECKING:`. Those
+    statements are compiled although they never run, so they can be found even where the source is not installed.
+    """
+    frame = sys._getframe(1)  # pyright: ignore[reportPrivateUsage]  # documented despite the underscore
+    package, modules = frame.f_globals, _imported_names(frame.f_code)
     owner: str = package["__name__"]
-    modules = {name: module for module, names in places.items() for name in names.split()}
+    modules = {name: module for name, module in modules.items() if name not in package}  # drop the imports that ran
 
     def load(name: str) -> Any:
         if name not in modules:
@@ -21,7 +28,16 @@ def lazily(package: dict[str, Any], places: Mapping[str, str]) -> tuple[Callable
         value = package[name] = getattr(import_module(f"{owner}.{modules[name]}"), name)
         return value
 
-    def known() -> list[str]:
-        return sorted(package["__all__"])
+    package.update(__all__=sorted(modules), __getattr__=load, __dir__=lambda: sorted(modules))
 
-    return load, known
+
+def _imported_names(code: CodeType) -> dict[str, str]:
+    """Map each name in a `from module import name` statement to its module, without leading dots."""
+    names: dict[str, str] = {}
+    module = ""
+    for instruction in get_instructions(code):
+        if instruction.opname == "IMPORT_NAME":
+            module = instruction.argval
+        elif instruction.opname == "IMPORT_FROM":
+            names[instruction.argval] = module
+    return names
