@@ -1,4 +1,4 @@
-"""Writes the table of metrics in docs/metrics.md, and docs/grafana/tenure.json: `python -m tools.metrics_docs`."""
+"""Writes the table of metrics in docs/operations/metrics.md, and docs/grafana/tenure.json: `python -m tools.metrics_docs`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from lifecycle._metrics._metric import Metric
 from tools.conformance import ROOT
 from tools.grafana_dashboard import dashboard
 
-PAGE: Final = ROOT / "docs" / "metrics.md"
+PAGE: Final = ROOT / "docs/operations/metrics.md"
 DASHBOARD: Final = ROOT / "docs" / "grafana" / "tenure.json"
 BEGIN: Final = "<!-- The tables are written by `make docs`. -->\n"
 END: Final = "<!-- End of the tables. -->\n"

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from ._url import EtcdUrl
 
 HOT: frozenset[CallKind] = frozenset({"keepalive", "commit"})
-"""What comes often: there etcd3-py costs two to three times the CPU (see `docs/etcd.md`)."""
+"""What comes often: there etcd3-py costs two to three times the CPU (see `docs/operations/etcd.md`)."""
 
 
 async def open_transport(url: EtcdUrl, limits: Mapping[CallKind, int]) -> Transport:

@@ -29,7 +29,7 @@ class EtcdUrl:
     All endpoints are members of one cluster; a port that is not named is 2379. All keys of the store are below the
     `prefix`, which is *tenure* if none is named. Options:
 
-    - `rpc=gateway` or `rpc=etcd3py`: use one transport for all calls (see `docs/etcd.md`); without it, each for what it
+    - `rpc=gateway` or `rpc=etcd3py`: use one transport for all calls (see `docs/operations/etcd.md`); without it, each for what it
       does best.
     - `tls=true`, or any of `ca=`, `cert=`, `key=`: TLS, with PEM files.
     - `password-file=` or `password-env=`: where the password of `user` is read from. A URL never holds one.

@@ -18,7 +18,7 @@ BLOCK = re.compile(r"^```python\n(.*?)^```$(?:\n\n```text\n(.*?)^```$)?", re.MUL
 PROGRAMS = [
     pytest.param(program, output, id=f"{page.stem}-{number}")
     for page in PAGES
-    if page.parent.name != "tutorial"
+    if not page.name[0].isdigit()
     for number, (program, output) in enumerate(BLOCK.findall(page.read_text()), 1)
 ]
 

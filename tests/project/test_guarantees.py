@@ -9,7 +9,9 @@ from pathlib import Path
 
 from tools.conformance import ROOT
 
-PAGES = sorted([*ROOT.glob("docs/guarantees*.md"), *ROOT.glob("docs/_guarantees*.md"), ROOT / "docs/remoting.md"])
+PAGES = sorted(
+    [*ROOT.glob("docs/guarantees*.md"), *ROOT.glob("docs/_guarantees*.md"), ROOT / "docs/concepts/remoting.md"]
+)
 ENTRY = re.compile(r"^- (?P<sentence>.+?[.]) `(?P<test>test_\w+)`$", re.DOTALL)
 
 

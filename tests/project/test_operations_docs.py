@@ -17,7 +17,7 @@ from leases import ClaimLost, LeaseLost, MemoryStore, StoreUnavailable, open_lea
 from lifecycle import LaneTaskTimedOut, PersistFailed, open_runtime, persist
 from tools.conformance import ROOT
 
-PAGE = (ROOT / "docs/operations.md").read_text()
+PAGE = (ROOT / "docs/operations/index.md").read_text()
 
 
 def plain(text: str) -> str:

@@ -158,5 +158,7 @@ def test_an_extra_can_be_had_and_is_documented(extra: str) -> None:
             assert wanted.specifier.contains(version(wanted.name)), text
         except PackageNotFoundError:
             pytest.fail(f"{text} is not installed: the extra `test` has to bring the extra `{extra}`")
-    page = (ROOT / "docs" / "install.md").read_text()
-    assert re.search(rf"^\| `{extra}` \|", page, re.MULTILINE), f"docs/install.md does not say what `{extra}` is for"
+    page = (ROOT / "docs/tutorial/install.md").read_text()
+    assert re.search(rf"^\| `{extra}` \|", page, re.MULTILINE), (
+        f"docs/tutorial/install.md does not say what `{extra}` is for"
+    )

@@ -1,7 +1,7 @@
 """What crosses a link between two processes, without I/O: objects in, bytes out, and back.
 
 `Messages` makes meta and body of an object, a `Frame` says where it belongs, a bundle is what crosses in one message of
-a websocket. The format is in docs/wire.md.
+a websocket. The format is in docs/reference/wire.md.
 """
 
 from __future__ import annotations

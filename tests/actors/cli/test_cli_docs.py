@@ -1,4 +1,4 @@
-"""docs/cli.md is in step with the program: every command and option is there, and its topology runs."""
+"""docs/reference/cli.md is in step with the program: every command and option is there, and its topology runs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from cyclopts import App
 
-PAGE = (ROOT / "docs" / "cli.md").read_text()
+PAGE = (ROOT / "docs/reference/cli.md").read_text()
 
 
 def options(app: App) -> Iterator[str]:

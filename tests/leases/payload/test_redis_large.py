@@ -172,7 +172,7 @@ async def test_a_value_is_stored_as_it_was_when_it_was_put(own_server: RedisServ
 
 
 async def test_a_user_needs_no_more_commands_than_are_named(own_server: RedisServer, tmp_path: Path) -> None:
-    documented = (Path(__file__).parents[3] / "docs" / "payloads.md").read_text()
+    documented = (Path(__file__).parents[3] / "docs/concepts/payloads.md").read_text()
     _, _, sentence = documented.partition("and the commands `")
     commands = sentence.partition("`")[0].split()
     assert {"eval", "multi", "exec"} < set(commands)

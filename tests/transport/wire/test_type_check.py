@@ -326,7 +326,7 @@ def test_a_class_whose_fields_cannot_be_known_is_refused(cls: type[Any], problem
 
 
 def test_simple_classes_do_not_pass_through_python() -> None:
-    """The figures in docs/wire.md depend on it."""
+    """The figures in docs/reference/wire.md depend on it."""
     out, back = TypeChecker(reading=False), TypeChecker(reading=True)
     assert [cls for cls in (Circle, IntBox, Keywords) if not (out.is_simple(cls) and back.is_simple(cls))] == []
     others = (Private, OwnInit, Even, Marked, Pair, Tree, Percent)
