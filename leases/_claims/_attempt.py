@@ -31,11 +31,11 @@ if TYPE_CHECKING:
 
     from leases._keepalive._cleanup import CleanupQueue
     from leases._keepalive._handle import LeaseHandle
-    from leases._rate_limited_log import RateLimitedLog
     from leases._store._protocol import CoordinationStore
     from leases._store._transaction import Answer
     from leases._watch._hub import WatchHub
     from leases._watch._view import PrefixView
+    from lifecycle._util._rate_limited_log import RateLimitedLog
 
     from ._wait_queue import LossReason, Place
 

@@ -9,8 +9,8 @@ import attrs
 import trio
 
 from leases._errors import ClaimLost, ClaimRefused, ClaimTaken, HoldingError, LeaseNotFound, LeasesError
-from leases._rate_limited_log import RateLimitedLog
 from leases._store._validation import check_key, check_ttl, check_value, clamp_ttl
+from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._attempt import LEAVE_WITHIN, Attempt
 from ._held import HeldClaim
@@ -86,7 +86,7 @@ class Claim:
         self._ttl: int = clamp_ttl(CLAIM_TTL, store.limits) if ttl is None else ttl
         self._lease: LeaseHandle | None = lease
         self._value: bytes = b""
-        self._log: RateLimitedLog = RateLimitedLog("claim", claim=name)
+        self._log: RateLimitedLog = RateLimitedLog("tenure.leases.claim", claim=name)
         self._block: AbstractAsyncContextManager[HeldClaim] | None = None
         self.value = value
 

@@ -9,10 +9,10 @@ import attrs
 import trio
 
 from leases._errors import ArgumentRefused, IdCounterBound, IdsClosed, IdsContended, OutcomeUnknown
-from leases._rate_limited_log import RateLimitedLog
 from leases._store._transaction import Get, Put
 from leases._store._validation import check_binding, check_key
 from leases._store._values import NO_LEASE, KeyValue
+from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._block import IdBlocks, KeptIds
 from ._counter import LARGEST_ID, CounterPlace, counter_key
@@ -112,7 +112,7 @@ class IdAllocator:
         self._conflicts: int = 0
         self._spent: tuple[IdBlock, ...] | None = None  # what the cache is to forget; None: it knows all that we know
         self._closed: bool = False
-        self._log: RateLimitedLog = RateLimitedLog("ids")
+        self._log: RateLimitedLog = RateLimitedLog("tenure.leases.ids")
 
     def __repr__(self) -> str:
         state = "closed" if self._closed else f"{self._blocks.left} left"

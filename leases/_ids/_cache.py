@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 import trio
 
-from leases._rate_limited_log import RateLimitedLog
+from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._block import KeptIds
 
@@ -48,7 +48,7 @@ class BlockCache:
         self._patience: float = patience
         self._limiter: trio.CapacityLimiter = trio.CapacityLimiter(2)
         self._random: Random = Random()
-        self._log: RateLimitedLog = RateLimitedLog("ids")
+        self._log: RateLimitedLog = RateLimitedLog("tenure.leases.ids")
         self._problem: Exception | None = None
         self._swept: bool = False
 

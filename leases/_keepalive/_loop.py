@@ -12,7 +12,7 @@ from leases._errors import StoreUnavailable
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from leases._rate_limited_log import RateLimitedLog
+    from lifecycle._util._rate_limited_log import RateLimitedLog
 
     from ._registry import Registry
     from ._registry_entry import Renewal

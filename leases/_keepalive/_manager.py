@@ -17,8 +17,8 @@ from leases._errors import (
     StoreFull,
     StoreUnavailable,
 )
-from leases._rate_limited_log import RateLimitedLog
 from leases._store._validation import check_lease_id, check_ttl
+from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._cleanup import CleanupQueue
 from ._handle import LeaseHandle
@@ -70,7 +70,7 @@ class LeaseManager:
         self.settings: KeepaliveSettings = KeepaliveSettings() if settings is None else settings
         self._random = SystemRandom() if seed is None else Random(seed)
         self._clock = LeaseClock(SuspendMeter() if suspended is None else suspended)
-        self._log = RateLimitedLog("keepalive", manager=name)
+        self._log = RateLimitedLog("tenure.leases.keepalive", manager=name)
         jitter = Random(seed)
         self._registry = Registry(self.settings, jitter, name=name, on_lost=self._lost)
         self._releases = Releases(self._registry, self._registry.collect)

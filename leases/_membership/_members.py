@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 from leases._errors import NewerFormat, RecordDamaged
-from leases._rate_limited_log import RateLimitedLog
 from leases._watch._view_queue import ChangeQueue, Resynced
+from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._member import Member, cluster_prefix
 from ._roster import MemberEvent, Roster
@@ -33,7 +33,7 @@ class Members(Mapping[str, Member]):
         self.cluster: str = cluster
         self._view = view
         self._roster = Roster(store, cluster)
-        self._log = RateLimitedLog("membership", cluster=cluster)
+        self._log = RateLimitedLog("tenure.leases.membership", cluster=cluster)
         self._queue: ChangeQueue[MemberEvent] = ChangeQueue(
             size, f"the members of {cluster!r}", lambda: (view.revision, view.cluster)
         )

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import trio
 
 from leases._errors import HubAlreadyRunning
-from leases._rate_limited_log import RateLimitedLog
 from leases._store._validation import check_prefix
+from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._prefix_watcher import HubState, PrefixWatcher
 from ._settings import HubSettings
@@ -50,7 +50,7 @@ class WatchHub:
         self.name: str = name
         self._store = store
         self._counts = HubCounts()
-        self._log = RateLimitedLog("hub", hub=name)
+        self._log = RateLimitedLog("tenure.leases.hub", hub=name)
         self._shared = HubState(store, self.settings, random.Random(seed), self._counts, self._log)
         self._lines: dict[str, PrefixWatcher] = {}
         self._nursery: trio.Nursery | None = None

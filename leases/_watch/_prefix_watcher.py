@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Awaitable, Callable
 
-    from leases._rate_limited_log import RateLimitedLog
     from leases._store._protocol import CoordinationStore, WatchStream
     from leases._store._values import Batch, Change, StoreStatus
+    from lifecycle._util._rate_limited_log import RateLimitedLog
 
     from ._settings import HubSettings
     from ._snapshot import HubCounts

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
-from leases._rate_limited_log import RateLimitedLog
+from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from .._errors import CertificateRefused, LoginRefused, NotAStore, OutcomeUnknown, ServerError, StoreUnavailable
 from .._net._credentials import Credentials
@@ -125,7 +125,7 @@ class RpcClient:
         self._rng: random.Random = random.Random(seed)
         self._rotation: EndpointSelector = EndpointSelector(endpoints, self._rng)
         self._slots = {kind: CallLimiter(store, limit) for kind, limit in concurrency(self.settings).items()}
-        self._log: RateLimitedLog = RateLimitedLog("etcd", store=store)
+        self._log: RateLimitedLog = RateLimitedLog("tenure.leases.etcd", store=store)
 
     def endpoints(self) -> list[Endpoint]:
         """All endpoints, in the order in which they are tried now."""

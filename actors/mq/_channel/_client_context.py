@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 
 import attrs
 
-from leases._rate_limited_log import RateLimitedLog
+from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._limits import TransactionLimits
 

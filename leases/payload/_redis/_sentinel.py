@@ -9,7 +9,7 @@ from coredis.exceptions import RedisError, UnknownCommandError
 
 from leases._errors import LeasesError, NotAStore, StoreUnavailable
 from leases._net._endpoint import Endpoint
-from leases._rate_limited_log import RateLimitedLog
+from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._errors import Unanswered, Unsent, connect_error, reply_error
 from ._pool import ConnectionPool
@@ -43,7 +43,7 @@ class PrimaryLocator:
         self._next_lookup = trio.Event()
         self._error: LeasesError | None = None
         self._scope = trio.CancelScope()
-        self._log = RateLimitedLog("payload", store=url.uid)
+        self._log = RateLimitedLog("tenure.leases.payload", store=url.uid)
 
     async def run(self) -> None:
         """Look up the primary periodically and on demand, until canceled or closed."""

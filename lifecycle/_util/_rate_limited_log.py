@@ -1,0 +1,47 @@
+"""A logger wrapper that suppresses repeated warnings."""
+
+from __future__ import annotations
+
+import logging
+from typing import final
+
+import trio
+
+INTERVAL = 30.0
+"""Minimum seconds between two warnings with the same cause."""
+
+MAX_CAUSES = 256
+
+
+@final
+class RateLimitedLog:
+    """A log that emits at most one warning per cause every `INTERVAL` seconds.
+
+    `logger` is a logger or its full name, and `context` is added to every record. The `suppressed` attribute of a
+    warning counts the warnings with the same cause that were dropped since the previous one.
+    """
+
+    __slots__ = ("_context", "_log", "_logged_at", "_suppressed")
+
+    def __init__(self, logger: str | logging.Logger, **context: object) -> None:
+        self._log = logging.getLogger(logger) if isinstance(logger, str) else logger
+        self._context = context
+        self._logged_at: dict[str, float] = {}
+        self._suppressed: dict[str, int] = {}
+
+    def warning(self, cause: str, message: str, *args: object, **extra: object) -> None:
+        """Log a warning unless one with the same `cause` was logged recently."""
+        now = trio.current_time()
+        if now < self._logged_at.get(cause, -INTERVAL) + INTERVAL:
+            self._suppressed[cause] = self._suppressed.get(cause, 0) + 1
+            return
+        if len(self._logged_at) >= MAX_CAUSES:
+            self._logged_at.clear()
+            self._suppressed.clear()
+        self._logged_at[cause] = now
+        suppressed = self._suppressed.pop(cause, 0)
+        self._log.warning(message, *args, extra={**self._context, "cause": cause, "suppressed": suppressed, **extra})
+
+    def info(self, message: str, *args: object, **extra: object) -> None:
+        """Log at INFO level, without rate limiting."""
+        self._log.info(message, *args, extra={**self._context, **extra})
