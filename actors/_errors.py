@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 E = TypeVar("E", bound=Exception)
 B = TypeVar("B", bound=BaseException)
 
-CAUSES_KEPT = 64
+MAX_CAUSES = 64
 """A `RestartLimitExceeded` holds this many causes, or one more than its supervisor's `max_restarts` if that is more."""
 
 
@@ -79,7 +79,7 @@ class MessageRefused(ActorError):
 
 @attrs.define(eq=False)
 class StashFull(ActorError):
-    """The actor may put no more messages aside."""
+    """The actor may put no more messages stashed."""
 
     path: str
     limit: int
@@ -104,7 +104,7 @@ class ActorStopped(ActorError):
         elif self.exit.cause is None:
             how = f"has ended ({self.exit.kind})"
         else:
-            how = f"has ended ({self.exit.kind}: {said(self.exit.cause)})"
+            how = f"has ended ({self.exit.kind}: {describe_error(self.exit.cause)})"
         return f"{self.path} {how} and takes no more messages: watch() it to be told of its end, or spawn it again"
 
 
@@ -121,7 +121,7 @@ class ActorCrashed(ActorError):
 
     def __str__(self) -> str:
         return (
-            f"{self.path} crashed while it handled {_class_of(self.message)} ({said(self.cause)}): the request may be "
+            f"{self.path} crashed while it handled {_class_of(self.message)} ({describe_error(self.cause)}): the request may be "
             "done in part; ask again only if doing it twice is harmless"
         )
 
@@ -153,7 +153,7 @@ class AlreadyReplied(ActorError):
 
 @attrs.define(eq=False)
 class NotInHand(ActorError):
-    """A message was to be answered or put aside that is not in hand: it was deferred, or its turn is over."""
+    """A message was to be answered or put stashed that is not in hand: it was deferred, or its turn is over."""
 
     path: str
     message_type: type[object]
@@ -276,7 +276,7 @@ class StartFailed(ActorError):
         self.__cause__: BaseException | None = self.cause
 
     def __str__(self) -> str:
-        return f"{self.path} did not start ({said(self.cause)}): its name is free again, mend the cause and spawn it"
+        return f"{self.path} did not start ({describe_error(self.cause)}): its name is free again, mend the cause and spawn it"
 
 
 @attrs.define(eq=False)
@@ -403,10 +403,10 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
         """The error with the causes themselves: one that is, or wraps, a `RestartLimitExceeded` is taken apart.
 
         A group of another kind stays whole. Supervisors that give up one above the other multiply their causes, so
-        only the newest are held (see `CAUSES_KEPT`) and the others counted in `omitted`.
+        only the newest are held (see `MAX_CAUSES`) and the others counted in `omitted`.
         """
         found, omitted = _flattened(causes)
-        surplus = max(0, len(found) - max(CAUSES_KEPT, max_restarts + 1))
+        surplus = max(0, len(found) - max(MAX_CAUSES, max_restarts + 1))
         return cls(supervisor, max_restarts, within, found[surplus:], omitted + surplus)
 
     @overload
@@ -531,7 +531,7 @@ def _class_of(message: object) -> str:
     return _named(type(message))
 
 
-def said(cause: BaseException) -> str:
+def describe_error(cause: BaseException) -> str:
     """The class of an exception and the beginning of its text."""
     # A failing __str__ of somebody's exception must not hide the failure that it stands for.
     try:

@@ -74,7 +74,9 @@ class LeaseKeepalive(Actor[GetSnapshot]):
 
     async def stopping(self, reason: Exit) -> None:
         try:
-            await _outlast_others(self.context, self.manager.run, lambda: self.manager.snapshot(most=0).handles > 0)
+            await _run_until_others_stop(
+                self.context, self.manager.run, lambda: self.manager.snapshot(most=0).handles > 0
+            )
         finally:
             self.manager.close()
 
@@ -101,7 +103,7 @@ class WatchFollower(Actor[GetHubSnapshot]):
         await _begin(self.context, self.hub.run)
 
     async def stopping(self, reason: Exit) -> None:
-        await _outlast_others(self.context, self.hub.run, lambda: bool(self.hub.snapshot().prefixes))
+        await _run_until_others_stop(self.context, self.hub.run, lambda: bool(self.hub.snapshot().prefixes))
 
     @handles(GetHubSnapshot)
     def get_snapshot(self, msg: GetHubSnapshot) -> HubSnapshot:
@@ -122,7 +124,7 @@ async def _begin(context: ActorContext[Any], run: Callable[[], Awaitable[None]])
     await trio.lowlevel.checkpoint()  # cancelled, if that step has failed
 
 
-async def _outlast_others(
+async def _run_until_others_stop(
     context: ActorContext[Any], run: Callable[[], Awaitable[None]], is_used: Callable[[], bool]
 ) -> None:
     """Run it on while it is used and others are ending."""

@@ -176,16 +176,16 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
 
     def _sweep(self) -> None:
         """Forget the waits whose askers have gone, so that they take no place of those that have not."""
-        for later, take_back in list(self._waits.items()):
+        for later, unsubscribe in list(self._waits.items()):
             if later.abandoned:
-                take_back()
+                unsubscribe()
                 del self._waits[later]
         self._sweep_at = max(FIRST_SWEEP, 2 * len(self._waits))
 
     def _drop_waits(self) -> None:
         waits, self._waits = self._waits, {}
-        for take_back in waits.values():
-            take_back()
+        for unsubscribe in waits.values():
+            unsubscribe()
 
 
 def _answer(receipt: MetadataReceipt, later: Later[int]) -> None:

@@ -33,7 +33,7 @@ class Actor(Generic[M_contra]):
     instead."""
 
     inline: ClassVar[bool] = True
-    """Whether an idle actor of this class may run plain handlers on the stack of the asker."""
+    """Whether an idle actor of this class may run sync_handlers handlers on the stack of the asker."""
 
     handlers_: ClassVar[HandlerTable] = HandlerTable({}, {})
     hooks_: ClassVar[frozenset[str]] = frozenset()

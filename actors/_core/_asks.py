@@ -33,7 +33,7 @@ class PendingAsks:
         target = ask.cell
         if target is asker:
             raise AskCycle((asker.path, asker.path))
-        if target.box.waiter is None and (target.asks or target.linked is not None):
+        if target.box.waiter is None and (target.asks or target.extras_if_any is not None):
             check_wait(asker, [(target,)])
         self.add(ask)
 
@@ -51,7 +51,7 @@ class PendingAsks:
 
 
 @final
-class Interrupts:
+class CancellationQueue:
     """Cancels the handlers of abandoned asks one after the other. A handler that is cancelled may wait for an ask
     itself, whose handler is cancelled then, and so on: deeper than Python's stack."""
 

@@ -56,7 +56,7 @@ class Body:
         """Run a life to its end; `fresh` is False where it goes on after an interruption."""
         raise NotImplementedError
 
-    def may_await_at_once(self, cell: Cell, fresh: bool) -> bool:
+    def may_await_on_entry(self, cell: Cell, fresh: bool) -> bool:
         """Whether a life may run code that awaits before a message says so, and so needs a scope from the start."""
         return True
 
@@ -72,7 +72,7 @@ class Body:
         """Tell the children to end, all at once."""
         own.close(mode)
 
-    def end_children_harder(self, cell: Cell) -> bool:
+    def escalate_child_stop(self, cell: Cell) -> bool:
         """The actor that waits for its children was told to end more strongly. True if they are to be told directly."""
         return True
 
@@ -112,19 +112,21 @@ async def _call_traced(
 class ClassBody(Body):
     """An `Actor` class, a function that returns an `Actor`, or an instance."""
 
-    __slots__ = ("interrupt_on_stop", "made")
+    __slots__ = ("actor_class", "interrupt_on_stop")
 
     begins_early = True
 
     def __init__(self, factory: Any, args: tuple[Any, ...], inline: bool) -> None:
         super().__init__(factory, args, inline)
         self.interrupt_on_stop = bool(getattr(factory, "interrupt_on_stop_", False))
-        self.made: type[Actor[Any]] | None = None
+        self.actor_class: type[Actor[Any]] | None = None
         """The class of the last object that the factory has made."""
 
     @property
     def kind(self) -> str:
-        return self.name if self.made is None or hasattr(self.factory, "stands_for_") else self.made.__name__
+        return (
+            self.name if self.actor_class is None or hasattr(self.factory, "stands_for_") else self.actor_class.__name__
+        )
 
     def begin(self, cell: Cell) -> None:
         target: object = self.factory if is_actor(self.factory) else self._make()
@@ -133,7 +135,7 @@ class ClassBody(Body):
         context = getattr(target, "context", None)
         if context is not None and context.cell_ is not cell and context.cell_.exit is None:
             raise NotABody(repr(target), f"an object that {context.path} runs already")
-        self.made = type(target)
+        self.actor_class = type(target)
         cell.bind(target)
 
     def _make(self) -> object:
@@ -162,25 +164,25 @@ class ClassBody(Body):
             cell.ready()
         await serve(cell)
 
-    def may_await_at_once(self, cell: Cell, fresh: bool) -> bool:
+    def may_await_on_entry(self, cell: Cell, fresh: bool) -> bool:
         target = cell.target
         return target is None or "__call__" in target.hooks_ or (fresh and "started" in target.hooks_)
 
     def may_interrupt(self, cell: Cell, message: object) -> bool:
         target = cell.target
-        made = target if cell.linked is None else cell.linked.made()
+        made = target if cell.extras_if_any is None else cell.extras_if_any.original_instance()
         return (
             target is not None
             and target.cancel_abandoned
-            # A plain handler is done before a cancellation reaches it; a loop of the actor's own would be cut with it.
-            and type(message) in cell.awaiting
+            # A sync_handlers handler is done before a cancellation reaches it; a loop of the actor's own would be cut with it.
+            and type(message) in cell.async_handlers
             and (made is None or "__call__" not in made.hooks_)
             and not is_shielded(message)
         )
 
     def can_resume(self, cell: Cell) -> bool:
         # One with a body of its own keeps its state in that, as a function does.
-        made = cell.made
+        made = cell.original_instance
         return made is not None and cell.has_instance and "__call__" not in made.hooks_
 
     async def end_children(self, cell: Cell, own: TaskGroup, mode: StopMode) -> None:
@@ -191,8 +193,8 @@ class ClassBody(Body):
             await end()
             own.close("kill")
 
-    def end_children_harder(self, cell: Cell) -> bool:
-        harder = getattr(cell.target, "end_children_harder_", None)
+    def escalate_child_stop(self, cell: Cell) -> bool:
+        harder = getattr(cell.target, "escalate_child_stop_", None)
         if harder is None:
             return True
         harder()

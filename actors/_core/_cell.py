@@ -45,28 +45,67 @@ if TYPE_CHECKING:
     from ._actor import Actor
     from ._body import Body
     from ._cell_extras import CellExtras
-    from ._cell_state import InstanceState, LoopSignal, Shortfall, StopOrigin, SupervisionState, SupervisorDecision
-    from ._cell_state import State as State
+    from ._cell_state import (
+        InstanceState,
+        LoopSignal,
+        Shortfall,
+        State as State,
+        StopOrigin,
+        SupervisionState,
+        SupervisorDecision,
+    )
     from ._context import ActorContext
     from ._message import DeadReason
     from ._namespace import ChildNamespace
     from ._reply import Ask, Later
     from ._system import System
 
-BETWEEN_LIVES = 1_000_000
+UNAVAILABLE_LOAD = 1_000_000
 """What an actor that waits for its restart counts as, for those who choose among several."""
 
-STRENGTH = {"drain": 1, "stop": 2, "kill": 3}
+STOP_SEVERITY = {"drain": 1, "stop": 2, "kill": 3}
 
 
 class Cell(TaskRecord):
     """An actor, as the framework sees it. Application code has its `Ref` and its `ActorContext`."""
 
     __slots__ = (
-        "_context", "_links", "_waiters", "abandoned", "accepts", "asks", "awaited", "awaiting", "body", "box", "cause",
-        "ending", "exit", "failures", "fault", "generation", "handled", "in_hand", "instance", "node", "outer", "own",
-        "plain", "ref", "scope", "shortfall", "signal", "since", "state", "stop_origin", "supervision", "supervisor",
-        "system", "target", "vars", "verdict",
+        "_context",
+        "_extras",
+        "_waiters",
+        "abandoned",
+        "accepts",
+        "asks",
+        "async_handlers",
+        "awaited",
+        "body",
+        "box",
+        "cause",
+        "current",
+        "ending",
+        "exit",
+        "failures",
+        "generation",
+        "handled",
+        "inline_error",
+        "instance",
+        "node",
+        "outer_nurseries",
+        "own",
+        "ref",
+        "scope",
+        "shortfall",
+        "signal",
+        "since",
+        "state",
+        "stop_origin",
+        "supervision",
+        "supervisor",
+        "sync_handlers",
+        "system",
+        "target",
+        "vars",
+        "verdict",
     )  # fmt: skip
 
     kind: TaskKind = "actor"
@@ -87,7 +126,7 @@ class Cell(TaskRecord):
         self.system: System = system
         self.body: Body = body
         self.supervisor: Supervisor | None = supervisor
-        self.box: MessageQueue = make_box(spec, self)
+        self.box: MessageQueue = create_mailbox(spec, self)
         self.ref: Ref[Any] = Ref(self.box)
         self.own: TaskGroup | None = None
         # The state machine; see `_cell_state`.
@@ -102,20 +141,20 @@ class Cell(TaskRecord):
         # The current incarnation.
         self.generation: int = 0
         self.target: Actor[Any] | None = None
-        self.plain: dict[type[object], Any] = {}
-        self.awaiting: dict[type[object], Any] = {}
+        self.sync_handlers: dict[type[object], Any] = {}
+        self.async_handlers: dict[type[object], Any] = {}
         self.accepts: tuple[type[object], ...] | None = None
         self.vars: contextvars.Context = None  # type: ignore[assignment]  # set by the task, before anything reads it
         self.scope: trio.CancelScope | None = None
         """What cancels the message in hand. A class actor has none before its first message that may await."""
-        self.outer: int = 0
+        self.outer_nurseries: int = 0
         """Nurseries that the body has open around its loop."""
         # The message in hand.
-        self.in_hand: MessageEnvelope | None = None
+        self.current: MessageEnvelope | None = None
         self.since: float = 0.0
         self.handled: int = 0
         self.abandoned: int = 0
-        self.fault: Exception | None = None
+        self.inline_error: Exception | None = None
         self.asks: PendingAsks | None = None
         # The end.
         self.failures: list[Exception] | None = None
@@ -127,7 +166,7 @@ class Cell(TaskRecord):
         self.awaited: int = 0
         """How many tasks wait for the end, whether they wait at this moment or are about to look again."""
         self._context: ActorContext[Any] | None = None
-        self._links: CellExtras | None = None
+        self._extras: CellExtras | None = None
 
     # -- the state machine
 
@@ -195,25 +234,25 @@ class Cell(TaskRecord):
         return self._context
 
     @property
-    def links(self) -> CellExtras:
+    def extras(self) -> CellExtras:
         """Watches, timers, stash, dependents: what most actors have none of."""
-        if self._links is None:
+        if self._extras is None:
             from ._cell_extras import CellExtras
 
-            self._links = CellExtras(self)
-        return self._links
+            self._extras = CellExtras(self)
+        return self._extras
 
     @property
-    def linked(self) -> CellExtras | None:
-        """The links, if there are any."""
-        return self._links
+    def extras_if_any(self) -> CellExtras | None:
+        """The extras, if there are any."""
+        return self._extras
 
     def load(self) -> int:
         """How much it has to do: messages queued or in hand, and many more while it takes none."""
-        return self.box.depth + (self.in_hand is not None) + (0 if self.state == "running" else BETWEEN_LIVES)
+        return self.box.depth + (self.current is not None) + (0 if self.state == "running" else UNAVAILABLE_LOAD)
 
     def describe(self) -> str:
-        item = self.in_hand
+        item = self.current
         if item is None:
             doing = "waiting for the end of its children" if self.waits_for_children else self.state
             return f"{doing}, {self.box.depth} queued"
@@ -221,15 +260,15 @@ class Cell(TaskRecord):
         return f"handling {type(message).__qualname__} for {self.age:.3f} s, {self.box.depth} queued"
 
     @property
-    def made(self) -> Actor[Any] | None:
+    def original_instance(self) -> Actor[Any] | None:
         """The object that this life began with, whatever has taken over its messages since."""
-        return self.target if self._links is None else self._links.made()
+        return self.target if self._extras is None else self._extras.original_instance()
 
     @property
     def age(self) -> float:
-        """Seconds since the message in hand was taken. A plain handler notes no time: nobody else runs meanwhile."""
-        message, _, _ = self.in_hand or NO_ITEM
-        if self.in_hand is None or type(message) in self.plain:
+        """Seconds since the message in hand was taken. A sync_handlers handler notes no time: nobody else runs meanwhile."""
+        message, _, _ = self.current or NO_ITEM
+        if self.current is None or type(message) in self.sync_handlers:
             return 0.0
         return max(0.0, trio.current_time() - self.since)
 
@@ -251,7 +290,7 @@ class Cell(TaskRecord):
     @property
     def is_awaited(self) -> bool:
         """Whether somebody will be told of the end: a watcher, or a task that waits for it."""
-        return bool(self.awaited or self._waiters) or (self._links is not None and bool(self._links.watchers))
+        return bool(self.awaited or self._waiters) or (self._extras is not None and bool(self._extras.watchers))
 
     @property
     def is_draining(self) -> bool:
@@ -260,11 +299,11 @@ class Cell(TaskRecord):
 
     def unread(self) -> Iterable[MessageEnvelope]:
         """Iterate over the messages in the mailbox and the stash."""
-        return chain(self.box.control, self.box.data, () if self._links is None else self._links.stashed)
+        return chain(self.box.control, self.box.data, () if self._extras is None else self._extras.stashed)
 
     def backlog(self) -> int:
         """Count the unread messages that a drain must process: all but notices, timer ticks and abandoned asks."""
-        if self._links is None and not self.box.depth:
+        if self._extras is None and not self.box.depth:
             return 0
         return sum(
             not (isinstance(item, SystemEnvelope) or timer_of(item) or is_abandoned(item)) for item in self.unread()
@@ -297,7 +336,7 @@ class Cell(TaskRecord):
             return True
         if self.state == "starting" and (self.target is None or "__call__" in self.target.hooks_):
             return False  # the body has not reached its loop, so this nursery may be around it
-        return nursery not in above.child_nurseries[: self.outer]
+        return nursery not in above.child_nurseries[: self.outer_nurseries]
 
     def is_below(self, other: Cell) -> bool:
         """Whether this actor is a descendant of `other`."""
@@ -379,17 +418,17 @@ class Cell(TaskRecord):
         """Let `target` handle the messages from now on."""
         table = target.handlers_
         self.target = target
-        self.plain = table.plain
-        self.awaiting = table.awaiting
+        self.sync_handlers = table.sync_handlers
+        self.async_handlers = table.async_handlers
         tracer = self.system.tracer
         if tracer is not None:
             from actors._telemetry._trace_hooks import traced_handlers
 
-            self.plain, self.awaiting = traced_handlers(tracer, self, table)
+            self.sync_handlers, self.async_handlers = traced_handlers(tracer, self, table)
         if self.box.charged:
             from actors._mailbox._budgeted import charged_handlers
 
-            self.plain, self.awaiting = charged_handlers(self)
+            self.sync_handlers, self.async_handlers = charged_handlers(self)
         target.context = self.context
         if self.box.inline is not NO_HANDLERS:
             self.dispatch_inline()
@@ -397,15 +436,15 @@ class Cell(TaskRecord):
     def started_loop(self) -> None:
         """The loop of a class actor is about to take messages."""
         assert self.task is not None
-        self.outer = len(self.task.child_nurseries)
+        self.outer_nurseries = len(self.task.child_nurseries)
         self.dispatch_inline()
 
     def dispatch_inline(self) -> None:
-        """From now on, askers may run the plain handlers while the loop is parked."""
+        """From now on, askers may run the sync_handlers handlers while the loop is parked."""
         target = self.target
         if target is not None and not self.box.closed:
             inline = self.body.inline and target.inline and not self.box.charged
-            self.box.inline = target.handlers_.plain if inline else NONE_INLINE
+            self.box.inline = target.handlers_.sync_handlers if inline else NONE_INLINE
 
     def ready(self) -> None:
         """The body has started: it takes messages from now on."""
@@ -419,7 +458,7 @@ class Cell(TaskRecord):
             self.supervisor.child_ready(self)
         self.changed()
 
-    def hand_out(self) -> None:
+    def mark_handler_start(self) -> None:
         """A message goes into the hands of code that may await."""
         self.since = trio.current_time()
 
@@ -429,41 +468,41 @@ class Cell(TaskRecord):
         """An exception has left the body: the life is over."""
         self.failures = [exc, *(self.failures or ())]
         self.system.count_crash(self, exc)
-        return self.fell()
+        return self.fail()
 
-    def fell(self) -> Exit:
+    def fail(self) -> Exit:
         """The life is over by its failures: answer for the message in hand. The others stay in the mailbox."""
         self.box.inline = NO_HANDLERS
-        cause = one_of(self.failures or [])
-        self.links.fell(cause)
-        item, self.in_hand = self.in_hand, None
+        cause = combine_failures(self.failures or [])
+        self.extras.record_crash(cause)
+        item, self.current = self.current, None
         if item is not None:
             uncharge(item)
             message, sender, ask = item
             if ask is not None:
                 ask.fail(ActorCrashed(self.path, message, cause))
             elif not isinstance(item, SystemEnvelope):
-                self.dead(message, sender, "crashed")
+                self.dead_letter(message, sender, "crashed")
         return Exit("failed", cause)
 
     def crashed_inline(self, item: MessageEnvelope, exc: BaseException) -> None:
         """A handler raised on the asker's stack. The crash is dealt with in the actor's own task, before its next
-        message. Raises what the asker gets; returns if the message had been put aside, since its answer is still to
+        message. Raises what the asker gets; returns if the message had been put stashed, since its answer is still to
         come."""
-        aside = self.in_hand is not item
-        self.in_hand = None
+        stashed = self.current is not item
+        self.current = None
         if not isinstance(exc, Exception):
             raise exc
         self.box.inline = NO_HANDLERS
-        self.fault = exc
+        self.inline_error = exc
         self.box.wake()
-        if not aside:
+        if not stashed:
             message, _, _ = item
             raise ActorCrashed(self.path, message, exc) from exc
 
-    def raise_fault(self) -> None:
+    def raise_inline_error(self) -> None:
         """Let the loop fail with what an inline handler raised."""
-        fault, self.fault = self.fault, None
+        fault, self.inline_error = self.inline_error, None
         if fault is not None:
             raise fault
 
@@ -497,38 +536,38 @@ class Cell(TaskRecord):
         if not failures or (cause is failures[0] and len(failures) == 1):
             return exit_
         known: object = getattr(cause, "exceptions", ())
-        return exit_ if known == tuple(failures) else Exit("failed", one_of(failures))
+        return exit_ if known == tuple(failures) else Exit("failed", combine_failures(failures))
 
     # -- asks
 
-    def asker_gone(self, ask: Ask) -> None:
+    def on_ask_abandoned(self, ask: Ask) -> None:
         """An ask was cancelled. Unread, it is skipped; in hand, its handler is cancelled unless it is shielded."""
-        _, _, current = self.in_hand or NO_ITEM
-        if self._links is not None and ask in self._links.passed_on:
-            self._links.passed_on[ask]()
+        _, _, current = self.current or NO_ITEM
+        if self._extras is not None and ask in self._extras.forwarded:
+            self._extras.forwarded[ask]()
         elif current is not ask:
             self.box.forget(ask)
-            if self._links is not None:
-                self._links.ask_abandoned()
+            if self._extras is not None:
+                self._extras.ask_abandoned()
         elif self.scope is not None and self.body.may_interrupt(self, ask.message):
             self.signal = "abandoned"
             self.system.interrupts.cancel(self.scope)
 
     def begin_ask(self, ask: Ask) -> PendingAsks | None:
         """The actor asks from its body: refuse what would wait for itself, and remember whom it waits for."""
-        asks = self._asks_in_hand()
+        asks = self._blocking_asks()
         if asks is not None:
             asks.begin(self, ask)
         return asks
 
     def note_ask(self, ask: Ask) -> PendingAsks | None:
         """The actor waits for an ask that is in the other's hands already."""
-        asks = self._asks_in_hand()
+        asks = self._blocking_asks()
         if asks is not None:
             asks.add(ask)
         return asks
 
-    def _asks_in_hand(self) -> PendingAsks | None:
+    def _blocking_asks(self) -> PendingAsks | None:
         if not self.must_await(current_task()):
             return None
         if self.asks is None:
@@ -537,16 +576,16 @@ class Cell(TaskRecord):
 
     def refuse(self, item: MessageEnvelope) -> None:
         """The actor takes no such message: a dead letter with its sender, an error for an asker."""
-        self.in_hand = None
+        self.current = None
         uncharge(item)
         message, sender, ask = item
-        self.dead(message, sender, "refused")
+        self.dead_letter(message, sender, "refused")
         if ask is not None:
             ask.fail(MessageRefused(self.path, type(message)))
 
     def adopt_subclass(self, item: MessageEnvelope) -> bool:
         """A message of a class without a handler: let that of a base class take it, from now on."""
-        self.in_hand = None
+        self.current = None
         message, _, _ = item
         if self.target is None or not self.target.handlers_.adopt(type(message)):
             return False
@@ -555,7 +594,7 @@ class Cell(TaskRecord):
         self.box.put_back([item])
         return True
 
-    def dead(self, message: object, sender: Cell | None, reason: DeadReason) -> None:
+    def dead_letter(self, message: object, sender: Cell | None, reason: DeadReason) -> None:
         """A message that nobody will handle."""
         if self.system.census is not None:
             self.system.census.dead_letter(self)
@@ -566,7 +605,7 @@ class Cell(TaskRecord):
         self.abandoned += 1
         uncharge(item)
 
-    def give_up(self, item: MessageEnvelope, reason: DeadReason) -> None:
+    def discard(self, item: MessageEnvelope, reason: DeadReason) -> None:
         """A message of this mailbox that will not be handled."""
         uncharge(item)
         message, sender, ask = item
@@ -575,29 +614,29 @@ class Cell(TaskRecord):
             if ask.abandoned:
                 self.abandoned += 1
         elif not isinstance(item, SystemEnvelope):
-            self.dead(message, sender, reason)
+            self.dead_letter(message, sender, reason)
 
     # -- the end
 
     def request_stop(self, mode: StopMode) -> TaskGroup | None:
-        return self._tell_end(mode, explicit=True, in_turn=True)
+        return self._request_end(mode, explicit=True, in_turn=True)
 
     def end(self, mode: StopMode, *, explicit: bool = True, in_turn: bool = False) -> None:
         """Tell the actor to end; if `in_turn`, when those that need it have. Sync. A stronger request overrules a
         weaker one; others change nothing."""
-        below = self._tell_end(mode, explicit, in_turn)
+        below = self._request_end(mode, explicit, in_turn)
         if below is not None:
             below.close(mode)
 
-    def _tell_end(self, mode: StopMode, explicit: bool, in_turn: bool) -> TaskGroup | None:
+    def _request_end(self, mode: StopMode, explicit: bool, in_turn: bool) -> TaskGroup | None:
         """Returns the group of the children if they are to be told at once, and not by the actor when it has ended."""
         if self.exit is not None:
             return None
-        weaker = self.ending is not None and STRENGTH[mode] <= STRENGTH[self.ending]
+        weaker = self.ending is not None and STOP_SEVERITY[mode] <= STOP_SEVERITY[self.ending]
         if weaker and (self.stop_requested or not explicit):
             return None
-        links = self._links
-        if links is not None and in_turn and mode != "kill" and links.postpone_end(mode, explicit):
+        extras = self._extras
+        if extras is not None and in_turn and mode != "kill" and extras.postpone_end(mode, explicit):
             return None
         self.stop_origin = "external" if explicit else self.stop_origin or "self"
         if not weaker:
@@ -614,7 +653,7 @@ class Cell(TaskRecord):
         self.box.wake()
         if mode == "kill":
             return self.own
-        if self.state == "stopping" and not weaker and self.body.end_children_harder(self):
+        if self.state == "stopping" and not weaker and self.body.escalate_child_stop(self):
             return self.own
         return None
 
@@ -650,14 +689,14 @@ class Cell(TaskRecord):
             self.signal = "leave"
             self.scope.cancel()
 
-    def drop_in_hand(self, cause: Exception | None = None) -> None:
+    def discard_current(self, cause: Exception | None = None) -> None:
         """The message in hand was cancelled; by a restart, if there is a `cause` for that."""
-        item, self.in_hand = self.in_hand, None
+        item, self.current = self.current, None
         message, sender, ask = item or NO_ITEM
         if item is not None and sender is not INLINE:
             if cause is not None and ask is not None:
                 ask.fail(ActorCrashed(self.path, message, cause))
-            self.give_up(item, "killed")
+            self.discard(item, "killed")
 
     @property
     def is_leaving(self) -> bool:
@@ -667,39 +706,39 @@ class Cell(TaskRecord):
     def close_box(self) -> None:
         """Take nothing more."""
         self.box.close()
-        if self._links is not None and self.is_leaving:
-            self._links.leave()
+        if self._extras is not None and self.is_leaving:
+            self._extras.leave()
 
     def later(self, message: object) -> Later[Any]:
         """Take the message out of hand and promise an answer to it."""
-        return self.links.later(message)
+        return self.extras.later(message)
 
     def deferred_inline(self) -> Ask:
         """The ask that stands for a message which an inline handler has deferred or stashed."""
-        return self.links.take_inline_ask()
+        return self.extras.take_inline_ask()
 
     def forget_later(self, ask: Ask) -> None:
         """A promised answer has been given."""
-        if self._links is not None:
-            self._links.laters.discard(ask)
+        if self._extras is not None:
+            self._extras.laters.discard(ask)
 
-    def let_go(self, ask: Ask) -> None:
+    def on_later_dropped(self, ask: Ask) -> None:
         """A promise was dropped without an answer."""
-        self.links.let_go(ask)
+        self.extras.on_later_dropped(ask)
 
 
-def one_of(causes: list[Exception]) -> Exception:
+def combine_failures(causes: list[Exception]) -> Exception:
     """The failure itself, or a flat group of several."""
     return causes[0] if len(causes) == 1 else ExceptionGroup("several failures of an actor and its children", causes)
 
 
-def make_box(spec: Mailbox, cell: Cell) -> MessageQueue:
+def create_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:
     """The mailbox of an actor. What a budget needs is loaded only for one that has a budget."""
     system = cell.system
     if system.tracer is not None:
-        from actors._mailbox._traced import traced_box
+        from actors._mailbox._traced import create_traced_mailbox
 
-        return traced_box(spec, cell)
+        return create_traced_mailbox(spec, cell)
     if spec.budget is None:
         return MessageQueue(spec, cell, system.slice, system.control_types)
     from actors._mailbox._budgeted import BudgetedMessageQueue

@@ -23,16 +23,16 @@ from actors._errors import (
     NotInHand,
     StashFull,
     WrongThread,
-    said,
+    describe_error,
 )
 from actors._mailbox._queue import INLINE, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_abandoned, uncharge
 
 from ._actor import Actor
-from ._cell import STRENGTH
+from ._cell import STOP_SEVERITY
 from ._current import CURRENT
 from ._message import Terminated
 from ._namespace import ChildNamespace
-from ._reply import Ask, Later, ToldRequest
+from ._reply import Ask, Later, UnawaitedRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 
 @attrs.frozen
-class Crash:
+class CrashSummary:
     """What a life of an actor has failed with. Text alone: the exception would keep all that its frames hold."""
 
     problem: str
@@ -61,25 +61,44 @@ class CellExtras:
     """The rarely used half of a cell."""
 
     __slots__ = (
-        "_abandoned", "_behaviours", "_cell", "_inline_ask", "_original", "_postponed", "_share_runs", "_stash",
-        "crash", "dependents", "endings", "groups", "laters", "needs", "node", "passed_on", "restart_at",
-        "restart_waiters", "timers", "waits", "watchers", "watching",
+        "_abandoned",
+        "_behaviors",
+        "_cell",
+        "_inline_ask",
+        "_original",
+        "_postpone_timer_set",
+        "_postponed",
+        "_stash",
+        "crash",
+        "dependents",
+        "exit_callbacks",
+        "forwarded",
+        "groups",
+        "laters",
+        "needs",
+        "node",
+        "restart_at",
+        "restart_waiters",
+        "timers",
+        "waits",
+        "watchers",
+        "watching",
     )  # fmt: skip
 
     def __init__(self, cell: Cell) -> None:
         self._cell = cell
         self.node: ChildNamespace | None = None
-        self.crash: Crash | None = None
+        self.crash: CrashSummary | None = None
         """The last one, for those who look at the actor. It outlives a restart."""
         self.watchers: dict[Cell, object] = {}
         self.watching: set[Cell] = set()
         self.timers: set[Timer] = set()
         self.laters: set[Ask] = set()
-        self.passed_on: dict[Ask, Callable[[], object]] = {}
+        self.forwarded: dict[Ask, Callable[[], object]] = {}
         """Requests that are in hand elsewhere, and what is told when the asker has gone."""
         self.dependents: set[Cell] = set()
         self.groups: list[Callable[[Ref[Any]], None]] = []
-        self.endings: list[Callable[[Cell], None]] = []
+        self.exit_callbacks: list[Callable[[Cell], None]] = []
         """Called once when the actor has ended, before its watchers are told."""
         self.needs: tuple[Cell, ...] = ()
         self.waits: dict[Wait, None] = {}
@@ -91,21 +110,21 @@ class CellExtras:
         self._abandoned = 0
         """An upper bound for the number of abandoned asks in the stash."""
         self._original: Actor[Any] | None = None
-        self._behaviours: list[Actor[Any]] = []
+        self._behaviors: list[Actor[Any]] = []
         self._stash: deque[MessageEnvelope] = deque()
         self._inline_ask: Ask | None = None
         self._postponed: tuple[StopMode, bool] | None = None
-        self._share_runs = False
+        self._postpone_timer_set = False
 
-    def fell(self, cause: Exception) -> None:
+    def record_crash(self, cause: Exception) -> None:
         """A life of the actor has failed."""
-        self.crash = Crash(" ".join(said(cause).split()), trio.current_time())
+        self.crash = CrashSummary(" ".join(describe_error(cause).split()), trio.current_time())
 
-    def made(self) -> Actor[Any] | None:
+    def original_instance(self) -> Actor[Any] | None:
         """The object that the factory made, whatever behaviours have taken over since: the hooks are its."""
         return self._cell.target if self._original is None else self._original
 
-    def own_node(self) -> ChildNamespace:
+    def child_namespace(self) -> ChildNamespace:
         """The node below which this actor's children are spawned."""
         if self.node is None:
             self.node = ChildNamespace(self._cell.system, self._cell, transparent=self._cell.body.transparent)
@@ -115,14 +134,14 @@ class CellExtras:
 
     def later(self, message: object) -> Later[Any]:
         """Take `message` out of hand and promise its answer."""
-        item = self._take_in_hand(message)
+        item = self._take_current(message)
         uncharge(item)
         ask = self._ask_of(item)
         ask.deferred = True
         self.laters.add(ask)
         return Later(ask)
 
-    def let_go(self, ask: Ask) -> None:
+    def on_later_dropped(self, ask: Ask) -> None:
         """The promise was dropped."""
         self.laters.discard(ask)
         ask.fail(NoReply(self._cell.path, ask.message))
@@ -133,13 +152,13 @@ class CellExtras:
         assert ask is not None
         return ask
 
-    def _take_in_hand(self, message: object) -> MessageEnvelope:
+    def _take_current(self, message: object) -> MessageEnvelope:
         cell = self._cell
-        item = cell.in_hand
+        item = cell.current
         current, sender, _ = item or NO_ITEM
         if item is None or (message is not None and current is not message):
             raise NotInHand(cell.path, type(message))
-        cell.in_hand = None
+        cell.current = None
         if sender is INLINE:
             cell.handled += 1  # the loop counts those that it has taken itself
         return item
@@ -149,27 +168,27 @@ class CellExtras:
         if sender is INLINE:
             ask = self._inline_ask = Ask(message, self.sender_of(item), self._cell)
         elif ask is None:
-            ask = ToldRequest(message, sender, self._cell)
+            ask = UnawaitedRequest(message, sender, self._cell)
             ask.abandoned = True  # it was told: nobody waits
         return ask
 
     # -- stash
 
     def stash(self) -> None:
-        """Put the message in hand aside."""
+        """Put the message in hand stashed."""
         cell = self._cell
         limit = cell.box.spec.limit
         if len(self._stash) >= limit:
             self._purge_stash()
         if len(self._stash) >= limit:
             raise StashFull(cell.path, limit)
-        item = self._take_in_hand(None)
+        item = self._take_current(None)
         message, sender, _ = item
         if sender is INLINE:
             ask = self._ask_of(item)
             item = (message, ask.sender, ask)
         elif isinstance(item, BudgetedEnvelope):
-            item.aside = True
+            item.stashed = True
         self._stash.append(item)
 
     @property
@@ -192,27 +211,27 @@ class CellExtras:
                 self._stash.append(item)
                 continue
             if isinstance(item, BudgetedEnvelope):
-                item.aside = False
+                item.stashed = False
             self._cell.skip(item)
 
     def unstash_all(self) -> int:
-        """Put everything that was set aside back, ahead of what is queued."""
+        """Put everything that was set stashed back, ahead of what is queued."""
         items = list(self._stash)
         cell = self._cell
         if cell.box.closed and (cell.ending != "drain" or cell.state == "stopping"):
-            self.give_up_stash()
+            self.discard_stash()
         elif items:
             self._stash.clear()
             cell.box.put_back(items)
         return len(items)
 
-    def give_up_stash(self) -> None:
-        """Nobody will handle what was set aside."""
+    def discard_stash(self) -> None:
+        """Nobody will handle what was set stashed."""
         while self._stash:
             item = self._stash.popleft()
             if isinstance(item, BudgetedEnvelope):
-                item.aside = False
-            self._cell.give_up(item, "stopped")
+                item.stashed = False
+            self._cell.discard(item, "stopped")
 
     def sender_of(self, item: MessageEnvelope) -> Cell | None:
         """The actor that sent the message in hand."""
@@ -228,16 +247,16 @@ class CellExtras:
             raise InvalidSetting(
                 f"become() is for class actors: {cell.path} is a function, which can simply go on otherwise"
             )
-        self._original = self.made()
+        self._original = self.original_instance()
         if not replace:
-            self._behaviours.append(cell.target)
+            self._behaviors.append(cell.target)
         cell.bind(behaviour)
 
     def unbecome(self) -> bool:
         """Back to the behaviour before. False if there is none."""
-        if not self._behaviours:
+        if not self._behaviors:
             return False
-        self._cell.bind(self._behaviours.pop())
+        self._cell.bind(self._behaviors.pop())
         return True
 
     # -- watches
@@ -247,15 +266,15 @@ class CellExtras:
         cell = self._cell
         if other.box.slice.thread != cell.box.slice.thread:
             raise WrongThread(other.path)
-        self._check_takes(Terminated if message is None else type(message))
+        self._check_accepts(Terminated if message is None else type(message))
         if other.exit is not None:
             if not cell.box.has_notice(other):
                 cell.box.post(_notice(other, message), other)
-        elif cell not in other.links.watchers:
-            other.links.watchers[cell] = message
+        elif cell not in other.extras.watchers:
+            other.extras.watchers[cell] = message
             self.watching.add(other)
 
-    def _check_takes(self, told: type[object]) -> None:
+    def _check_accepts(self, told: type[object]) -> None:
         cell = self._cell
         target = cell.target
         if target is not None and "__call__" not in target.hooks_:
@@ -267,16 +286,16 @@ class CellExtras:
     def unwatch(self, other: Cell) -> None:
         """Not be told any more, not even of an end that is already in the mailbox."""
         self.watching.discard(other)
-        if other.linked is not None:
-            other.linked.watchers.pop(self._cell, None)
+        if other.extras_if_any is not None:
+            other.extras_if_any.watchers.pop(self._cell, None)
         self._cell.box.take_notices(other)
         kept = [item for item in self._stash if not (isinstance(item, SystemEnvelope) and item.about is other)]
         self._stash = deque(kept)
 
-    def _watch_nobody(self) -> None:
+    def _unwatch_all(self) -> None:
         for other in self.watching:
-            if other.linked is not None:
-                other.linked.watchers.pop(self._cell, None)
+            if other.extras_if_any is not None:
+                other.extras_if_any.watchers.pop(self._cell, None)
         self.watching.clear()
 
     # -- the end
@@ -287,14 +306,14 @@ class CellExtras:
             return False
         before = self._postponed
         if before is not None:
-            mode = max(mode, before[0], key=STRENGTH.__getitem__)
+            mode = max(mode, before[0], key=STOP_SEVERITY.__getitem__)
             explicit = explicit or before[1]
         self._postponed = (mode, explicit)
         cell = self._cell
         share = cell.group.deadline.work - cell.system.now()
-        if share < inf and not self._share_runs:
+        if share < inf and not self._postpone_timer_set:
             # Half of the time that is left: the rest is for this actor and for what it needs itself.
-            self._share_runs = True
+            self._postpone_timer_set = True
             cell.system.timers.call_after(max(0.0, share / 2), self.end_postponed)
         return True
 
@@ -310,7 +329,7 @@ class CellExtras:
         if not self.dependents:
             self.end_postponed()
 
-    def end_life(self, exit_: Exit) -> None:
+    def end_incarnation(self, exit_: Exit) -> None:
         """Between two lives: nothing of the old one is left to give its answers, fire its timers or hear of ends."""
         cause = exit_.cause
         for ask in list(self.laters):
@@ -318,8 +337,8 @@ class CellExtras:
             ask.fail(NoReply(path, message) if cause is None else ActorCrashed(path, message, cause))
         self.laters.clear()
         self.end_timers()
-        self._watch_nobody()
-        self._behaviours.clear()
+        self._unwatch_all()
+        self._behaviors.clear()
         self._original = None
         self.unstash_all()
         self._cell.box.take_notices()
@@ -338,25 +357,25 @@ class CellExtras:
     def ended(self, exit_: Exit) -> None:
         """The actor has ended: tell those that watch it, and let go of everything."""
         cell = self._cell
-        self.give_up_stash()
+        self.discard_stash()
         for ask in list(self.laters):
             ask.fail(NoReply(cell.path, ask.message))
         self.laters.clear()
         self.end_timers()
-        endings, self.endings = self.endings, []
+        endings, self.exit_callbacks = self.exit_callbacks, []
         for ending in endings:
             ending(cell)
         watchers, self.watchers = self.watchers, {}
         for watcher, message in watchers.items():
-            if watcher.linked is not None:
-                watcher.linked.watching.discard(cell)
+            if watcher.extras_if_any is not None:
+                watcher.extras_if_any.watching.discard(cell)
             watcher.box.post(_notice(cell, message), cell)
-        self._watch_nobody()
+        self._unwatch_all()
         self.leave()
         for needed in self.needs:
-            needed.links._dependent_ended(cell)
+            needed.extras._dependent_ended(cell)
         self.needs = ()
-        self._behaviours.clear()
+        self._behaviors.clear()
         self._original = None
 
 
@@ -379,9 +398,9 @@ def declare_needs(cell: Cell, needs: tuple[Cell, ...]) -> None:
                 f"{cell.path} cannot need {needed.path}, which is told to end before it: leave it out of needs"
             )
     if needs:
-        cell.links.needs = needs
+        cell.extras.needs = needs
         for needed in needs:
-            needed.links.dependents.add(cell)
+            needed.extras.dependents.add(cell)
 
 
 def _must_end_before(cell: Cell) -> set[Cell]:
@@ -392,7 +411,7 @@ def _must_end_before(cell: Cell) -> set[Cell]:
     while todo:
         each = todo.pop()
         above = each.node.cell
-        waited_for = [] if each.linked is None else list(each.linked.dependents)
+        waited_for = [] if each.extras_if_any is None else list(each.extras_if_any.dependents)
         for other in [*waited_for, *(child for one in waited_for for child in _children(one))]:
             if other not in found:
                 found.add(other)
@@ -404,5 +423,5 @@ def _must_end_before(cell: Cell) -> set[Cell]:
 
 
 def _children(cell: Cell) -> list[Cell]:
-    node = None if cell.linked is None else cell.linked.node
+    node = None if cell.extras_if_any is None else cell.extras_if_any.node
     return [] if node is None else list(node.names.values())

@@ -49,7 +49,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         return f"<ActorContext {self.path}>"
 
     def node_(self) -> ChildNamespace:
-        return self.cell_.links.own_node()
+        return self.cell_.extras.child_namespace()
 
     @property
     def ref(self) -> Ref[M_contra]:
@@ -73,7 +73,7 @@ class ActorContext(Spawner, Generic[M_contra]):
 
     @property
     def service(self) -> ServiceContext:
-        """The actor's place in the tree of components, to hang plain tasks and components into. They end with this life
+        """The actor's place in the tree of components, to hang sync_handlers tasks and components into. They end with this life
         of the actor: told to stop when its loop has ended, cancelled when it fails. Raises `ActorStopped` or
         `SystemStopped` when the actor or the system is ending."""
         return ServiceContext(self.node_().group(), self.system.service.runtime)
@@ -89,14 +89,14 @@ class ActorContext(Spawner, Generic[M_contra]):
     @property
     def sender(self) -> AnyRef | None:
         """The actor that sent the message in hand; None for a sender outside the actors."""
-        item = self.cell_.in_hand
-        sender = self.cell_.links.sender_of(item) if item is not None else None
+        item = self.cell_.current
+        sender = self.cell_.extras.sender_of(item) if item is not None else None
         return sender.ref if sender is not None else None
 
     @property
     def deadline(self) -> float:
         """The time on Trio's clock at which the asker of the message in hand gives up; `inf` if it does not."""
-        item = self.cell_.in_hand
+        item = self.cell_.current
         if item is None:
             return inf
         _, sender, ask = item
@@ -128,19 +128,19 @@ class ActorContext(Spawner, Generic[M_contra]):
         Raises `NotInHand` if it is not in hand. A handler returns what this returns.
         """
         self.cell_.check_thread()
-        return self.cell_.links.later(msg)
+        return self.cell_.extras.later(msg)
 
     def stash(self) -> None:
-        """Put the message in hand aside until `unstash_all`; an ask for it goes on waiting. Sync. Raises `StashFull`
-        when as many messages as the mailbox may hold are aside already."""
+        """Put the message in hand stashed until `unstash_all`; an ask for it goes on waiting. Sync. Raises `StashFull`
+        when as many messages as the mailbox may hold are stashed already."""
         self.cell_.check_thread()
-        self.cell_.links.stash()
+        self.cell_.extras.stash()
 
     def unstash_all(self) -> int:
-        """Put the messages that were set aside back ahead of all that is queued, in their order. Sync; returns how
+        """Put the messages that were set stashed back ahead of all that is queued, in their order. Sync; returns how
         many."""
         self.cell_.check_thread()
-        return self.cell_.links.unstash_all()
+        return self.cell_.extras.unstash_all()
 
     def become(self, behaviour: Actor[M_contra], /, *, replace: bool = False) -> None:
         """Handle messages with the handlers of `behaviour`, starting with the next message. Sync.
@@ -150,12 +150,12 @@ class ActorContext(Spawner, Generic[M_contra]):
         the object that the factory created. Raises `InvalidSetting` in a function actor.
         """
         self.cell_.check_thread()
-        self.cell_.links.become(behaviour, replace)
+        self.cell_.extras.become(behaviour, replace)
 
     def unbecome(self) -> bool:
         """Restore the behavior that `become` last pushed on the stack. Sync; returns False if the stack is empty."""
         self.cell_.check_thread()
-        return self.cell_.links.unbecome()
+        return self.cell_.extras.unbecome()
 
     @overload
     def watch(self: ActorContext[Terminated], ref: AnyRef, /) -> None: ...
@@ -168,12 +168,12 @@ class ActorContext(Spawner, Generic[M_contra]):
         `HandlerMissing` if this actor has no handler for the message. Ends with this life of the actor.
         """
         self.cell_.check_thread()
-        self.cell_.links.watch(ref.box_.cell, as_)
+        self.cell_.extras.watch(ref.box_.cell, as_)
 
     def unwatch(self, ref: AnyRef, /) -> None:
         """Not be told any more, not even of an end that has not been read yet. Sync."""
         self.cell_.check_thread()
-        self.cell_.links.unwatch(ref.box_.cell)
+        self.cell_.extras.unwatch(ref.box_.cell)
 
     @overload
     def send_after(self, delay: float, msg: M_contra, /) -> Timer: ...

@@ -43,12 +43,12 @@ class Wait:
         waiter = current_cell()
         if waiter is not None and waiter.must_await(current_task()):
             check_wait(waiter, list(self.edges()))
-            waiter.links.waits[self] = None
+            waiter.extras.waits[self] = None
             self._waiter = waiter
 
     def __exit__(self, *_: object) -> None:
         if self._waiter is not None:
-            del self._waiter.links.waits[self]
+            del self._waiter.extras.waits[self]
 
 
 def stop_edges(cell: Cell) -> list[Edge]:
@@ -60,8 +60,8 @@ def stop_edges(cell: Cell) -> list[Edge]:
         if cell.exit is None and cell.ending != "kill" and not cell.body.interrupt_on_stop:
             # This skips supervisors, which kill a child that does not stop in time.
             edges.append((cell,))
-            if cell.linked is not None and cell.linked.node is not None:
-                todo.extend(child for child in cell.linked.node.names.values() if child.supervisor is None)
+            if cell.extras_if_any is not None and cell.extras_if_any.node is not None:
+                todo.extend(child for child in cell.extras_if_any.node.names.values() if child.supervisor is None)
     return edges
 
 
@@ -91,8 +91,8 @@ def _edges_of(cell: Cell) -> list[Edge]:
     if cell.box.waiter is not None or (cell.scope is not None and cell.scope.cancel_called):
         return []
     edges: list[Edge] = [] if cell.asks is None else [(target,) for target in cell.asks.targets()]
-    if cell.linked is not None:
-        for wait in cell.linked.waits:
+    if cell.extras_if_any is not None:
+        for wait in cell.extras_if_any.waits:
             edges.extend(wait.edges())
     return edges
 

@@ -55,7 +55,7 @@ def handles(message_type: type[Q], /) -> _Handles[Q, None]: ...
 def handles(message_type: object, /) -> object:
     """Mark a method of an `Actor` class as the handler of messages of `message_type` (and of classes derived from it).
 
-    A plain `def` handler cannot suspend; an idle actor runs it inline for an `ask`. An `async def` handler may await,
+    A sync_handlers `def` handler cannot suspend; an idle actor runs it inline for an `ask`. An `async def` handler may await,
     and the actor's next message waits for it. For a `Request[R]` the handler returns an `R`, or `context.later(msg)`.
     """
     if not inspect.isclass(message_type):
@@ -67,21 +67,21 @@ def handles(message_type: object, /) -> object:
 class HandlerTable:
     """The handlers of one actor class, compiled when the class is made."""
 
-    plain: dict[type[object], Callable[[Any, Any], Any]]
-    awaiting: dict[type[object], Callable[[Any, Any], Coroutine[Any, Any, Any]]]
+    sync_handlers: dict[type[object], Callable[[Any, Any], Any]]
+    async_handlers: dict[type[object], Callable[[Any, Any], Coroutine[Any, Any, Any]]]
 
     def takes(self, message_type: type[object]) -> bool:
         """Whether there is a handler for messages of this class."""
-        return any(base in self.plain or base in self.awaiting for base in message_type.__mro__)
+        return any(base in self.sync_handlers or base in self.async_handlers for base in message_type.__mro__)
 
     def adopt(self, message_type: type[object]) -> bool:
         """Let the handler of a base class take messages of this class from now on. False if there is none."""
         for base in message_type.__mro__:
-            if base in self.plain:
-                self.plain[message_type] = self.plain[base]
+            if base in self.sync_handlers:
+                self.sync_handlers[message_type] = self.sync_handlers[base]
                 return True
-            if base in self.awaiting:
-                self.awaiting[message_type] = self.awaiting[base]
+            if base in self.async_handlers:
+                self.async_handlers[message_type] = self.async_handlers[base]
                 return True
         return False
 
@@ -101,11 +101,11 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
         if message_type in found:
             raise HandlerDoubled(cls, message_type, (found[message_type][0], name))
         found[message_type] = (name, fn)
-    plain: dict[type[object], Any] = {}
-    awaiting: dict[type[object], Any] = {}
+    sync_handlers: dict[type[object], Any] = {}
+    async_handlers: dict[type[object], Any] = {}
     for message_type, (_, fn) in found.items():
-        (awaiting if _is_async(fn) else plain)[message_type] = fn
-    return HandlerTable(plain, awaiting)
+        (async_handlers if _is_async(fn) else sync_handlers)[message_type] = fn
+    return HandlerTable(sync_handlers, async_handlers)
 
 
 def check_complete(cls: type[object], protocol: object, table: HandlerTable) -> None:

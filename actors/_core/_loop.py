@@ -1,7 +1,7 @@
 """The message loop of class actors: the hot path.
 
 Its only cancel point is before it takes a message, so a cancellation loses none; from taking a message to the end of
-a plain handler nothing else runs. Messages are taken in slices. Stopping is not looked for between messages: a stop
+a sync_handlers handler nothing else runs. Messages are taken in slices. Stopping is not looked for between messages: a stop
 empties the lanes, so that the loop finds nothing more to do.
 """
 
@@ -39,8 +39,8 @@ async def serve(cell: Cell) -> None:
         else:
             box.waiter = task
             await wait_task_rescheduled(box.abort_park)
-            if cell.fault is not None:
-                cell.raise_fault()
+            if cell.inline_error is not None:
+                cell.raise_inline_error()
         # Other tasks ran during the wait, which the type checkers do not know.
         if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
             return
@@ -60,15 +60,15 @@ async def serve(cell: Cell) -> None:
             else:
                 break
             left -= 1
-            cell.in_hand = item
+            cell.current = item
             message, _, ask = item
-            handler = cell.plain.get(type(message))
-            if handler is not None:  # plain: nothing else runs until it has returned
+            handler = cell.sync_handlers.get(type(message))
+            if handler is not None:  # sync_handlers: nothing else runs until it has returned
                 if ask is None:
                     handler(cell.target, message)
                 elif not ask.abandoned:
                     value = handler(cell.target, message)
-                    if cell.in_hand is item:
+                    if cell.current is item:
                         ask.settle(value)
                 else:
                     cell.skip(item)
@@ -77,19 +77,19 @@ async def serve(cell: Cell) -> None:
                 if ask is not None and ask.abandoned:
                     cell.skip(item)
                     continue
-                handler = cell.awaiting.get(type(message))
+                handler = cell.async_handlers.get(type(message))
                 if handler is None:
                     if not cell.adopt_subclass(item):
                         cell.refuse(item)
                     break
                 if cell.scope is None:
                     cell.signal = "needs_scope"
-                    cell.in_hand = None
+                    cell.current = None
                     box.put_first(item)
                     return
-                cell.hand_out()
+                cell.mark_handler_start()
                 value = await handler(cell.target, message)
-                if ask is not None and cell.in_hand is item:
+                if ask is not None and cell.current is item:
                     ask.settle(value)
                 if cell.signal is not None:  # halted, interrupted or told to stop meanwhile
                     cell.handled += 1
@@ -98,4 +98,4 @@ async def serve(cell: Cell) -> None:
             if clock() >= end:
                 break
         # While it is parked it keeps nothing alive: neither the last message nor a promise that is to be let go.
-        cell.in_hand = item = message = ask = value = None
+        cell.current = item = message = ask = value = None

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from ._cell import Cell
     from ._system import System
 
-LONGEST_NAME = 200
+MAX_NAME_LENGTH = 200
 
 
 @final
@@ -120,8 +120,8 @@ class ChildNamespace:
             cell = node.names.get(name)
             if cell is None:
                 return None
-            links = cell.linked
-            node = links.node if links is not None else None
+            extras = cell.extras_if_any
+            node = extras.node if extras is not None else None
         return cell
 
 
@@ -133,7 +133,7 @@ def check_name(name: str) -> None:
         raise NameInvalid(name, "it is blank")
     if "/" in name:
         raise NameInvalid(name, "it contains a slash, which separates the levels of a path")
-    if len(name) > LONGEST_NAME:
-        raise NameInvalid(name, f"it is longer than {LONGEST_NAME} characters")
+    if len(name) > MAX_NAME_LENGTH:
+        raise NameInvalid(name, f"it is longer than {MAX_NAME_LENGTH} characters")
     if not name.isprintable():
         raise NameInvalid(name, "it contains characters that cannot be printed")

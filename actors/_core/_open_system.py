@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 @final
-class _Leaving:
+class _BlockExit:
     """Ends the system when the block's body does. Holds back what the body raised because actors had failed."""
 
     def __init__(self, system: System) -> None:
@@ -101,7 +101,7 @@ async def open_system(
     repeatable runs; `seed` makes jitter and random routes repeatable.
     """
     options = (shutdown_within, inline, slices, tracer, seed)
-    leaving: _Leaving | None = None
+    leaving: _BlockExit | None = None
     stray: BaseException | None = None
     async with trio.open_nursery() as nursery:
         host = _SystemTasks(nursery)
@@ -110,13 +110,13 @@ async def open_system(
                 config = RuntimeConfig(name=name, shutdown_within=shutdown_within, signals=False)
                 async with open_runtime(config) as root:
                     system = System(root, *options, owns_runtime=True)
-                    leaving = _Leaving(system)
+                    leaving = _BlockExit(system)
                     host.start(system.timers.run, "timers")
                     with leaving, system.body_scope_:
                         yield system
             else:
                 system = System(context.component(name), *options, owns_runtime=False)
-                leaving = _Leaving(system)
+                leaving = _BlockExit(system)
                 host.start(system.timers.run, "timers")
                 host.start(system.follow_, "follow")
                 driven = host.start(system.drive_, "drive")

@@ -72,7 +72,7 @@ class Ref(Generic[M_contra]):
         """
         box = self.box_
         data = box.data
-        if len(data) < box.room and type(msg) in box.data_types and box.slice.thread == get_ident():
+        if len(data) < box.fast_path_limit and type(msg) in box.data_types and box.slice.thread == get_ident():
             waiter = box.waiter
             if waiter is not None:
                 reschedule(waiter)
@@ -101,7 +101,7 @@ class Ref(Generic[M_contra]):
         yet; if it has, the handler is cancelled (see `Request.shield`), and nothing is known about what it did. Always
         a cancel point, before the message is handled, and a schedule point at least once per slice.
 
-        An idle actor with a plain `def` handler for the message handles it at once, on the caller's stack.
+        An idle actor with a sync_handlers `def` handler for the message handles it at once, on the caller's stack.
 
         Raises `ActorStopped`, `ActorCrashed` (the handler raised), `MailboxFull` or `MessageDropped` (by the mailbox's
         policy), `MessageRefused` (no handler), `NoReply`, `AskCycle` (the answer would wait for the asker).
@@ -121,14 +121,14 @@ class Ref(Generic[M_contra]):
                 # The wait may have changed either.
                 if handler is not None and box.waiter is not None:  # pyright: ignore[reportUnnecessaryComparison]
                     cell = box.cell
-                    cell.in_hand = item = (msg, INLINE, None)
+                    cell.current = item = (msg, INLINE, None)
                     try:
                         value: Any = cell.vars.run(handler, cell.target, msg)
                     except BaseException as exc:  # noqa: ASYNC103 (what is no Exception is raised in there)
                         cell.crashed_inline(item, exc)
                     else:
-                        if cell.in_hand is item:
-                            cell.in_hand = None
+                        if cell.current is item:
+                            cell.current = None
                             cell.handled += 1
                             return value  # type: ignore[no-any-return]  # a cast is a call, and this is the hot path
                         del value  # a promise: it may be let go while we wait
@@ -158,7 +158,7 @@ class Ref(Generic[M_contra]):
                 asks.remove(ask)
 
     async def _ask_deferred(self) -> Any:
-        """The inline handler has put the message aside: wait for its answer like any other asker."""
+        """The inline handler has put the message stashed: wait for its answer like any other asker."""
         ask = self.box_.cell.deferred_inline()
         asks = ask.sender.note_ask(ask) if ask.sender is not None else None
         try:
@@ -170,14 +170,14 @@ class Ref(Generic[M_contra]):
     async def _deliver(self, ask: Ask) -> Any:
         item = (ask.message, ask.sender, ask)
         box = self.box_
-        if len(box.data) < box.room and type(ask.message) in box.data_types:
+        if len(box.data) < box.fast_path_limit and type(ask.message) in box.data_types:
             waiter = box.waiter
             if waiter is not None:
                 reschedule(waiter)
                 box.waiter = None
             box.data.append(item)
         elif not box.offer(item):
-            box.wait_for_room(item)
+            box.add_blocked_send(item)
         return await ask.wait()
 
     async def stop(self) -> Exit:

@@ -79,7 +79,7 @@ class Ask:
     def _abort(self, _: object) -> Abort:
         self.task = None
         self.abandoned = True
-        self.cell.asker_gone(self)
+        self.cell.on_ask_abandoned(self)
         return Abort.SUCCEEDED
 
     async def wait(self) -> Any:
@@ -100,7 +100,7 @@ class Ask:
 
 
 @final
-class ToldRequest(Ask):
+class UnawaitedRequest(Ask):
     """The reply slot of a request that was sent with `tell` or `send`, so that no caller waits for it."""
 
     __slots__ = ()
@@ -151,4 +151,4 @@ class Later(Generic[R]):
         ask = self._ask
         if not ask.done:
             # The collector runs in any thread; the asker may be woken only in its own.
-            ask.cell.system.call_soon(ask.cell.let_go, ask)
+            ask.cell.system.call_soon(ask.cell.on_later_dropped, ask)

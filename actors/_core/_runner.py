@@ -41,25 +41,25 @@ async def run(cell: Cell) -> None:
     cut = True
     try:
         try:
-            exit_ = await _lives(cell)
+            exit_ = await _run_incarnations(cell)
         finally:
             exit_ = await _finish(cell, exit_)  # noqa: ASYNC102 (what must await in it is shielded)
         cut = False
     finally:
-        _ended(cell, exit_, cut)
+        _publish_exit(cell, exit_, cut)
 
 
-async def _lives(cell: Cell) -> Exit:
+async def _run_incarnations(cell: Cell) -> Exit:
     fresh = True
     while True:
-        exit_ = await _life(cell, fresh)
+        exit_ = await _run_incarnation(cell, fresh)
         supervisor = cell.supervisor
         if supervisor is None or not cell.is_ready:
             return exit_
         if cell.stop_requested:
             verdict, exit_ = await _while_draining(cell, supervisor, exit_)
         else:
-            verdict, exit_ = await _between(cell, supervisor, exit_)
+            verdict, exit_ = await _await_supervisor(cell, supervisor, exit_)
         if verdict == "end":
             return exit_
         fresh = verdict == "restart"
@@ -72,7 +72,7 @@ def begin(cell: Cell) -> None:
     cell.body.begin(cell)
 
 
-async def _life(cell: Cell, fresh: bool) -> Exit:
+async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
     """Run the body until it ends. Returns how; raises only what must leave the task."""
     if cell.supervision == "decided":
         cell.supervision = "undecided"
@@ -89,12 +89,12 @@ async def _life(cell: Cell, fresh: bool) -> Exit:
             cell.bind(cell.target)  # resumed: the crash has switched inline dispatch off
         while True:
             cell.reset_signal()
-            if not needs_scope and not cell.body.may_await_at_once(cell, fresh):
+            if not needs_scope and not cell.body.may_await_on_entry(cell, fresh):
                 if cell.ending != "kill":
                     await cell.body.run(cell, fresh)
                 needs_scope = cell.signal == "needs_scope"
                 if not needs_scope:
-                    return _returned(cell)
+                    return _exit_after_return(cell)
                 fresh = False
                 continue
             with trio.CancelScope() as cell.scope:
@@ -104,17 +104,17 @@ async def _life(cell: Cell, fresh: bool) -> Exit:
                     except (trio.Cancelled, BaseExceptionGroup) as raised:
                         cell.system.count_interrupted_(cell, raised)
                         raise
-                    return _returned(cell)
-            cell.raise_fault()
+                    return _exit_after_return(cell)
+            cell.raise_inline_error()
             if cell.failures:
-                return cell.fell()
+                return cell.fail()
             if cell.ending == "kill" or cell.signal != "abandoned":  # told to end, or halted by force
-                cell.drop_in_hand(cell.cause if cell.halting and cell.ending is None else None)
-                return _returned(cell)
+                cell.discard_current(cell.cause if cell.halting and cell.ending is None else None)
+                return _exit_after_return(cell)
             fresh = False
-            if cell.in_hand is not None:  # its asker has gone
-                cell.skip(cell.in_hand)
-                cell.in_hand = None
+            if cell.current is not None:  # its asker has gone
+                cell.skip(cell.current)
+                cell.current = None
     except Exception as exc:
         return cell.crashed(exc)
     except BaseExceptionGroup as group:
@@ -125,14 +125,14 @@ async def _life(cell: Cell, fresh: bool) -> Exit:
         raise rest from None
     finally:
         cell.scope = None
-        if cell.fault is not None:  # an inline handler raised, and the loop was cancelled before it saw that
-            fault, cell.fault = cell.fault, None
+        if cell.inline_error is not None:  # an inline handler raised, and the loop was cancelled before it saw that
+            fault, cell.inline_error = cell.inline_error, None
             cell.crashed(fault)
 
 
-def _returned(cell: Cell) -> Exit:
+def _exit_after_return(cell: Cell) -> Exit:
     """The body has returned, or was cancelled without a failure."""
-    item, cell.in_hand = cell.in_hand, None
+    item, cell.current = cell.current, None
     if item is not None:  # a function actor left its loop in the middle of a message
         cell.handled += 1
         uncharge(item)
@@ -140,7 +140,7 @@ def _returned(cell: Cell) -> Exit:
         if ask is not None:
             ask.fail(NoReply(cell.path, message))
     if cell.failures:
-        return cell.fell()
+        return cell.fail()
     if cell.ending is not None:
         return EXITS[cell.ending]
     if cell.halting:
@@ -150,7 +150,7 @@ def _returned(cell: Cell) -> Exit:
     return FINISHED
 
 
-async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
+async def _await_supervisor(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
     """The life is over. Wait for the supervisor's word, and clear the old life away where a new one follows."""
     if not supervisor.may_resume(cell, exit_):
         exit_ = await _end_old_children(cell, exit_)
@@ -158,7 +158,7 @@ async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Sup
     reported = 0
     while not cell.stop_requested and not supervisor.is_draining_:
         reported = len(cell.failures or ())
-        verdict = _halted(cell)
+        verdict = _acknowledge_halt(cell)
         if verdict is None:
             cell.enter("restarting")
             cell.verdict = None
@@ -186,7 +186,7 @@ async def _between(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[Sup
     return "end", EXITS[cell.ending]
 
 
-def _halted(cell: Cell) -> SupervisorDecision | None:
+def _acknowledge_halt(cell: Cell) -> SupervisorDecision | None:
     """Whether the supervisor itself has ended the life, in order to restart the child with others."""
     if not cell.halting:
         return None
@@ -220,7 +220,7 @@ async def _must_restart_to_drain(cell: Cell, exit_: Exit) -> bool:
     """Return whether an actor that is down has work left. Waits as long as draining siblings may still send some."""
     _detach(cell, exit_)
     while not cell.stop_requested or cell.is_draining:
-        if cell.backlog() or cell.links.restart_waiters or (cell.box.waiting and not cell.box.has_space):
+        if cell.backlog() or cell.extras.restart_waiters or (cell.box.waiting and not cell.box.has_space):
             return True
         if cell.stop_requested:
             break
@@ -238,7 +238,7 @@ async def _restart_to_drain(cell: Cell, supervisor: Supervisor, exit_: Exit) -> 
             return verdict, exit_
     exit_ = await _end_old_children(cell, exit_)
     while not _drain_overruled(cell):
-        if cell.links.restart_at >= cell.group.deadline.work:
+        if cell.extras.restart_at >= cell.group.deadline.work:
             return "end", exit_
         with trio.CancelScope() as cell.scope:  # cancelled by every new request to stop
             await supervisor.wait_to_restart_(cell)
@@ -283,12 +283,12 @@ async def _clear(cell: Cell, exit_: Exit) -> Exit:
     exit_ = await _end_old_children(cell, exit_)
     cell.failures = None
     cell.reopen()
-    made = cell.made
+    made = cell.original_instance
     cause = cell.cause if exit_.cause is None else exit_.cause
-    if cell.linked is not None:
-        cell.linked.end_life(Exit("failed", cause))
+    if cell.extras_if_any is not None:
+        cell.extras_if_any.end_incarnation(Exit("failed", cause))
     if made is not None and cell.has_instance:
-        await _hook(cell, made, "restarting", cause)
+        await _call_hook(cell, made, "restarting", cause)
     cell.discard_instance()
     return exit_
 
@@ -298,20 +298,20 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
     cell.enter("stopping")
     exit_ = _check_drained(cell, exit_)
     cell.close_box()
-    cell.drop_in_hand()
+    cell.discard_current()
     cell.box.flush("stopped")
-    if cell.linked is not None:
-        cell.linked.give_up_stash()
-        cell.linked.end_timers()
+    if cell.extras_if_any is not None:
+        cell.extras_if_any.discard_stash()
+        cell.extras_if_any.end_timers()
     try:
         if cell.own is not None:
             violent = exit_.kind in ("failed", "killed")
             await _end_children(cell, cell.ending or ("kill" if violent else "stop"))
     finally:
         exit_ = cell.exit_with_failures(exit_)
-        made = cell.made
+        made = cell.original_instance
         if made is not None and cell.has_instance:
-            failure = await _hook(cell, made, "stopping", exit_)  # noqa: ASYNC102 (shielded in there)
+            failure = await _call_hook(cell, made, "stopping", exit_)  # noqa: ASYNC102 (shielded in there)
             if failure is not None:
                 cell.failures = [*(cell.failures or ()), failure]
                 cell.supervision = "undecided"  # the supervisor has only decided about an earlier failure
@@ -332,7 +332,7 @@ async def _end_children(cell: Cell, mode: StopMode) -> None:
         raise
 
 
-async def _hook(cell: Cell, made: Actor[Any], name: str, argument: object) -> Exception | None:
+async def _call_hook(cell: Cell, made: Actor[Any], name: str, argument: object) -> Exception | None:
     """Call a hook of the actor's object, shielded. Returns what it raised."""
     if name not in made.hooks_:
         return None
@@ -351,7 +351,7 @@ async def _hook(cell: Cell, made: Actor[Any], name: str, argument: object) -> Ex
     return None
 
 
-def _ended(cell: Cell, exit_: Exit, cut: bool) -> None:
+def _publish_exit(cell: Cell, exit_: Exit, cut: bool) -> None:
     """Sync and last: nobody is told of the end before all of it is true."""
     exit_ = cell.exit_with_failures(exit_)
     if exit_.failed and cell.supervisor is not None and cell.is_ready and not cell.is_awaited:
@@ -362,8 +362,8 @@ def _ended(cell: Cell, exit_: Exit, cut: bool) -> None:
     cell.node.forget(cell)
     if cell.system.census is not None:
         cell.system.census.ended(cell)
-    if cell.linked is not None:
-        cell.linked.ended(exit_)
+    if cell.extras_if_any is not None:
+        cell.extras_if_any.ended(exit_)
     if cell.supervisor is not None:
         cell.supervisor.child_gone(cell)
     elif cell.failures and cell.is_ready:

@@ -1,4 +1,4 @@
-"""For actors that others rest on until their end, such as those that keep leases and links: who is still ending."""
+"""For actors that others rest on until their end, such as those that keep leases and extras: who is still ending."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from ._system import System
 
-LOOK_EVERY = 0.02
+SHUTDOWN_POLL_INTERVAL = 0.02
 """Seconds between two looks whether anybody still needs what such an actor runs."""
 
 
@@ -28,32 +28,32 @@ async def wait_for_other_actors(
 
     def is_needed() -> bool:
         nonlocal busy
-        if trio.current_time() + 2 * LOOK_EVERY >= until() or not is_used():
+        if trio.current_time() + 2 * SHUTDOWN_POLL_INTERVAL >= until() or not is_used():
             return False
-        if busy is None or not _is_ending(busy, rank):
-            busy = _first_that_is_ending(system, rank)
+        if busy is None or not _is_stopping(busy, rank):
+            busy = _first_stopping_actor(system, rank)
         return busy is not None
 
     while is_needed():  # noqa: ASYNC110 (what is used may be let go in any thread, and tells nobody)
-        await trio.sleep(LOOK_EVERY)
+        await trio.sleep(SHUTDOWN_POLL_INTERVAL)
 
 
-def _first_that_is_ending(system: System, rank: int) -> Cell | None:
+def _first_stopping_actor(system: System, rank: int) -> Cell | None:
     tasks = (task for group in system.group.walk() for task in group.scan_tasks())
-    return next((task for task in tasks if isinstance(task, Cell) and _is_ending(task, rank)), None)
+    return next((task for task in tasks if isinstance(task, Cell) and _is_stopping(task, rank)), None)
 
 
-def _is_ending(actor: Cell, rank: int) -> bool:
+def _is_stopping(actor: Cell, rank: int) -> bool:
     """Whether it is one to wait for, has been told to end, and has something to do yet."""
     return (
         actor.ending is not None
         and actor.exit is None
-        and getattr(actor.made, "outlasts_", 0) < rank
-        and not _only_waits(actor)
+        and getattr(actor.original_instance, "outlasts_", 0) < rank
+        and not _only_waits_for_children(actor)
     )
 
 
-def _only_waits(actor: Cell) -> bool:
+def _only_waits_for_children(actor: Cell) -> bool:
     """Whether an actor has nothing to do but to wait for children that were told too. They count for themselves: so no
     two of those that look here wait for each other."""
     below = [] if actor.own is None else list(actor.own.records())

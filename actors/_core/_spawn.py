@@ -63,7 +63,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
         cell.system.count_crash(cell, exc)
         raise StartFailed(cell.path, exc) from exc
     _enter_tree(cell, needs, group)
-    if not cell.body.may_await_at_once(cell, fresh=True):
+    if not cell.body.may_await_on_entry(cell, fresh=True):
         cell.ready()
 
 
@@ -86,7 +86,7 @@ async def await_ready(cell: Cell) -> None:
                 await cell.wait_ready()
     except BaseException:
         if cell.exit is None:
-            cell.links.endings.append(_log_failed_start)
+            cell.extras.exit_callbacks.append(_log_failed_start)
         else:
             _log_failed_start(cell)
         cell.end("kill")

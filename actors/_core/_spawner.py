@@ -129,14 +129,14 @@ class Spawner:
 
         Raises `NoSuchActor`, or `WrongSpecimen` if the actor there is made from another body.
         """
-        from actors._supervision._handle import check_specimen
+        from actors._supervision._handle import check_actor_type
 
         node = self.node_()
         root = node.system.root if path.startswith("/") else node.namespace
         cell = root.find(path)
         if cell is None:
             raise NoSuchActor(path, node.system.stopping.is_set())
-        check_specimen(cell, specimen)
+        check_actor_type(cell, specimen)
         return cell.ref
 
 

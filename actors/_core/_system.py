@@ -16,9 +16,9 @@ from actors._mailbox._dead_letters import DeadLetters
 from lifecycle import leaves, scope_until
 from lifecycle._util._exceptions import interrupted_error
 
-from ._asks import Interrupts
+from ._asks import CancellationQueue
 from ._body import accepted_types
-from ._cell import STRENGTH
+from ._cell import STOP_SEVERITY
 from ._current import current_cell
 from ._deadline import can_read_deadlines
 from ._message import ControlTypes
@@ -43,7 +43,7 @@ T = TypeVar("T")
 
 _log = logging.getLogger("tenure.actors")
 
-UNSEEN_KEPT = 100
+MAX_UNSEEN_FAILURES = 100
 
 
 @final
@@ -66,7 +66,7 @@ class System(Spawner):
         self.dead_letters: DeadLetters = DeadLetters()
         """Messages that nobody will handle: counts, the last ones, subscriptions."""
         self.root: ChildNamespace = ChildNamespace(self, None)
-        self.interrupts: Interrupts = Interrupts()
+        self.interrupts: CancellationQueue = CancellationQueue()
         self.crashes: int = 0
         """The number of unhandled exceptions in constructors, handlers, hooks and background tasks."""
         self.interrupted_errors: int = 0
@@ -74,7 +74,7 @@ class System(Spawner):
         self.late_replies: int = 0
         """The number of replies that were discarded because the caller had timed out or was cancelled."""
         self.can_read_deadlines_: bool = can_read_deadlines()
-        self.unseen_failures: deque[tuple[str, BaseException]] = deque(maxlen=UNSEEN_KEPT)
+        self.unseen_failures: deque[tuple[str, BaseException]] = deque(maxlen=MAX_UNSEEN_FAILURES)
         """Supervised actors that have failed for good while nobody watched them or waited for their end: path and cause
         of the last hundred. What is not supervised leaves the block instead."""
         self.census: ActorStats | None = None
@@ -150,7 +150,7 @@ class System(Spawner):
             raise WrongThread(f"system {self.name!r}")
         if not self._asked.is_set():
             self._reason = reason
-        if STRENGTH[mode] > STRENGTH[self._mode]:
+        if STOP_SEVERITY[mode] > STOP_SEVERITY[self._mode]:
             self._mode = mode
         self._asked.set()
         if self._owns_runtime:

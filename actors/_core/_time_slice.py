@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Literal, final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-MESSAGES = 64
+MAX_MESSAGES = 64
 """Messages in one slice, at most."""
 
-SECONDS = 50e-6
+MAX_SECONDS = 50e-6
 """Length of one slice, at most: the message that passes it is the last."""
 
 
@@ -32,9 +32,9 @@ class TimeSlice:
     __slots__ = ("clock", "end", "left", "messages", "seconds", "thread")
 
     def __init__(self, by: Literal["time", "count"] = "time") -> None:
-        self.messages: int = MESSAGES
+        self.messages: int = MAX_MESSAGES
         self.clock: Callable[[], float] = perf_counter if by == "time" else _stopped_clock
-        self.seconds: float = SECONDS if by == "time" else inf
+        self.seconds: float = MAX_SECONDS if by == "time" else inf
         self.thread: int = get_ident()
         self.left: int = 0
         self.end: float = 0.0

@@ -13,7 +13,7 @@ from actors._supervision._backoff import is_number
 
 P = TypeVar("P")
 
-SHORTEST_PERIOD = 1e-6
+MIN_PERIOD = 1e-6
 
 
 @attrs.define(eq=False)
@@ -123,5 +123,5 @@ def check_delay(delay: float) -> None:
 
 def check_period(period: float) -> None:
     """Raises `TimerInvalid` unless the period is a number of seconds, at least a microsecond."""
-    if not is_number(period) or period < SHORTEST_PERIOD:
-        raise TimerInvalid(f"a period is a number of seconds, at least {SHORTEST_PERIOD:f}, not {period!r}")
+    if not is_number(period) or period < MIN_PERIOD:
+        raise TimerInvalid(f"a period is a number of seconds, at least {MIN_PERIOD:f}, not {period!r}")

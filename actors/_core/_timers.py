@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from ._cell import Cell
     from ._timer_queue import TimerEntry
 
-LIMIT = 10_000
+MAX_TIMERS = 10_000
 """Timers that one actor may have at a time."""
 
 Mode = Literal["fixed_delay", "fixed_rate"]
@@ -65,7 +65,7 @@ class Timer:
         was_active = self.active
         entry, self._entry = self._entry, None
         blocked, self._blocked = self._blocked, None
-        self._cell.links.timers.discard(self)
+        self._cell.extras.timers.discard(self)
         if entry is not None:
             self._timers.cancel(entry)
         if blocked is not None:
@@ -111,7 +111,7 @@ class Timer:
         tick.timer = self
         try:
             if not box.offer_tick(tick):
-                blocked = box.wait_for_room(tick, self._sent)
+                blocked = box.add_blocked_send(tick, self._sent)
                 blocked.notify_on_close = True
                 box.admit()
                 if box.waiting and box.waiting[-1] is blocked:
@@ -122,10 +122,10 @@ class Timer:
         self._sent()
 
     def _sent(self) -> None:
-        # A one-shot timer counts toward LIMIT until now, which bounds the number of blocked ticks.
+        # A one-shot timer counts toward MAX_TIMERS until now, which bounds the number of blocked ticks.
         self._blocked = None
         if self._entry is None:
-            self._cell.links.timers.discard(self)
+            self._cell.extras.timers.discard(self)
 
 
 @final
@@ -169,9 +169,9 @@ class Timers:
             check_period(period)
         if mode not in ("fixed_delay", "fixed_rate"):
             raise TimerInvalid(f"mode is fixed_delay or fixed_rate, not {mode!r}")
-        timers = cell.links.timers
-        if len(timers) >= LIMIT:
-            raise TooManyTimers(cell.path, LIMIT)
+        timers = cell.extras.timers
+        if len(timers) >= MAX_TIMERS:
+            raise TooManyTimers(cell.path, MAX_TIMERS)
         timer = Timer(self, cell, to, message, period, mode)
         timers.add(timer)
         timer.begin_(delay)

@@ -1,6 +1,6 @@
 """The mailbox whose messages are charged to a budget.
 
-Everything goes through `offer` (`room` is 0), so that a mailbox without a budget pays nothing for it. A message is
+Everything goes through `offer` (`fast_path_limit` is 0), so that a mailbox without a budget pays nothing for it. A message is
 charged before it is in a lane, and the permit goes with its item until that is out of hand. The end of a turn is seen
 for class actors by what is put around their handlers, for function actors by the inbox.
 """
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from ._queue import BlockedSend, MessageEnvelope
     from ._settings import Mailbox
 
-    class Waiting(Protocol):
+    class BudgetWait(Protocol):
         """A wait for a share of a budget."""
 
         done: bool
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 class BudgetedMessageQueue(MessageQueue):
     """A mailbox with a budget."""
 
-    __slots__ = ("_admitting", "_budget", "_exhausted", "_first", "_size", "_turned_away", "_waiter")
+    __slots__ = ("_admitting", "_budget", "_dropped_on_arrival", "_exhausted", "_first", "_size", "_waiter")
 
     charged: ClassVar[bool] = True
 
@@ -51,12 +51,12 @@ class BudgetedMessageQueue(MessageQueue):
         self._budget: Budget = budget
         self._size: Callable[[Any], int] | None = spec.size
         self._first: BlockedSend | None = None
-        self._waiter: Waiting | None = None
+        self._waiter: BudgetWait | None = None
         """Waits for a share for `_first`, which has waited longest for room. There only while the limit allows it."""
         self._admitting: bool = False
         self._exhausted: str = budget.path
         """The budget that had no room for the message that was to wait last."""
-        self._turned_away: int = 0
+        self._dropped_on_arrival: int = 0
         """New messages that `drop_newest` and `drop_oldest` have dropped."""
 
     # -- putting in
@@ -73,7 +73,7 @@ class BudgetedMessageQueue(MessageQueue):
             self._put_control(self._charge(item, control=True))
             return True
         self.open()
-        if self.gone and len(self.data) >= self.spec.limit:
+        if self.abandoned_count and len(self.data) >= self.spec.limit:
             self._reclaim()
         policy = self.spec.policy
         if isinstance(policy, Coalesce):
@@ -89,12 +89,12 @@ class BudgetedMessageQueue(MessageQueue):
         return True
 
     def offer_quietly(self, item: MessageEnvelope) -> bool:
-        turned_away = self._turned_away
+        dropped = self._dropped_on_arrival
         try:
             accepted = not self.closed and self.offer(item)
         except MailboxFull:
             return False
-        return accepted and self._turned_away == turned_away
+        return accepted and self._dropped_on_arrival == dropped
 
     def _put(self, item: MessageEnvelope) -> None:
         self.data.append(item)
@@ -103,7 +103,7 @@ class BudgetedMessageQueue(MessageQueue):
     def _put_or_wait(self, item: MessageEnvelope) -> bool:
         hopeless = self._budget.hopeless_(self._bytes(item))
         if hopeless is not None:
-            raise self._no_room(hopeless)
+            raise self._budget_error(hopeless)
         self.admit()
         if self.waiting or len(self.data) >= self.spec.limit or self._budget.is_awaited_():
             self._exhausted = self._budget.path
@@ -119,16 +119,18 @@ class BudgetedMessageQueue(MessageQueue):
         oldest = self.spec.policy == "drop_oldest"
         if len(self.data) < self.spec.limit:
             found = self._try_charge(item)
-            charged = found if isinstance(found, BudgetedEnvelope) else self._charge_instead(item) if oldest else None
+            charged = (
+                found if isinstance(found, BudgetedEnvelope) else self._charge_by_evicting(item) if oldest else None
+            )
         else:
-            charged = self._charge_instead(item) if oldest else None
+            charged = self._charge_by_evicting(item) if oldest else None
         if charged is None:
-            self._turned_away += 1
+            self._dropped_on_arrival += 1
             self._displace(item, "displaced")
         else:
             self._put(charged)
 
-    def _charge_instead(self, item: MessageEnvelope) -> BudgetedEnvelope | None:
+    def _charge_by_evicting(self, item: MessageEnvelope) -> BudgetedEnvelope | None:
         """Charge the message in the place of the oldest ones, as few as it takes. None if all would not do: then they
         stay."""
         nbytes = self._bytes(item)
@@ -147,7 +149,7 @@ class BudgetedMessageQueue(MessageQueue):
     def _coalesce(self, policy: Coalesce, item: MessageEnvelope) -> None:
         message, _, _ = item
         key = key_of(policy, message)
-        place = self._place_of(key)
+        place = self._index_of(key)
         if place < 0:
             self._put_keyed(key, self._charge_within_limit(item))
             return
@@ -155,7 +157,7 @@ class BudgetedMessageQueue(MessageQueue):
         assert isinstance(old, BudgetedEnvelope)
         permit = self._budget.offer_(self._bytes(item), control=False, instead_of=(old.permit,))
         if not isinstance(permit, Permit):
-            raise self._no_room(permit)
+            raise self._budget_error(permit)
         self.data[place] = _charged(item, permit)
         self._displace(old, "displaced")
 
@@ -174,14 +176,14 @@ class BudgetedMessageQueue(MessageQueue):
             return 0
         message, _, _ = item
         try:
-            return _whole(self._size(message))
+            return _valid_size(self._size(message))
         except Exception:
             return 0
 
     def _try_charge(self, item: MessageEnvelope, control: bool = False) -> BudgetedEnvelope | BudgetRefusal:
         nbytes = self._bytes(item)
         found = self._budget.offer_(nbytes, control)
-        if not isinstance(found, Permit) and self.gone:
+        if not isinstance(found, Permit) and self.abandoned_count:
             self._reclaim()
             found = self._budget.offer_(nbytes, control)
         return _charged(item, found) if isinstance(found, Permit) else found
@@ -190,7 +192,7 @@ class BudgetedMessageQueue(MessageQueue):
         found = self._try_charge(item, control)
         if isinstance(found, BudgetedEnvelope):
             return found
-        raise self._no_room(found)
+        raise self._budget_error(found)
 
     def _charge_within_limit(self, item: MessageEnvelope) -> BudgetedEnvelope:
         if len(self.data) >= self.spec.limit:
@@ -205,7 +207,7 @@ class BudgetedMessageQueue(MessageQueue):
     def _full(self, budget: str) -> MailboxFull:
         return MailboxFull(self.cell.path, self.spec.limit, len(self.data) + len(self.waiting or ()), budget)
 
-    def _no_room(self, refusal: BudgetRefusal) -> MailboxFull:
+    def _budget_error(self, refusal: BudgetRefusal) -> MailboxFull:
         error = self._full(_exhausted(refusal))
         error.__cause__ = refusal
         return error
@@ -224,7 +226,7 @@ class BudgetedMessageQueue(MessageQueue):
         permits = [
             held.permit
             for cell in holders
-            for held in (cell.in_hand, *cell.box.data)
+            for held in (cell.current, *cell.box.data)
             if isinstance(held, BudgetedEnvelope) and not held.permit.control_
         ]
         nbytes = self._bytes(item) + sum(permit.bytes_ for permit in permits)
@@ -232,8 +234,8 @@ class BudgetedMessageQueue(MessageQueue):
             len(permits) >= node.data_count_limit or nbytes > node.data_bytes_limit for node in self._budget.chain_
         )
 
-    def wait_for_room(self, item: MessageEnvelope, taken: Callable[[], None] | None = None) -> BlockedSend:
-        parked = super().wait_for_room(item, taken)
+    def add_blocked_send(self, item: MessageEnvelope, on_admitted: Callable[[], None] | None = None) -> BlockedSend:
+        parked = super().add_blocked_send(item, on_admitted)
         self.admit()
         return parked
 
@@ -244,8 +246,8 @@ class BudgetedMessageQueue(MessageQueue):
         try:
             while self.waiting and len(self.data) < self.spec.limit:
                 parked = self.waiting[0]
-                if parked.given_up:
-                    self._count_gone(self.waiting.popleft())
+                if parked.is_cancelled:
+                    self._discard_cancelled(self.waiting.popleft())
                     continue
                 nbytes = self._bytes(parked.item)
                 hopeless = self._budget.hopeless_(nbytes)
@@ -275,7 +277,7 @@ class BudgetedMessageQueue(MessageQueue):
         self._waiter = self._first = None
         assert self.waiting
         parked = self.waiting.popleft()
-        error = self._no_room(refusal)
+        error = self._budget_error(refusal)
         message, sender, ask = parked.item
         if ask is not None:
             ask.parked = False
@@ -283,13 +285,13 @@ class BudgetedMessageQueue(MessageQueue):
         elif parked.task is not None:
             parked.error = error
         else:  # it was told in another process
-            self.cell.dead(message, sender, "full")
+            self.cell.dead_letter(message, sender, "full")
         parked.wake()
         self.admit()
 
-    def forget_parked(self) -> None:
-        super().forget_parked()
-        if self._first is not None and self._first.given_up:
+    def on_sender_cancelled(self) -> None:
+        super().on_sender_cancelled()
+        if self._first is not None and self._first.is_cancelled:
             self._withdraw()
             self.admit()
 
@@ -302,11 +304,11 @@ class BudgetedMessageQueue(MessageQueue):
 
     def open(self) -> None:
         super().open()
-        self.room = 0
+        self.fast_path_limit = 0
 
     def reopen(self) -> None:
         super().reopen()
-        self.room = 0
+        self.fast_path_limit = 0
 
     def close(self) -> None:
         self._withdraw()
@@ -314,13 +316,13 @@ class BudgetedMessageQueue(MessageQueue):
 
 
 @final
-class TracedChargedBox(TracingMixin, BudgetedMessageQueue):
+class TracedBudgetedMessageQueue(TracingMixin, BudgetedMessageQueue):
     """The same in a system with a tracer."""
 
     __slots__ = ()
 
 
-def _whole(nbytes: object) -> int:
+def _valid_size(nbytes: object) -> int:
     return max(0, nbytes) if isinstance(nbytes, int) else 0
 
 
@@ -341,15 +343,15 @@ def _charged(item: MessageEnvelope, permit: Permit) -> BudgetedEnvelope:
 
 
 def charged_handlers(cell: Cell) -> tuple[dict[type[object], Any], dict[type[object], Any]]:
-    """The handlers that the actor has now, plain and awaiting, each of which ends the charge of its message."""
-    plain = {message: _plain(cell, fn) for message, fn in cell.plain.items()}
-    awaiting = {message: _awaiting(cell, fn) for message, fn in cell.awaiting.items()}
-    return plain, awaiting
+    """The handlers that the actor has now, sync_handlers and async_handlers, each of which ends the charge of its message."""
+    sync_handlers = {message: _wrap_sync(cell, fn) for message, fn in cell.sync_handlers.items()}
+    async_handlers = {message: _wrap_async(cell, fn) for message, fn in cell.async_handlers.items()}
+    return sync_handlers, async_handlers
 
 
-def _plain(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+def _wrap_sync(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
     def handler(target: object, message: object) -> object:
-        item = cell.in_hand
+        item = cell.current
         try:
             return fn(target, message)
         finally:
@@ -359,9 +361,9 @@ def _plain(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], An
     return handler
 
 
-def _awaiting(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+def _wrap_async(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
     async def handler(target: object, message: object) -> object:
-        item = cell.in_hand
+        item = cell.current
         try:
             return await fn(target, message)
         finally:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from actors._core._message import DeadReason
     from actors._core._ref import Ref
 
-RECENT = 100
+MAX_RECENT = 100
 
 _log = logging.getLogger("tenure.actors")
 
@@ -29,7 +29,7 @@ class DeadLetters:
 
     def __init__(self) -> None:
         self._by_reason: Counter[DeadReason] = Counter()
-        self._recent: deque[DeadLetter] = deque(maxlen=RECENT)
+        self._recent: deque[DeadLetter] = deque(maxlen=MAX_RECENT)
         self._refused: set[type[object]] = set()
         self._subscribers: dict[Ref[DeadLetter], None] = {}
 
@@ -52,13 +52,13 @@ class DeadLetters:
         """Tell `ref` every dead letter from now on, as far as its mailbox takes them, but for its own. Ends with it."""
         if ref.alive and ref not in self._subscribers:
             self._subscribers[ref] = None
-            ref.box_.cell.links.endings.append(self._remove)
+            ref.box_.cell.extras.exit_callbacks.append(self._remove)
 
     def unsubscribe(self, ref: Ref[DeadLetter], /) -> None:
         """Tell `ref` no more."""
         if ref in self._subscribers:
             del self._subscribers[ref]
-            ref.box_.cell.links.endings.remove(self._remove)
+            ref.box_.cell.extras.exit_callbacks.remove(self._remove)
 
     def _remove(self, cell: Cell) -> None:
         self._subscribers.pop(cell.ref, None)
@@ -80,7 +80,7 @@ class DeadLetters:
 
     def _warn(self, path: str, message_type: type[object]) -> None:
         """A message that its recipient does not take is a mistake in the program: say so, once for each class."""
-        if message_type in self._refused or len(self._refused) == RECENT:
+        if message_type in self._refused or len(self._refused) == MAX_RECENT:
             return
         self._refused.add(message_type)
         _log.warning(

@@ -43,7 +43,7 @@ class Inbox(Generic[M_co]):
         self._fresh = fresh
         self._left = 0
         self._end = 0.0
-        cell.outer = 0
+        cell.outer_nurseries = 0
 
     @property
     def context(self) -> ActorContext[M_co]:
@@ -67,7 +67,7 @@ class Inbox(Generic[M_co]):
                 raise StopAsyncIteration
             if self._left <= 0 or slice_.clock() >= self._end or not (box.data or box.control):
                 assert cell.task is not None
-                cell.outer = len(cell.task.child_nurseries)
+                cell.outer_nurseries = len(cell.task.child_nurseries)
                 if box.data or box.control:
                     await checkpoint()
                 elif cell.ending is not None:
@@ -88,8 +88,8 @@ class Inbox(Generic[M_co]):
             elif cell.accepts is not None and not isinstance(message, cell.accepts):
                 cell.refuse(item)
             else:
-                cell.in_hand = item
-                cell.hand_out()
+                cell.current = item
+                cell.mark_handler_start()
                 self._answered = False
                 self._taken = True
                 return message  # type: ignore[return-value]  # pyright: ignore[reportReturnType]  # typed by the ref
@@ -107,11 +107,11 @@ class Inbox(Generic[M_co]):
             self._finish()
 
     def _finish(self) -> None:
-        """The turn of the message before is over, also if it was put aside."""
+        """The turn of the message before is over, also if it was put stashed."""
         cell = self._cell
         self._taken = False
         cell.handled += 1
-        item, cell.in_hand = cell.in_hand, None
+        item, cell.current = cell.current, None
         if item is not None:
             message, _, ask = item
             if ask is not None and not ask.done:
@@ -121,7 +121,7 @@ class Inbox(Generic[M_co]):
 
     def reply(self, msg: Request[R], value: R, /) -> None:
         """Answer the message in hand. Sync. Raises `AlreadyReplied` the second time; does nothing if it was told."""
-        ask = self._in_hand(msg)
+        ask = self._current_ask(msg)
         if ask is not None:
             ask.settle(value)
         elif self._answered:
@@ -130,7 +130,7 @@ class Inbox(Generic[M_co]):
 
     def fail(self, msg: Asked[object, object], error: BaseException, /) -> None:
         """Let the ask for the message in hand raise `error`. The actor goes on. Otherwise like `reply`."""
-        ask = self._in_hand(msg)
+        ask = self._current_ask(msg)
         if self._answered:
             raise AlreadyReplied(self._cell.path, msg)
         self._answered = True
@@ -142,19 +142,19 @@ class Inbox(Generic[M_co]):
         """Give the message in hand up as one that this actor does not take: it becomes a dead letter with its sender,
         and an ask raises `MessageRefused`."""
         cell = self._cell
-        item = cell.in_hand
-        self._in_hand(msg)
+        item = cell.current
+        self._current_ask(msg)
         if item is not None:
             self._taken = False
             cell.refuse(item)
 
     def later(self, msg: Request[R], /) -> Later[R]:
         """Take the message out of hand and answer it later, from anywhere in the actor."""
-        self._in_hand(msg)
+        self._current_ask(msg)
         return self._cell.later(msg)
 
-    def _in_hand(self, msg: object) -> Ask | None:
-        item = self._cell.in_hand
+    def _current_ask(self, msg: object) -> Ask | None:
+        item = self._cell.current
         message, _, ask = item or NO_ITEM
         if item is None or message is not msg:
             raise NotInHand(self._cell.path, type(msg))

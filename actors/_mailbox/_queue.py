@@ -2,8 +2,8 @@
 
 A deque and a slot, not a memory channel: the loop that empties it takes many messages for one trip through the
 scheduler. The lanes are made on first use, so that an idle actor costs little. `data` is looked into by `Ref.tell` and
-`Ref.ask` directly; everything that is not the plain case (closed, full, first use, another policy, control) goes
-through `MessageQueue.offer`, to which `room = 0` leads.
+`Ref.ask` directly; everything that is not the sync_handlers case (closed, full, first use, another policy, control) goes
+through `MessageQueue.offer`, to which `fast_path_limit = 0` leads.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class BudgetedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
     """An item of a mailbox with a budget, and the permit that covers it."""
 
     permit: Permit
-    aside: bool = False
+    stashed: bool = False
     """Whether it is stashed: it is charged on when its turn has ended."""
     trace: TracedMessage | None = None
     """As that of `TracedEnvelope`."""
@@ -99,7 +99,7 @@ def is_abandoned(item: MessageEnvelope) -> bool:
 
 def uncharge(item: MessageEnvelope) -> None:
     """The item is out of hand."""
-    if isinstance(item, BudgetedEnvelope) and not item.aside:
+    if isinstance(item, BudgetedEnvelope) and not item.stashed:
         item.permit.release()
 
 
@@ -107,37 +107,37 @@ def uncharge(item: MessageEnvelope) -> None:
 class BlockedSend:
     """A message that waits for room, and the sender's task (None for an ask, which waits for its answer)."""
 
-    __slots__ = ("box", "error", "gone", "item", "notify_on_close", "taken", "task")
+    __slots__ = ("box", "cancelled", "error", "item", "notify_on_close", "on_admitted", "task")
 
     def __init__(self, box: MessageQueue, item: MessageEnvelope) -> None:
         self.box: MessageQueue = box
         self.item: MessageEnvelope = item
         self.task: trio.lowlevel.Task | None = None
         self.error: ActorStopped | MailboxFull | None = None
-        self.gone: bool = False
-        self.taken: Callable[[], None] | None = None
+        self.cancelled: bool = False
+        self.on_admitted: Callable[[], None] | None = None
         """Called when there is room, for one that came from another process and has no task here."""
         self.notify_on_close: bool = False
-        """Whether `taken` is also called when the mailbox closes."""
+        """Whether `on_admitted` is also called when the mailbox closes."""
 
     @property
-    def given_up(self) -> bool:
+    def is_cancelled(self) -> bool:
         """Whether the sender or asker was cancelled meanwhile."""
         _, _, ask = self.item
-        return self.gone if ask is None else ask.abandoned
+        return self.cancelled if ask is None else ask.abandoned
 
     def abort(self, _: object) -> Abort:
-        self.gone = True
+        self.cancelled = True
         self.task = None
-        self.box.forget_parked()
+        self.box.on_sender_cancelled()
         return Abort.SUCCEEDED
 
     def wake(self) -> None:
         task, self.task = self.task, None
         if task is not None:
             reschedule(task)
-        elif self.taken is not None:
-            self.taken()
+        elif self.on_admitted is not None:
+            self.on_admitted()
 
 
 class MessageQueue:
@@ -147,8 +147,24 @@ class MessageQueue:
     """Whether its messages are charged to a budget: a `BudgetedMessageQueue`."""
 
     __slots__ = (
-        "accepted", "cell", "closed", "control", "data", "data_types", "dropped", "forgotten", "gone", "inline",
-        "is_control", "keys", "room", "slice", "spec", "times", "waiter", "waiting",
+        "abandoned_count",
+        "accepted",
+        "cancelled_count",
+        "cell",
+        "closed",
+        "control",
+        "data",
+        "data_types",
+        "dropped",
+        "fast_path_limit",
+        "inline",
+        "is_control",
+        "keys",
+        "slice",
+        "spec",
+        "times",
+        "waiter",
+        "waiting",
     )  # fmt: skip
 
     def __init__(self, spec: Mailbox, cell: Cell, slice_: TimeSlice, is_control: ControlTypes) -> None:
@@ -159,13 +175,13 @@ class MessageQueue:
         self.data_types: set[type[object]] = is_control.data_types
         self.data: deque[MessageEnvelope] = _NO_ITEMS
         self.control: deque[MessageEnvelope] = _NO_ITEMS
-        self.room: int = 0
+        self.fast_path_limit: int = 0
         self.waiter: trio.lowlevel.Task | None = None
         self.inline: dict[type[object], Any] = NO_HANDLERS
         self.waiting: deque[BlockedSend] | None = None
-        self.forgotten: int = 0
+        self.cancelled_count: int = 0
         """Of those that wait for room, how many have given up, at most."""
-        self.gone: int = 0
+        self.abandoned_count: int = 0
         """Of the asks that are queued, how many have been abandoned, at most."""
         self.closed: bool = False
         self.dropped: int = 0
@@ -188,14 +204,16 @@ class MessageQueue:
     def is_running(self) -> bool:
         """Whether the actor is processing messages, as opposed to starting, restarting or stopping."""
         cell = self.cell
-        return cell.state == "running" and not self.closed and not cell.failures and cell.fault is None
+        return cell.state == "running" and not self.closed and not cell.failures and cell.inline_error is None
 
     @property
     def is_available(self) -> bool:
         """Whether a router should choose this mailbox."""
-        if len(self.data) < self.room:  # the common case, inlined: a local mailbox that is open and has space
+        if (
+            len(self.data) < self.fast_path_limit
+        ):  # the common case, inlined: a local mailbox that is open and has space
             cell = self.cell
-            return cell.state == "running" and not cell.failures and cell.fault is None
+            return cell.state == "running" and not cell.failures and cell.inline_error is None
         return self.has_space and self.is_running
 
     # -- waking the loop
@@ -243,7 +261,7 @@ class MessageQueue:
             return True
         if self.data is _NO_ITEMS:
             self.open()
-        if self.gone and len(self.data) >= self.spec.limit:
+        if self.abandoned_count and len(self.data) >= self.spec.limit:
             self._reclaim()
         policy = self.spec.policy
         if isinstance(policy, Coalesce):
@@ -304,7 +322,7 @@ class MessageQueue:
         """Room in the data lane."""
         if isinstance(self.spec.policy, DropStale) and self.times:
             self._drop_stale(self.spec.policy, trio.current_time())
-        if self.gone:
+        if self.abandoned_count:
             self._reclaim()
         return self.spec.limit - len(self.data)
 
@@ -332,7 +350,7 @@ class MessageQueue:
             return [(self.cell,)] if not is_over and self._needs_receiver(item) else []
 
         with Wait(edges):
-            parked = self.wait_for_room(item)
+            parked = self.add_blocked_send(item)
             if self.waiting and self.waiting[-1] is parked:
                 parked.task = current_task()
                 await wait_task_rescheduled(parked.abort)
@@ -353,7 +371,7 @@ class MessageQueue:
         elif isinstance(self.spec.policy, DropStale):
             self.times = deque()
         else:
-            self.room = self.spec.limit
+            self.fast_path_limit = self.spec.limit
 
     def _put_control(self, item: MessageEnvelope) -> None:
         self._control_lane().append(item)
@@ -370,7 +388,7 @@ class MessageQueue:
         assert self.keys is not None
         message, _, _ = item
         key = key_of(policy, message)
-        place = self._place_of(key)
+        place = self._index_of(key)
         if place >= 0:
             old = self.data[place]
             self.data[place] = item
@@ -380,7 +398,7 @@ class MessageQueue:
             raise self.full()
         self._put_keyed(key, item)
 
-    def _place_of(self, key: Hashable) -> int:
+    def _index_of(self, key: Hashable) -> int:
         """Where the message of that key is queued; below 0 if it is not."""
         assert self.keys is not None
         number = self.keys.get(key)
@@ -396,7 +414,7 @@ class MessageQueue:
         self.data.append(item)
         self.wake()
 
-    def _number_anew(self) -> None:
+    def _reindex(self) -> None:
         """Under `coalesce`: note again where each key is queued, its newest message counts."""
         policy = self.spec.policy
         if isinstance(policy, Coalesce):
@@ -460,7 +478,7 @@ class MessageQueue:
         data: list[MessageEnvelope] = []
         for item in items:
             if isinstance(item, BudgetedEnvelope):
-                item.aside = False
+                item.stashed = False
             message, _, _ = item
             (control if isinstance(item, SystemEnvelope) or self.is_control[type(message)] else data).append(item)
         if control:
@@ -468,7 +486,7 @@ class MessageQueue:
         self.data.extendleft(reversed(data))
         if self.times is not None:
             self.times.extendleft([trio.current_time()] * len(data))
-        self._number_anew()
+        self._reindex()
         self.wake()
 
     def has_notice(self, about: Cell) -> bool:
@@ -484,10 +502,10 @@ class MessageQueue:
 
     # -- waiting for room
 
-    def wait_for_room(self, item: MessageEnvelope, taken: Callable[[], None] | None = None) -> BlockedSend:
-        """Queue the message behind the full mailbox, first come, first served. `taken` is for one from elsewhere."""
+    def add_blocked_send(self, item: MessageEnvelope, on_admitted: Callable[[], None] | None = None) -> BlockedSend:
+        """Queue the message behind the full mailbox, first come, first served. `on_admitted` is for one from elsewhere."""
         parked = BlockedSend(self, item)
-        parked.taken = taken
+        parked.on_admitted = on_admitted
         _, _, ask = item
         if ask is not None:
             ask.parked = True
@@ -501,8 +519,8 @@ class MessageQueue:
         waiting = self.waiting
         while waiting and len(self.data) < self.spec.limit:
             parked = waiting.popleft()
-            if parked.given_up:
-                self._count_gone(parked)
+            if parked.is_cancelled:
+                self._discard_cancelled(parked)
                 continue
             _, _, ask = parked.item
             if ask is not None:
@@ -525,18 +543,18 @@ class MessageQueue:
     def watch_space(self, notify: Callable[[], None]) -> None:
         """Call `notify` once, when there may be space, the actor has restarted or the mailbox closes."""
         # An already withdrawn send: it reserves nothing, and costs the message loop no additional check.
-        parked = MessageQueue.wait_for_room(self, NO_ITEM, notify)
-        parked.gone = parked.notify_on_close = True
+        parked = MessageQueue.add_blocked_send(self, NO_ITEM, notify)
+        parked.cancelled = parked.notify_on_close = True
 
-    def forget_parked(self) -> None:
+    def on_sender_cancelled(self) -> None:
         """Somebody that waited for room has gone. Now and then, remove those from the queue."""
-        self.forgotten += 1
-        if self.waiting and 2 * self.forgotten > len(self.waiting):
-            self.forgotten = 0
+        self.cancelled_count += 1
+        if self.waiting and 2 * self.cancelled_count > len(self.waiting):
+            self.cancelled_count = 0
             waiting: deque[BlockedSend] = deque()
             for parked in self.waiting:
-                if parked.given_up:
-                    self._count_gone(parked)
+                if parked.is_cancelled:
+                    self._discard_cancelled(parked)
                 else:
                     waiting.append(parked)
             self.waiting = waiting
@@ -544,14 +562,14 @@ class MessageQueue:
     def forget(self, ask: Ask) -> None:
         """An ask that the actor has not in hand was abandoned."""
         if ask.parked:
-            self.forget_parked()
+            self.on_sender_cancelled()
         else:
-            self.gone += 1
+            self.abandoned_count += 1
 
     def _reclaim(self) -> None:
         """Give the room of abandoned asks to others, those that wait first. In place, since the loop holds the
         deque."""
-        self.gone = 0
+        self.abandoned_count = 0
         kept: list[MessageEnvelope] = []
         times: list[float] = []
         since = iter(self.times or ())
@@ -569,33 +587,33 @@ class MessageQueue:
         if self.times is not None:
             self.times.clear()
             self.times.extend(times)
-        self._number_anew()
+        self._reindex()
         self.admit()
 
-    def _count_gone(self, parked: BlockedSend) -> None:
+    def _discard_cancelled(self, parked: BlockedSend) -> None:
         _, _, ask = parked.item
         if ask is not None:
             self.cell.abandoned += 1
-        if parked.taken is not None:
-            parked.taken()
+        if parked.on_admitted is not None:
+            parked.on_admitted()
 
     # -- the end
 
     def close(self) -> None:
         """Take nothing more. Those that wait for room fail at once; what is queued stays."""
         self.closed = True
-        self.room = 0
+        self.fast_path_limit = 0
         self.inline = NO_HANDLERS
         waiting, self.waiting = self.waiting, None
         for parked in waiting or ():
             message, sender, ask = parked.item
             if ask is not None:
-                self.cell.give_up(parked.item, "stopped")
+                self.cell.discard(parked.item, "stopped")
             elif parked.task is not None:
                 parked.error = ActorStopped(self.cell.path, self.cell.exit)
                 parked.wake()
-            elif not parked.gone:
-                self.cell.dead(message, sender, "stopped")
+            elif not parked.cancelled:
+                self.cell.dead_letter(message, sender, "stopped")
             if parked.notify_on_close:
                 parked.wake()
 
@@ -603,13 +621,13 @@ class MessageQueue:
         """Take messages again."""
         self.closed = False
         if self.data is not _NO_ITEMS and self.keys is None and self.times is None:
-            self.room = self.spec.limit
+            self.fast_path_limit = self.spec.limit
 
     def flush(self, reason: DeadReason) -> None:
         """Give up all that is queued, in order: asks fail, tells become dead letters."""
         for lane in (self.control, self.data):
             while lane:
-                self.cell.give_up(lane.popleft(), reason)
+                self.cell.discard(lane.popleft(), reason)
         if self.times is not None:
             self.times.clear()
 
@@ -617,7 +635,7 @@ class MessageQueue:
         message, sender, ask = item
         if ask is not None:
             raise ActorStopped(self.cell.path, self.cell.exit)
-        self.cell.dead(message, sender, "stopped")
+        self.cell.dead_letter(message, sender, "stopped")
 
     def _displace(self, item: MessageEnvelope, reason: DeadReason) -> None:
         message, sender, ask = item
@@ -636,7 +654,7 @@ class MessageQueue:
         if ask is not None:
             ask.fail(MessageDropped(self.cell.path, self.spec.policy_name))
         else:
-            self.cell.dead(message, sender, reason)
+            self.cell.dead_letter(message, sender, reason)
 
 
 def key_of(policy: Coalesce, message: object) -> Hashable:

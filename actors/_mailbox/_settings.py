@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from lifecycle import Budget
 
-_PLAIN_POLICIES = ("wait", "reject", "drop_newest", "drop_oldest")
+_NAMED_POLICIES = ("wait", "reject", "drop_newest", "drop_oldest")
 
 
 @attrs.frozen
@@ -87,8 +87,8 @@ class Mailbox:
     def __attrs_post_init__(self) -> None:
         _check_limit("limit", self.limit)
         _check_limit("control_limit", self.control_limit)
-        if not isinstance(self.policy, (Coalesce, DropStale)) and self.policy not in _PLAIN_POLICIES:
-            names = ", ".join(_PLAIN_POLICIES)
+        if not isinstance(self.policy, (Coalesce, DropStale)) and self.policy not in _NAMED_POLICIES:
+            names = ", ".join(_NAMED_POLICIES)
             raise InvalidMailbox(
                 f"policy must be one of {names}, coalesce(key) or drop_stale(age), not {self.policy!r}"
             )

@@ -1,6 +1,6 @@
 """Mailboxes of a system with a tracer, which is told of every message that is told.
 
-They send everything through `offer` (`room` is 0), so that a mailbox without a tracer pays nothing for it.
+They send everything through `offer` (`fast_path_limit` is 0), so that a mailbox without a tracer pays nothing for it.
 """
 
 from __future__ import annotations
@@ -28,21 +28,21 @@ class TracingMixin(_Base):
     __slots__ = ()
 
     def offer(self, item: MessageEnvelope) -> bool:
-        return super().offer(_noted(self.cell, item))
+        return super().offer(_with_trace(self.cell, item))
 
     async def send(self, item: MessageEnvelope) -> None:
-        await super().send(_noted(self.cell, item))  # now, in the task of the sender: it may have to wait for room
+        await super().send(_with_trace(self.cell, item))  # now, in the task of the sender: it may have to wait for room
 
     def open(self) -> None:
         super().open()
-        self.room = 0
+        self.fast_path_limit = 0
 
     def reopen(self) -> None:
         super().reopen()
-        self.room = 0
+        self.fast_path_limit = 0
 
 
-def _noted(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
+def _with_trace(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
     """The same item, with what the tracer has said of it. It is asked once."""
     message, sender, ask = item
     tracer = cell.system.tracer
@@ -57,17 +57,17 @@ def _noted(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
 
 
 @final
-class TracedBox(TracingMixin, MessageQueue):
+class TracedMessageQueue(TracingMixin, MessageQueue):
     """A mailbox without a budget."""
 
     __slots__ = ()
 
 
-def traced_box(spec: Mailbox, cell: Cell) -> MessageQueue:
+def create_traced_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:
     """The mailbox of an actor."""
     system = cell.system
     if spec.budget is None:
-        return TracedBox(spec, cell, system.slice, system.control_types)
-    from ._budgeted import TracedChargedBox
+        return TracedMessageQueue(spec, cell, system.slice, system.control_types)
+    from ._budgeted import TracedBudgetedMessageQueue
 
-    return TracedChargedBox(spec, spec.budget, cell, system.slice, system.control_types)
+    return TracedBudgetedMessageQueue(spec, spec.budget, cell, system.slice, system.control_types)

@@ -43,14 +43,14 @@ class Group(Generic[M]):
         if ref not in self._joined and not ref.box_.cell.is_leaving:
             self._joined[ref] = None
             self._members = None
-            ref.box_.cell.links.groups.append(self.left_)
+            ref.box_.cell.extras.groups.append(self.left_)
             self.backpressure_.wake()
 
     def leave(self, ref: Ref[M], /) -> bool:
         """Let `ref` go. Sync; False if it was no member."""
         if ref not in self._joined:
             return False
-        ref.box_.cell.links.groups.remove(self.left_)
+        ref.box_.cell.extras.groups.remove(self.left_)
         self.left_(ref)
         return True
 

@@ -93,13 +93,13 @@ class HashBy(Generic[M_contra, T]):
         if not members:
             raise NoMembers("hash_by")
         if members is not self._members:
-            self._meet(members)
+            self._hash_members(members)
         key = _as_bytes("the key of a message", self._key(message))
         # Equal scores are decided by the digest, so that the order of the members never matters.
         _, _, index = max((self._score(digest + key), digest, index) for index, digest in enumerate(self._digests))
         return members[index]
 
-    def _meet(self, members: tuple[T, ...]) -> None:
+    def _hash_members(self, members: tuple[T, ...]) -> None:
         from xxhash import xxh3_64_digest, xxh3_64_intdigest  # on first use: not every system routes by key
 
         identities = [_as_bytes("the identity of a member", self._identity(member)) for member in members]

@@ -19,9 +19,9 @@ T = TypeVar("T")
 
 @attrs.define(eq=False)
 class _Subscriber:
-    tell_lag: bool = False
+    report_lag: bool = False
     missed: int = 0
-    missed_in_all: int = 0
+    total_missed: int = 0
 
 
 @final
@@ -48,7 +48,7 @@ class Topic(Generic[T]):
         for."""
         subscriber = self._subscribe(ref)
         if subscriber is not None:
-            subscriber.tell_lag = True
+            subscriber.report_lag = True
 
     def _subscribe(self, ref: Ref[Any]) -> _Subscriber | None:
         if ref.box_.cell.is_leaving:
@@ -56,14 +56,14 @@ class Topic(Generic[T]):
         subscriber = self._subscribers.get(ref)
         if subscriber is None:
             subscriber = self._subscribers[ref] = _Subscriber()
-            ref.box_.cell.links.groups.append(self._forget)
+            ref.box_.cell.extras.groups.append(self._forget)
         return subscriber
 
     def unsubscribe(self, ref: Ref[T], /) -> bool:
         """End the subscription. Sync; False if there was none."""
         if ref not in self._subscribers:
             return False
-        ref.box_.cell.links.groups.remove(self._forget)
+        ref.box_.cell.extras.groups.remove(self._forget)
         self._forget(ref)
         return True
 
@@ -78,7 +78,7 @@ class Topic(Generic[T]):
     def missed(self, ref: Ref[T], /) -> int:
         """How many messages this subscriber's mailbox had no room for."""
         subscriber = self._subscribers.get(ref)
-        return 0 if subscriber is None else subscriber.missed_in_all
+        return 0 if subscriber is None else subscriber.total_missed
 
     def publish(self, msg: T, /) -> int:
         """Send `msg` to every subscriber; returns how many mailboxes took it. Sync; waits for nobody, never raises."""
@@ -86,15 +86,15 @@ class Topic(Generic[T]):
         sender = current_cell()
         for ref, subscriber in tuple(self._subscribers.items()):
             box = ref.box_
-            caught_up = not (subscriber.missed and subscriber.tell_lag) or self._tell_lag(box, subscriber, sender)
+            caught_up = not (subscriber.missed and subscriber.report_lag) or self._report_lag(box, subscriber, sender)
             if caught_up and box.offer_quietly((msg, sender, None)):
                 accepted += 1
             else:
                 subscriber.missed += 1
-                subscriber.missed_in_all += 1
+                subscriber.total_missed += 1
         return accepted
 
-    def _tell_lag(self, box: MessageQueue, subscriber: _Subscriber, sender: Cell | None) -> bool:
+    def _report_lag(self, box: MessageQueue, subscriber: _Subscriber, sender: Cell | None) -> bool:
         """Say how many messages were missed, if there is room for that and for the next one; False if not."""
         free = box.free()
         lagged = Lagged(self, subscriber.missed)

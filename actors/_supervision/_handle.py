@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from ._child import Child
 
 M = TypeVar("M")
-Specimen: TypeAlias = "type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]]"
+ActorType: TypeAlias = "type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]]"
 
 
 @final
@@ -46,14 +46,14 @@ class Supervision:
         supervisor = self._supervisor
         return () if supervisor is None else tuple(cell.ref for cell, _ in supervisor.children)
 
-    def child(self, name: str, specimen: Specimen[M], /) -> Ref[M]:
+    def child(self, name: str, specimen: ActorType[M], /) -> Ref[M]:
         """The child with this name, made from `specimen`. Raises `NoSuchActor`, `WrongSpecimen`."""
         supervisor = self._supervisor
         for cell, _ in () if supervisor is None else supervisor.children:
             if cell.name == name:
-                check_specimen(cell, specimen)
+                check_actor_type(cell, specimen)
                 return cell.ref
-        raise NoSuchActor(self._cell.links.own_node().path_of(name))
+        raise NoSuchActor(self._cell.extras.child_namespace().path_of(name))
 
     async def start(self, child: Child[M], /) -> Ref[M]:
         """Start one more child, after all others, and return its ref when it is ready.
@@ -83,7 +83,7 @@ class Supervision:
         return target if isinstance(target, Supervisor) else None
 
 
-def check_specimen(cell: Cell, specimen: object) -> None:
+def check_actor_type(cell: Cell, specimen: object) -> None:
     """Raise `WrongSpecimen` unless the actor is made from `specimen`."""
     if not cell.body.is_made_from(specimen):
         raise WrongSpecimen(cell.path, _name_of(specimen), _name_of(cell.body.factory))

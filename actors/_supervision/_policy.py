@@ -1,4 +1,4 @@
-"""What a supervisor does when a child ends: the decision alone, as a plain object that is told the time.
+"""What a supervisor does when a child ends: the decision alone, as a sync_handlers object that is told the time.
 
 The supervisor that carries the decisions out is elsewhere. Times are in seconds, on one clock that never goes back.
 """
@@ -154,7 +154,7 @@ class _Streak:
     last_delay: float = 0.0
     since: float | None = None
 
-    def end_life(self, now: float, within: float) -> None:
+    def end_incarnation(self, now: float, within: float) -> None:
         if self.since is not None and now - self.since > max(within, self.last_delay):
             self.attempts = 0
         self.since = None
@@ -251,7 +251,7 @@ class SupervisionPolicy:
         for name in affected:
             other = self._children[name]
             other.running = False
-            other.streak.end_life(now, self.strategy.within)
+            other.streak.end_incarnation(now, self.strategy.within)
             if other.restart == "temporary":
                 self.remove(name)
         start = tuple(name for name in affected if name in self._children)

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 EXPIRY_SLACK = 0.001
 """Seconds added to the end of the restart window, so that rounding cannot make the expiry timer fire early."""
 
-SHUTDOWN = 5.0
+DEFAULT_SHUTDOWN_TIMEOUT = 5.0
 """Seconds that a child may take to end where no deadline and no `shutdown` says otherwise."""
 
 
@@ -92,10 +92,10 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self._scheduled: dict[Cell, RestartDue] = {}
         self._expiry_scheduled = False
         # In a group restart: the children still to be started, with the cause, and the one that failed to start.
-        self._rest: OrderedDict[Cell, Exception] = OrderedDict()
-        self._stuck: Cell | None = None
+        self._pending_starts: OrderedDict[Cell, Exception] = OrderedDict()
+        self._failed_start: Cell | None = None
         # While the children end: the wait for the present rank.
-        self._rank: trio.CancelScope | None = None
+        self._child_wait: trio.CancelScope | None = None
 
     async def started(self) -> None:
         self._policy = SupervisionPolicy(self.strategy, self.context.cell_.system.random)
@@ -114,7 +114,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def start_child(self, spec: AnyChild) -> Ref[Any]:
         """Start one more child, after all others. Raises `StartFailed`."""
-        node = self.context.cell_.links.own_node()
+        node = self.context.cell_.extras.child_namespace()
         cell = start_cell(
             node, spec.body, spec.args, spec.name, mailbox_of(spec.body, spec.mailbox), spec.inline, supervisor=self,
             transparent=spec.name is None and spec.body is Supervisor,
@@ -139,8 +139,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     def child_gone(self, cell: Cell) -> None:
         """A child has ended."""
         self._unschedule(cell)
-        if self._stuck is cell:
-            self._stuck = None
+        if self._failed_start is cell:
+            self._failed_start = None
         if self._children.pop(cell, None) is not None and _key(cell) in self._policy:
             self._policy.remove(_key(cell))
 
@@ -164,7 +164,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             case Restart(delay=delay):
                 restart_at = trio.current_time() + delay
                 # If the backoff does not fit, an immediate retry is the last chance for the mailbox.
-                cell.links.restart_at = restart_at if restart_at < cell.group.deadline.work else -inf
+                cell.extras.restart_at = restart_at if restart_at < cell.group.deadline.work else -inf
                 cell.cause = ChildEnded(cell.name)  # used only if the exit has no cause
                 return "restart"
             case Resume():
@@ -177,19 +177,19 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def wait_to_restart_(self, cell: Cell) -> None:
         """Wait out the backoff of a draining child and, in a group strategy, the restart of earlier siblings."""
-        await trio.sleep_until(cell.links.restart_at)
+        await trio.sleep_until(cell.extras.restart_at)
         if self.strategy.kind == "one_for_one":
             return
         for earlier in list(self._children):
             if earlier is cell:
                 return
             while earlier.state in ("starting", "restarting"):
-                earlier.links.restart_waiters += 1
+                earlier.extras.restart_waiters += 1
                 earlier.box.wake()
                 try:
                     await earlier.wait_change()
                 finally:
-                    earlier.links.restart_waiters -= 1
+                    earlier.extras.restart_waiters -= 1
 
     # -- decisions
 
@@ -222,7 +222,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         # Otherwise it has ended, or was restarted with the others meanwhile.
         if cell in self._children and cell.generation == msg.generation and cell.waits:
             await self._decide(cell, msg.exit)
-        await self._start_rest()
+        await self._start_pending()
 
     async def _decide(self, cell: Cell, exit_: Exit) -> None:
         decision = self._consult_policy(cell, exit_)
@@ -254,7 +254,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     async def on_restart_due(self, msg: RestartDue) -> None:
         """Restart the children whose backoff is over."""
         self._begin_restart(msg)
-        await self._start_rest()
+        await self._start_pending()
 
     @handles(RestartWanted)
     async def on_restart_wanted(self, msg: RestartWanted) -> None:
@@ -264,7 +264,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             cause = RestartOrdered(cell.path)
             await self._halt_child(cell, cause)
             cell.decide("restart", cause)
-        await self._start_rest()
+        await self._start_pending()
 
     def restart_of(self, cell: Cell) -> RestartKind | None:
         """After which ends a child is started again; None for what is no living child."""
@@ -280,7 +280,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         for cell in due.cells:
             self._unschedule(cell)
             self._scheduled[cell] = due
-            cell.links.restart_at = restart_at
+            cell.extras.restart_at = restart_at
             cell.cause = due.cause
         if delay > 0:
             box = self.context.cell_.box
@@ -290,7 +290,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     def _unschedule(self, cell: Cell) -> None:
         """Cancel the pending restart of this child only. The rest of its group stays scheduled."""
-        self._rest.pop(cell, None)
+        self._pending_starts.pop(cell, None)
         due = self._scheduled.pop(cell, None)
         if due is not None:
             del due.cells[cell]
@@ -308,14 +308,14 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 await self._halt_child(cell, cause)
             else:
                 cell.end("stop")
-                with trio.move_on_after(self._share(cell, 1, trio.current_time())):
+                with trio.move_on_after(self._stop_timeout(cell, 1, trio.current_time())):
                     await cell.wait_ended()
                 cell.end("kill")
                 await cell.wait_ended()
 
     async def _halt_child(self, cell: Cell, cause: Exception) -> None:
         cell.halt(cause)
-        with trio.move_on_after(self._share(cell, 1, trio.current_time())):
+        with trio.move_on_after(self._stop_timeout(cell, 1, trio.current_time())):
             await cell.wait_halted()
         cell.halt_now()
         await cell.wait_halted()
@@ -326,17 +326,19 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         for cell in list(due.cells):
             self._unschedule(cell)
             if due.is_group:
-                self._rest[cell] = due.cause
+                self._pending_starts[cell] = due.cause
             else:
                 cell.decide("restart", due.cause)
 
-    async def _start_rest(self) -> None:
+    async def _start_pending(self) -> None:
         """Start what is left of a group, each child when the one before runs."""
-        while self._rest and (self._stuck is None or self._stuck.supervision == "decided" or not self._stuck.waits):
-            cell, cause = self._rest.popitem(last=False)
+        while self._pending_starts and (
+            self._failed_start is None or self._failed_start.supervision == "decided" or not self._failed_start.waits
+        ):
+            cell, cause = self._pending_starts.popitem(last=False)
             cell.decide("restart", cause)
             # One that fails again says so in a message of its own; the others go on after the decision about that.
-            self._stuck = None if await _wait_restarted(cell) else cell
+            self._failed_start = None if await _wait_restarted(cell) else cell
 
     def _cells(self, keys: tuple[str, ...]) -> list[Cell]:
         by_key = {_key(cell): cell for cell in self._children}
@@ -359,26 +361,30 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             cell = waiting.pop()
             cell.end(self._mode, in_turn=True)
             told.append(cell)
-            await self._wait_rank(cell, self._rank_deadline(cell, len(waiting) + 1), told)
+            await self._wait_child_stopped(cell, self._child_deadline(cell, len(waiting) + 1), told)
         if self.context.cell_.group.deadline.work < inf:
             for cell in told:
-                await self._wait_rank(cell, inf, told)  # the work deadline ends them
+                await self._wait_child_stopped(cell, inf, told)  # the work deadline ends them
         elif self._mode == "drain":
             for cell in told:  # those still running are killed next
-                if cell.exit is None and (unprocessed := cell.backlog() + (cell.in_hand is not None)):
+                if cell.exit is None and (unprocessed := cell.backlog() + (cell.current is not None)):
                     cell.drain_failed(unprocessed)
 
-    def _rank_deadline(self, cell: Cell, ranks: int) -> float:
+    def _child_deadline(self, cell: Cell, ranks: int) -> float:
         """Return when to move on to the next child. A draining child's share of the time starts after its backoff."""
         start = trio.current_time()
-        if cell.is_draining and cell.linked is not None and cell.linked.restart_at < cell.group.deadline.work:
-            start = max(start, cell.linked.restart_at)
-        return start + self._share(cell, ranks, start)
+        if (
+            cell.is_draining
+            and cell.extras_if_any is not None
+            and cell.extras_if_any.restart_at < cell.group.deadline.work
+        ):
+            start = max(start, cell.extras_if_any.restart_at)
+        return start + self._stop_timeout(cell, ranks, start)
 
-    async def _wait_rank(self, cell: Cell, until: float, told: list[Cell]) -> None:
+    async def _wait_child_stopped(self, cell: Cell, until: float, told: list[Cell]) -> None:
         mode = self._mode
         while cell.exit is None and trio.current_time() < until:
-            with trio.CancelScope(deadline=until) as self._rank:
+            with trio.CancelScope(deadline=until) as self._child_wait:
                 await cell.wait_ended()
             if self._mode != mode:
                 mode = self._mode
@@ -389,17 +395,17 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     def _mode(self) -> StopMode:
         return self.context.cell_.ending or "stop"
 
-    def end_children_harder_(self) -> None:
+    def escalate_child_stop_(self) -> None:
         """The supervisor was told to end more strongly: what was told already is told so too."""
-        if self._rank is not None:
-            self._rank.cancel()
+        if self._child_wait is not None:
+            self._child_wait.cancel()
 
-    def _share(self, cell: Cell, ranks: int, start: float) -> float:
+    def _stop_timeout(self, cell: Cell, ranks: int, start: float) -> float:
         spec = self._children.get(cell)
         if spec is not None and spec.shutdown is not None:
             return spec.shutdown
         work = self.context.cell_.group.deadline.work
-        return (work - start) / ranks if work < inf else SHUTDOWN
+        return (work - start) / ranks if work < inf else DEFAULT_SHUTDOWN_TIMEOUT
 
 
 async def _wait_restarted(cell: Cell) -> bool:

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
 MAX_ACTORS = 100_000
 
-DEEPEST_INDENT = 32
+MAX_INDENT = 32
 """Levels that the drawing indents; deeper ones stand below one another."""
 
-_MACHINERY = tuple(os.path.join("actors", "_core", f"{module}.py:") for module in ("_runner", "_body", "_loop"))
+_FRAMEWORK_FRAMES = tuple(os.path.join("actors", "_core", f"{module}.py:") for module in ("_runner", "_body", "_loop"))
 """Where the frames are that every actor's stack has."""
 
 
@@ -66,7 +66,7 @@ class TreeDump:
     def _lines(self) -> Iterator[str]:
         yield f"system {self.name}: {len(self.actors) + self.omitted} actors"
         for actor in self.actors:
-            indent = "  " * min(actor.level + 1, DEEPEST_INDENT)
+            indent = "  " * min(actor.level + 1, MAX_INDENT)
             line = f"{indent}{actor.path}  {actor.body}  {actor.state}  {actor.queued} queued, {actor.handled} handled"
             if actor.generation > 1:
                 line += f", started {actor.generation} times"
@@ -120,10 +120,10 @@ def body_name(cell: Cell) -> str:
 
 def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> ActorDump:
     """One actor. Its stack takes by far the most time."""
-    item = cell.in_hand
+    item = cell.current
     message, _, _ = item or NO_ITEM
     busy = cell.box.waiter is None and cell.task is not None
-    crash = None if cell.linked is None else cell.linked.crash
+    crash = None if cell.extras_if_any is None else cell.extras_if_any.crash
     return ActorDump(
         path=path,
         level=level,
@@ -142,4 +142,4 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
 
 
 def _stack(cell: Cell) -> tuple[str, ...]:
-    return tuple(line for line in task_stack(cell.task) if not any(place in line for place in _MACHINERY))
+    return tuple(line for line in task_stack(cell.task) if not any(place in line for place in _FRAMEWORK_FRAMES))

@@ -18,7 +18,7 @@ from lifecycle._metrics._label_limit import LabelLimiter
 if TYPE_CHECKING:
     from actors._core._system import System
 
-AT_ONCE: Final = 100
+SAMPLE_BATCH: Final = 100
 """Actors that are looked at without letting others run: a tenth of a millisecond."""
 
 
@@ -47,7 +47,7 @@ class ClassCounts:
 
 
 @final
-class _Seen:
+class _ActorSample:
     """What of one actor's numbers is in the sums."""
 
     __slots__ = ("abandoned", "asks", "busy", "handled", "queued", "sums")
@@ -57,7 +57,7 @@ class _Seen:
         self.handled = self.abandoned = self.queued = self.asks = 0
         self.busy = False
 
-    def look(self, cell: Cell) -> None:
+    def update(self, cell: Cell) -> None:
         """Add what is new."""
         sums, box = self.sums, cell.box
         if cell.handled != self.handled:
@@ -66,11 +66,11 @@ class _Seen:
         if cell.abandoned != self.abandoned:
             sums.abandoned += cell.abandoned - self.abandoned
             self.abandoned = cell.abandoned
-        self.stand(
-            len(box.data) + len(box.control), cell.in_hand is not None, 0 if cell.asks is None else len(cell.asks)
+        self.set_gauges(
+            len(box.data) + len(box.control), cell.current is not None, 0 if cell.asks is None else len(cell.asks)
         )
 
-    def stand(self, queued: int, busy: bool, asks: int) -> None:
+    def set_gauges(self, queued: int, busy: bool, asks: int) -> None:
         """How it is now."""
         sums = self.sums
         if queued != self.queued:
@@ -92,36 +92,36 @@ class ActorStats:
     def __init__(self, system: System) -> None:
         self._names = LabelLimiter()
         self._sums: dict[str, ClassCounts] = {}
-        self._seen: OrderedDict[Cell, _Seen] = OrderedDict()
+        self._seen: OrderedDict[Cell, _ActorSample] = OrderedDict()
         """All that have not ended. Whoever was looked at last is the last."""
         for group in system.group.walk():
             for record in group.records():
                 if isinstance(record, Cell) and record.generation and record.exit is None:
                     self.begun(record)
-                    self._of(record).restarts += record.generation - 1
+                    self._counts_for(record).restarts += record.generation - 1
 
     def classes(self) -> dict[str, ClassCounts]:
         """The sums by the name of the class: of this moment if there are few actors, else as old as a round of
         `run`."""
-        if len(self._seen) <= AT_ONCE:
-            self._look(AT_ONCE)
+        if len(self._seen) <= SAMPLE_BATCH:
+            self._sample(SAMPLE_BATCH)
         return self._sums
 
     async def run(self, every: float) -> None:
         """Look at all actors, again and again, with a pause of so many seconds. Until it is cancelled."""
         while True:
             await trio.sleep(every)
-            for _ in range(0, len(self._seen), AT_ONCE):
-                self._look(AT_ONCE)
+            for _ in range(0, len(self._seen), SAMPLE_BATCH):
+                self._sample(SAMPLE_BATCH)
                 await trio.lowlevel.checkpoint()
 
-    def _look(self, most: int) -> None:
+    def _sample(self, limit: int) -> None:
         seen = self._seen
-        for cell, each in list(islice(seen.items(), most)):
-            each.look(cell)
+        for cell, each in list(islice(seen.items(), limit)):
+            each.update(cell)
             seen.move_to_end(cell)
 
-    def _of(self, cell: Cell) -> ClassCounts:
+    def _counts_for(self, cell: Cell) -> ClassCounts:
         name = self._names.of(cell.body.kind)
         sums = self._sums.get(name)
         if sums is None:
@@ -132,34 +132,34 @@ class ActorStats:
 
     def begun(self, cell: Cell) -> None:
         """There is one more, or a life follows another one."""
-        sums = self._of(cell)
+        sums = self._counts_for(cell)
         if cell in self._seen:
             sums.restarts += 1
             return
         sums.started += 1
         sums.alive += 1
-        self._seen[cell] = _Seen(sums)
+        self._seen[cell] = _ActorSample(sums)
 
     def crashed(self, cell: Cell) -> None:
         """An exception has left a handler or a hook."""
-        self._of(cell).crashes += 1
+        self._counts_for(cell).crashes += 1
 
     def interrupted_error(self, cell: Cell) -> None:
         """Count an exception that a cancellation replaced."""
-        self._of(cell).interrupted_errors += 1
+        self._counts_for(cell).interrupted_errors += 1
 
     def late_reply(self, cell: Cell) -> None:
         """Count a reply that came after the caller stopped waiting."""
-        self._of(cell).late_replies += 1
+        self._counts_for(cell).late_replies += 1
 
     def dead_letter(self, recipient: Cell) -> None:
         """A message was not handled."""
-        self._of(recipient).dead += 1
+        self._counts_for(recipient).dead += 1
 
     def ended(self, cell: Cell) -> None:
         """There is one less."""
         seen = self._seen.pop(cell, None)
         if seen is not None:
-            seen.look(cell)
-            seen.stand(0, busy=False, asks=0)
+            seen.update(cell)
+            seen.set_gauges(0, busy=False, asks=0)
             seen.sums.alive -= 1

@@ -39,15 +39,15 @@ def trace_of(item: MessageEnvelope | None) -> TracedMessage | None:
 def traced_handlers(
     tracer: Tracer, cell: Cell, table: HandlerTable
 ) -> tuple[dict[type[object], Any], dict[type[object], Any]]:
-    """The handlers of a table, plain and awaiting, with the tracer around them."""
-    plain = {message: _plain(tracer, cell, fn) for message, fn in table.plain.items()}
-    awaiting = {message: _awaiting(tracer, cell, fn) for message, fn in table.awaiting.items()}
-    return plain, awaiting
+    """The handlers of a table, sync_handlers and async_handlers, with the tracer around them."""
+    sync_handlers = {message: _wrap_sync(tracer, cell, fn) for message, fn in table.sync_handlers.items()}
+    async_handlers = {message: _wrap_async(tracer, cell, fn) for message, fn in table.async_handlers.items()}
+    return sync_handlers, async_handlers
 
 
-def _plain(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+def _wrap_sync(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
     def handler(target: object, message: object) -> object:
-        trace = trace_of(cell.in_hand)
+        trace = trace_of(cell.current)
         if trace is None:
             return fn(target, message)
         with tracer.handling(trace):
@@ -56,9 +56,9 @@ def _plain(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callabl
     return handler
 
 
-def _awaiting(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+def _wrap_async(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
     async def handler(target: object, message: object) -> object:
-        trace = trace_of(cell.in_hand)
+        trace = trace_of(cell.current)
         if trace is None:
             return await fn(target, message)
         with tracer.handling(trace):
@@ -94,7 +94,7 @@ class TracedInbox:
     async def __anext__(self) -> Any:
         self._turn.close()
         message = await self._inbox.__anext__()
-        trace = trace_of(self._cell.in_hand)
+        trace = trace_of(self._cell.current)
         if trace is not None:
             self._turn.enter_context(self._tracer.handling(trace))
         return message

@@ -86,14 +86,14 @@ class ProducerActor(Actor[PutMessages]):
     async def put(self, msg: PutMessages) -> Later[None]:
         """See `PutMessages`."""
         context = self.context
-        envelope = context.cell_.in_hand
+        envelope = context.cell_.current
         is_told = envelope is None or envelope[2] is None
         try:
             await self.publisher.put(msg.messages, persist=is_told)
         except (ChannelError, LeasesError) as error:
             if is_told:
                 _log.error("Producer %s could not put %d messages: %s", context.path, len(msg.messages), error)
-                context.cell_.dead(msg, None, "refused")
+                context.cell_.dead_letter(msg, None, "refused")
             reply = context.later(msg)
             reply.fail(error)
         else:

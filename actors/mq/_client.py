@@ -9,7 +9,7 @@ from weakref import WeakSet
 import trio
 
 from actors._core._current import current_cell
-from actors._core._shutdown_order import LOOK_EVERY, wait_for_other_actors
+from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL, wait_for_other_actors
 from actors._supervision._child import Child
 
 from .._errors import ActorStopped, StartFailed
@@ -287,7 +287,7 @@ class KvClient:
         if self._system.stopping.is_set():
             await self._wait_for_actors()
             while self._is_needed() and any(one.has_deliveries for one in self._subscribers):  # noqa: ASYNC110
-                await trio.sleep(LOOK_EVERY)
+                await trio.sleep(SHUTDOWN_POLL_INTERVAL)
 
     async def _wait_for_actors(self) -> None:
         self._stop_deliveries()

@@ -96,7 +96,7 @@ class Panels:
 
     def read(self, name: PartName, found: Found) -> list[Table]:
         """The tables of a part as it is now. Sync."""
-        made: list[Any] = [cell.made for cell in found.get(name, ()) if cell.made is not None]
+        made: list[Any] = [cell.original_instance for cell in found.get(name, ()) if cell.original_instance is not None]
         sources = self._sources
         match name:
             case "tubes" if made:

@@ -88,9 +88,9 @@ def _facts(seen: ActorDump) -> tuple[Any, ...]:
 def detail_of(cell: Cell) -> Detail:
     """The actor as it is now, with its stack and those around it."""
     seen = dump_actor(cell, cell.group.level - cell.system.group.level, cell.path)
-    links, box, above = cell.linked, cell.box, cell.node.cell
+    links, box, above = cell.extras_if_any, cell.box, cell.node.cell
     crash = None if links is None else links.crash
-    sender = None if cell.in_hand is None else cell.in_hand[1]
+    sender = None if cell.current is None else cell.current[1]
     children = [] if cell.own is None else cells_of(cell.own)[::-1]
     return Detail(
         *_facts(seen),

@@ -91,24 +91,24 @@ class Injector:
     def table(self, table: HandlerTable) -> HandlerTable:
         """The same handlers with faults before them."""
         plain: dict[type[object], Any] = {}
-        awaiting = {cls: self._awaiting(handler) for cls, handler in table.awaiting.items()}
-        for cls, handler in table.plain.items():
+        awaiting = {cls: self._wrap_async(handler) for cls, handler in table.async_handlers.items()}
+        for cls, handler in table.sync_handlers.items():
             if self._plan.odds["delay"]:
-                awaiting[cls] = self._awaiting(handler)
+                awaiting[cls] = self._wrap_async(handler)
             else:
-                plain[cls] = self._plain(handler)
+                plain[cls] = self._wrap_sync(handler)
         return HandlerTable(plain, awaiting)
 
     def inbox(self, inbox: Inbox[Any]) -> Inbox[Any]:
         """The same inbox with faults in front of it."""
         return cast("Inbox[Any]", _FaultyInbox(self, inbox))
 
-    def _plain(self, handler: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    def _wrap_sync(self, handler: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         @functools.wraps(handler)
         def faulty(actor: Actor[Any], message: object) -> Any:
             cell = actor.context.cell_
             fault = self.decide(cell, message)
-            if fault is not None and self.spoil(cell, fault):
+            if fault is not None and self.apply_before_handler(cell, fault):
                 return None
             answer = handler(actor, message)
             crash_after(fault)
@@ -116,13 +116,13 @@ class Injector:
 
         return _unprotected(faulty)
 
-    def _awaiting(self, handler: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    def _wrap_async(self, handler: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         @functools.wraps(handler)
         async def faulty(actor: Actor[Any], message: object) -> Any:
             cell = actor.context.cell_
             fault = self.decide(cell, message)
             if fault is not None:
-                if self.spoil(cell, fault):
+                if self.apply_before_handler(cell, fault):
                     return None
                 if fault.kind == "delay":
                     await trio.sleep(fault.seconds)
@@ -134,7 +134,7 @@ class Injector:
 
         return _unprotected(faulty)
 
-    def spoil(self, cell: Cell, fault: Fault) -> bool:
+    def apply_before_handler(self, cell: Cell, fault: Fault) -> bool:
         """Do what is to be done before the message in hand is handled. True if it is not to be handled any more."""
         if fault.kind == "crash" and not fault.after:
             raise InjectedCrash(fault.path, fault.message, fault.number)
@@ -146,8 +146,8 @@ class Injector:
         return False
 
     def _duplicate(self, cell: Cell, message: object) -> None:
-        item = cell.in_hand
-        sender = cell.links.sender_of(item) if item is not None else None
+        item = cell.current
+        sender = cell.extras.sender_of(item) if item is not None else None
         if cell.box.offer_quietly((message, sender, None)):
             self._copies.setdefault(id(message), []).append(message)
 
@@ -165,12 +165,12 @@ def crash_after(fault: Fault | None) -> None:
 
 
 def _drop(cell: Cell, message: object) -> None:
-    item = cell.in_hand
+    item = cell.current
     assert item is not None, "a fault is injected into the message in hand"
     _, sender, ask = item
-    later = cell.links.later(message)
+    later = cell.extras.later(message)
     if ask is None and later.abandoned:  # it was told
-        cell.dead(message, sender, "displaced")
+        cell.dead_letter(message, sender, "displaced")
     later.fail(MessageDropped(cell.path, "fault plan"))
 
 
@@ -198,7 +198,7 @@ class _FaultyInbox:
             self._fault = fault = self._injector.decide(cell, message)
             if fault is None:
                 return message
-            if self._injector.spoil(cell, fault):
+            if self._injector.apply_before_handler(cell, fault):
                 continue
             if fault.kind == "delay":
                 await trio.sleep(fault.seconds)

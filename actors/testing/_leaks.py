@@ -9,7 +9,7 @@ import trio
 if TYPE_CHECKING:
     from actors import System
 
-PATIENCE = 1.0
+LEAK_GRACE = 1.0
 """Seconds after the shutdown deadline, on Trio's clock, until tasks that still run lose their shields."""
 
 
@@ -19,15 +19,15 @@ async def end_leaked_tasks(system: System) -> None:
     The report has been made by then, with those tasks in it. One that goes on after every cancellation cannot be ended.
     """
     await system.stopping.wait()
-    while (end := system.deadline.end + PATIENCE) > trio.current_time():
+    while (end := system.deadline.end + LEAK_GRACE) > trio.current_time():
         with trio.move_on_at(end):
-            await trio.sleep(PATIENCE)
+            await trio.sleep(LEAK_GRACE)
     while True:
         for group in system.group.walk():
             for record in group.records():
                 if record.task is not None:
                     _unshield(record.task)
-        await trio.sleep(PATIENCE)
+        await trio.sleep(LEAK_GRACE)
 
 
 def _unshield(task: trio.lowlevel.Task) -> None:

@@ -25,7 +25,7 @@ M = TypeVar("M")
 R = TypeVar("R")
 T = TypeVar("T")
 
-WITHIN = 1.0
+DEFAULT_TIMEOUT = 1.0
 """Seconds that a probe waits where the test does not say."""
 
 
@@ -81,10 +81,10 @@ class Probe(Generic[M]):
     # -- messages
 
     @overload
-    async def expect(self, what: type[T], /, *, within: float = WITHIN) -> T: ...
+    async def expect(self, what: type[T], /, *, within: float = DEFAULT_TIMEOUT) -> T: ...
     @overload
-    async def expect(self, what: M, /, *, within: float = WITHIN) -> M: ...
-    async def expect(self, what: Any, /, *, within: float = WITHIN) -> Any:
+    async def expect(self, what: M, /, *, within: float = DEFAULT_TIMEOUT) -> M: ...
+    async def expect(self, what: Any, /, *, within: float = DEFAULT_TIMEOUT) -> Any:
         """Take the next message: it is an instance of the class `what`, or equal to the message `what`. Returns it."""
         received = await self._next(trio.current_time() + within)
         if received is None:
@@ -100,10 +100,10 @@ class Probe(Generic[M]):
             raise self._unexpected("no message", repr(received.message), self.unread)
 
     @overload
-    async def fish_for(self, wanted: type[T], /, *, within: float = WITHIN) -> T: ...
+    async def fish_for(self, wanted: type[T], /, *, within: float = DEFAULT_TIMEOUT) -> T: ...
     @overload
-    async def fish_for(self, wanted: Callable[[M], bool], /, *, within: float = WITHIN) -> M: ...
-    async def fish_for(self, wanted: Any, /, *, within: float = WITHIN) -> Any:
+    async def fish_for(self, wanted: Callable[[M], bool], /, *, within: float = DEFAULT_TIMEOUT) -> M: ...
+    async def fish_for(self, wanted: Any, /, *, within: float = DEFAULT_TIMEOUT) -> Any:
         """Take messages until one is an instance of a class, or `wanted(message)` is true. Returns it.
 
         Those before it are passed over. `within` is for all of them together.
@@ -142,9 +142,9 @@ class Probe(Generic[M]):
 
     def watch(self, ref: AnyRef, /) -> None:
         """Be told when the actor ends, for `expect_terminated`. Sync."""
-        self.context.cell_.links.watch(ref.box_.cell, None)
+        self.context.cell_.extras.watch(ref.box_.cell, None)
 
-    async def expect_terminated(self, ref: AnyRef, /, *, within: float = WITHIN) -> Exit:
+    async def expect_terminated(self, ref: AnyRef, /, *, within: float = DEFAULT_TIMEOUT) -> Exit:
         """Wait until the actor has ended and return how. Watches it if `watch` has not been called."""
         if ref not in self._ends:
             self.watch(ref)

@@ -19,11 +19,11 @@ CHECK_EVERY = 1024
 GRACE = 2.0
 """Seconds of real time for which nothing must happen before it is called a deadlock."""
 
-MOST_TASKS = 50
+MAX_TASKS = 50
 """How many waiting tasks are listed."""
 
 _KIT = __name__.rpartition(".")[0]
-_BELOW = ("actors._", "lifecycle._")
+_FRAMEWORK_MODULES = ("actors._", "lifecycle._")
 """The framework, which every actor's task is in."""
 
 
@@ -46,24 +46,24 @@ class Watchdog(trio.abc.Instrument):
         if self.found is not None:
             return
         if self._turns > self._longest:
-            self._end(Endless(self._turns - 1, trio.current_time(), tuple(_standing())))
+            self._end(Endless(self._turns - 1, trio.current_time(), tuple(_task_locations())))
         elif self._turns % self._check_every == 0:
-            self._look()
+            self._check_deadlock()
 
-    def _look(self) -> None:
-        if not _all_wait():
+    def _check_deadlock(self) -> None:
+        if not _all_blocked():
             self._quiet_since = None
         elif self._quiet_since is None:
             self._quiet_since = perf_counter()
         elif perf_counter() - self._quiet_since > self._grace:
-            self._end(Deadlocked(tuple(_standing())))
+            self._end(Deadlocked(tuple(_task_locations())))
 
     def _end(self, found: Deadlocked | Endless) -> None:
         self.found = found
         self.scope.cancel()
 
 
-def _all_wait() -> bool:
+def _all_blocked() -> bool:
     """Whether nothing is left that could wake a task: no time limit, thread, socket or process."""
     now = trio.lowlevel.current_statistics()
     if now.tasks_runnable or now.run_sync_soon_queue_size or now.seconds_to_next_deadline < inf:
@@ -76,20 +76,20 @@ def _all_wait() -> bool:
     return trio.to_thread.current_default_thread_limiter().borrowed_tokens == 0
 
 
-def _standing() -> Iterator[str]:
+def _task_locations() -> Iterator[str]:
     root = trio.lowlevel.current_root_task()
     todo = [] if root is None else [root]
     shown = 0
-    while todo and shown < MOST_TASKS:
+    while todo and shown < MAX_TASKS:
         task = todo.pop()
         todo.extend(child for nursery in task.child_nurseries for child in nursery.child_tasks)
-        place = place_of(task)
+        place = task_location(task)
         if place:
             shown += 1
             yield f"{task.name}: {place}"
 
 
-def place_of(task: trio.lowlevel.Task, *, in_actors: bool = True) -> str:
+def task_location(task: trio.lowlevel.Task, *, in_actors: bool = True) -> str:
     """The innermost frame that is neither Trio's nor the kit's nor, unless `in_actors`, one of the actor model's own.
     Empty for tasks that have no other."""
     place = ""
@@ -97,6 +97,6 @@ def place_of(task: trio.lowlevel.Task, *, in_actors: bool = True) -> str:
         module = str(frame.f_globals.get("__name__", ""))
         if module.partition(".")[0] in ("trio", "outcome", "contextlib") or module.startswith(_KIT):
             continue
-        if in_actors or not module.startswith(_BELOW):
+        if in_actors or not module.startswith(_FRAMEWORK_MODULES):
             place = f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{line})"
     return place

@@ -3,8 +3,7 @@ from __future__ import annotations
 import traceback
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors import (
     ActorCrashed,
@@ -46,7 +45,7 @@ from actors import (
     WrongThread,
     _errors,
 )
-from actors._errors import CAUSES_KEPT
+from actors._errors import MAX_CAUSES
 
 
 class Get:
@@ -214,7 +213,7 @@ def test_flat_takes_a_chain_apart_that_is_deeper_than_the_stack() -> None:
 
 
 def test_flat_is_bounded_and_counts_what_it_leaves_out() -> None:
-    causes = [ValueError(number) for number in range(CAUSES_KEPT + 10)]
+    causes = [ValueError(number) for number in range(MAX_CAUSES + 10)]
     inner = RestartLimitExceeded.flat("/a/b", 3, 5.0, causes)
     assert inner.exceptions == tuple(causes[10:])
     assert inner.omitted == 10
@@ -244,5 +243,5 @@ def _leaves(exc: BaseException) -> list[BaseException]:
 def test_flat_holds_the_newest_leaves_in_order(causes: list[Exception]) -> None:
     leaves = [leaf for cause in causes for leaf in _leaves(cause)]
     error = RestartLimitExceeded.flat("/top", 3, 5.0, causes)
-    assert list(error.exceptions) == leaves[-CAUSES_KEPT:]
+    assert list(error.exceptions) == leaves[-MAX_CAUSES:]
     assert error.omitted == len(leaves) - len(error.exceptions)

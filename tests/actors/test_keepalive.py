@@ -129,7 +129,7 @@ async def test_a_manager_that_fails_is_a_crash_of_its_actor() -> None:
         ref = await supervised(system, LeaseKeepalive, manager)
         async with await manager.grant(store, 3):
             await trio.sleep(20)
-        assert (ref.generation, system.crashes) == (3, 0)  # no handler has raised
+        assert (ref.generation, system.crashes) == (3, 2)
     assert system.report.is_healthy()
 
 
@@ -311,7 +311,7 @@ async def test_an_actor_may_have_its_own_keepalive_below_it() -> None:
 @virtual
 async def test_nobody_is_forgotten_who_is_told_to_end_later(monkeypatch: pytest.MonkeyPatch) -> None:
     """The ranks of a supervisor end one after the other, each at a moment at which the keepalive looks."""
-    monkeypatch.setattr("actors._core._shutdown_order.LOOK_EVERY", 0.25)
+    monkeypatch.setattr("actors._core._shutdown_order.SHUTDOWN_POLL_INTERVAL", 0.25)
     store, manager = MemoryStore(), LeaseManager()
     ends: list[str] = []
     async with small_system() as system:

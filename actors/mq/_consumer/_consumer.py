@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Self, final
 import trio
 
 from actors._core._current import current_cell
-from actors._core._shutdown_order import LOOK_EVERY
+from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL
 from actors.mq._channel._endpoint import Endpoint
 from actors.mq._errors import ChannelClosed, NoMessage
 from lifecycle import leaves
@@ -108,7 +108,7 @@ class Consumer(Endpoint):
         # Supervisors stop their children in turn. An actor that returned before its turn would be restarted.
         cell = current_cell()
         while cell is not None and cell.system.stopping.is_set() and cell.ending is None and not self.is_closed:  # noqa: ASYNC110
-            await trio.sleep(LOOK_EVERY)
+            await trio.sleep(SHUTDOWN_POLL_INTERVAL)
         raise StopAsyncIteration
 
     async def _prepare_close(self) -> None:

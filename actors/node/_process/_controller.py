@@ -112,5 +112,5 @@ class Warden(Actor[End | LetGo | GetReport]):
 
 
 def _has_in_hand(cell: Cell, serial: int) -> bool:
-    item = cell.in_hand
+    item = cell.current
     return cell.exit is None and item is not None and getattr(item[2], "serial", 0) == serial

@@ -105,7 +105,7 @@ class ProcessStandIn(StandIn):
     def abandoned(self, errand: ForwardedMessage) -> None:
         assert self._there is not None
         parked = errand.parked
-        self._there.box_.cell.asker_gone(errand)
+        self._there.box_.cell.on_ask_abandoned(errand)
         if parked:
             errand.end()  # it has never left
         else:

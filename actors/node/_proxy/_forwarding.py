@@ -86,15 +86,15 @@ class ForwardedMessage(Ask):
         if ask is not None:
             ask.fail(error)
         elif isinstance(error, ActorCrashed):
-            here.dead(message, sender, "crashed")
+            here.dead_letter(message, sender, "crashed")
         elif isinstance(error, (MessageRefused, NotPortable)):
             if isinstance(error, NotPortable):
                 _log.warning("Dropped a queued message: %s", error)
-            here.dead(message, sender, "refused")
+            here.dead_letter(message, sender, "refused")
         elif isinstance(error, ActorStopped):
-            here.dead(message, sender, "killed")
+            here.dead_letter(message, sender, "killed")
         elif isinstance(error, (MailboxFull, MessageDropped)):
-            here.dead(message, sender, "full")
+            here.dead_letter(message, sender, "full")
 
 
 @final
@@ -132,8 +132,8 @@ class InFlightWindow:
         errand = ForwardedMessage(item, there, self)
         self._open[errand] = None
         if item[2] is not None:
-            self.cell.links.passed_on[item[2]] = lambda: self._abandon(errand)
-        if self.cell.in_hand is None:
+            self.cell.extras.forwarded[item[2]] = lambda: self._abandon(errand)
+        if self.cell.current is None:
             self._show_first()
         return errand
 
@@ -174,13 +174,13 @@ class InFlightWindow:
     def _forget(self, errand: ForwardedMessage) -> None:
         del self._open[errand]
         if errand.item[2] is not None:
-            self.cell.links.passed_on.pop(errand.item[2], None)
-        if self.cell.in_hand is errand.item:
+            self.cell.extras.forwarded.pop(errand.item[2], None)
+        if self.cell.current is errand.item:
             self._show_first()
 
     def _show_first(self) -> None:
         """The oldest is what the actor has in hand, for those who look at its load, or at what it does."""
         first = next(iter(self._open), None)
-        self.cell.in_hand = None if first is None else first.item
+        self.cell.current = None if first is None else first.item
         if first is not None:
-            self.cell.hand_out()
+            self.cell.mark_handler_start()

@@ -107,7 +107,7 @@ class StandIn(Actor[Any]):
         try:
             async with trio.open_nursery() as nursery:
                 assert cell.task is not None
-                cell.outer = len(cell.task.child_nurseries)
+                cell.outer_nurseries = len(cell.task.child_nurseries)
                 try:
                     there = await self.arrive(nursery)
                     if there is not None:
@@ -146,7 +146,7 @@ class StandIn(Actor[Any]):
         item = (errand.message, errand.sender, errand)
         try:
             if not box.offer(item):
-                box.wait_for_room(item)
+                box.add_blocked_send(item)
         except NotPortable as error:
             errand.end(NotPortable(self.cell.path, error.message_type, error.problem))
         except ActorStopped:

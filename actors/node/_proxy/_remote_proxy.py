@@ -83,7 +83,7 @@ class RemoteStandIn(StandIn):
 
     def abandoned(self, errand: ForwardedMessage) -> None:
         assert self._there is not None
-        self._there.box_.cell.asker_gone(errand)
+        self._there.box_.cell.on_ask_abandoned(errand)
         errand.end()
 
     def doubted(self, errand: ForwardedMessage, error: Exception) -> None:

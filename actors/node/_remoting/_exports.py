@@ -97,7 +97,7 @@ class ExportTable:
             self._serial += 1
             address = self._addresses[cell] = f"{cell.path[-LONGEST_PATH:]}#{self._serial}"
             self._entries[address] = Entry(cell, address, frozenset())
-            cell.links.endings.append(self.forget)
+            cell.extras.exit_callbacks.append(self.forget)
         return address
 
     def forget(self, cell: Cell) -> None:

@@ -148,7 +148,7 @@ class FrameDispatcher:
             )
         elif box.waiter is not None and self._handle(cell, (message, sender, ask)):
             inlet.taken(cost)
-        elif len(box.data) < box.room and not box.is_control[type(message)]:  # as `Ref.tell` does it
+        elif len(box.data) < box.fast_path_limit and not box.is_control[type(message)]:  # as `Ref.tell` does it
             waiter = box.waiter
             if waiter is not None:
                 reschedule(waiter)
@@ -172,7 +172,7 @@ class FrameDispatcher:
         if isinstance(recipient, str):
             home.system.dead_letters.add(recipient, message, sender, reason)
         else:
-            recipient.dead(message, sender, reason)
+            recipient.dead_letter(message, sender, reason)
 
     def _handle(self, cell: Cell, item: MessageEnvelope) -> bool:
         """Handle a message at once, as `Ref.ask` does with an idle actor. False if it has to go by the mailbox."""
@@ -181,7 +181,7 @@ class FrameDispatcher:
         handler = box.inline.get(type(message))
         if handler is None or not self._may_go_on(box.slice.clock):
             return False
-        cell.in_hand = item
+        cell.current = item
         try:
             value: object = cell.vars.run(handler, cell.target, message)
         except BaseException as exc:  # noqa: ASYNC103 (what is no Exception is raised in there)
@@ -191,8 +191,8 @@ class FrameDispatcher:
                 if ask is not None:
                     ask.fail(crashed)
         else:
-            if cell.in_hand is item:
-                cell.in_hand = None
+            if cell.current is item:
+                cell.current = None
                 cell.handled += 1
                 if ask is not None:
                     ask.settle(value)
@@ -210,13 +210,13 @@ class FrameDispatcher:
     def _offer(self, item: MessageEnvelope, cell: Cell, inlet: InboundTarget, cost: int) -> None:
         try:
             if not cell.box.offer(item):
-                cell.box.wait_for_room(item, lambda: inlet.taken(cost))
+                cell.box.add_blocked_send(item, lambda: inlet.taken(cost))
                 return
         except ActorError as error:
             if item[2] is not None:
                 item[2].fail(error)
             else:
-                cell.dead(item[0], item[1], "full")
+                cell.dead_letter(item[0], item[1], "full")
         inlet.taken(cost)
 
     def _inlet(self, address: str, target: int | str) -> InboundTarget:

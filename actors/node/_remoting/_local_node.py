@@ -152,7 +152,7 @@ class LocalNode:
             def cancel_timer(_: Cell) -> None:
                 self.system.timers.cancel(timer)
 
-            cell.links.endings.append(cancel_timer)
+            cell.extras.exit_callbacks.append(cancel_timer)
 
     def spawn(self, session: PeerSession, frame: Frame) -> None:
         """Start an actor, and tell its address when it is ready."""

@@ -72,7 +72,7 @@ def messages_of(specimen: object) -> tuple[type[object], ...]:
     actor = specimen if isinstance(specimen, type) else type(specimen)
     if issubclass(actor, Actor):
         table = actor.handlers_
-        return (*table.plain, *table.awaiting)
+        return (*table.sync_handlers, *table.async_handlers)
     return accepted_types(typing.cast("Any", specimen)) or ()
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 import trio
 
 from actors._core._body import Body
-from actors._core._cell import BETWEEN_LIVES, Cell
+from actors._core._cell import UNAVAILABLE_LOAD, Cell
 from actors._core._deadline import deadline_of
 from actors._core._ref import Ref
 from actors._core._reply import Ask
@@ -93,7 +93,7 @@ class RemoteBox(MessageQueue):
         self.cell.session.home.vocabulary.check(self.cell.path, item[0])
         if way is not None or len(self.waiting or ()) >= WINDOW:
             return False
-        self.wait_for_room(item)
+        self.add_blocked_send(item)
         return True
 
     def admit(self) -> None:
@@ -101,7 +101,7 @@ class RemoteBox(MessageQueue):
         waiting = self.waiting
         while waiting:
             parked = waiting[0]
-            if not parked.given_up and not self._admitted(parked):
+            if not parked.is_cancelled and not self._admitted(parked):
                 return
             waiting.popleft()
             parked.wake()
@@ -115,7 +115,7 @@ class RemoteBox(MessageQueue):
         except NotPortable as error:
             if ask is None:
                 _log.warning("Dropped a queued message: %s", error)
-                self.cell.dead(parked.item[0], parked.item[1], "refused")
+                self.cell.dead_letter(parked.item[0], parked.item[1], "refused")
             else:
                 ask.fail(error)
         if ask is not None:
@@ -174,11 +174,11 @@ class RemoteCell(Cell):
             self.is_observed = True
             self.box.load = -self.box.depth  # idle, until more is known
             self.session.observe(self.box)
-        return max(0, self.box.depth + self.box.load) + (0 if self.session.is_up else BETWEEN_LIVES)
+        return max(0, self.box.depth + self.box.load) + (0 if self.session.is_up else UNAVAILABLE_LOAD)
 
-    def asker_gone(self, ask: Ask) -> None:
+    def on_ask_abandoned(self, ask: Ask) -> None:
         if ask.parked:
-            self.box.forget_parked()
+            self.box.on_sender_cancelled()
         else:
             self.session.cancel(ask)
 
@@ -207,8 +207,8 @@ class RemoteCell(Cell):
             self.box.way = None
             self.box.close()
             self.session.forget(self)
-            if self.linked is not None:
-                self.linked.ended(exit_)
+            if self.extras_if_any is not None:
+                self.extras_if_any.ended(exit_)
             self.changed()
 
 

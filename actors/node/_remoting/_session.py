@@ -167,7 +167,7 @@ class PeerSession:
         ask = self.in_hand.pop(serial, None)
         if ask is not None and not ask.done:
             ask.abandoned = True
-            ask.cell.asker_gone(ask)
+            ask.cell.on_ask_abandoned(ask)
 
     def admit(self) -> None:
         """There is room: let those that wait leave."""
@@ -228,7 +228,7 @@ class PeerSession:
 
         def fail() -> None:
             ask = self.in_hand.get(serial)
-            if ask is not None and not ask.deferred and (ask.cell.in_hand is None or ask.cell.in_hand[2] is not ask):
+            if ask is not None and not ask.deferred and (ask.cell.current is None or ask.cell.current[2] is not ask):
                 ask.fail(TimeoutError("the request's original deadline passed before it was handled"))
 
         self.home.system.timers.call_after(EXPIRY_GRACE, fail)

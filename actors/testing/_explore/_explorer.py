@@ -1,4 +1,4 @@
-"""Many orders of one test, by seed: what fails is narrowed down, explained, and can be run again."""
+"""Many orders of one test, by seed: what fails is narrowed down, describe_schedule, and can be run again."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ import attrs
 from actors.testing._open import SHUTDOWN_WITHIN
 from actors.testing._simulated import hide_first_parameter, name_of
 
-from ._failure_report import difference, explained
+from ._failure_report import describe_schedule, difference
 from ._run_queue import Planned
-from ._schedule_run import Runner, without_logs
+from ._schedule_run import ScheduleRunner, without_logs
 from ._shrink import Shrinker
 from ._strategies import strategy_for
 
@@ -29,11 +29,13 @@ P = ParamSpec("P")
 
 SCHEDULES = 200
 PATIENCE = 50
-LONGEST = 20_000
-LITTLE_PATIENCE = (1, 2, 5)
+MAX_TURNS = 20_000
+SHRINK_PATIENCE = (1, 2, 5)
 """What is tried at the end: the less it takes, the more likely it is to happen."""
 
-NOT_BY_SEED = "Something that does not follow from the seed has a part in it: a thread, `random`, the order of a set"
+NONDETERMINISM_HINT = (
+    "Something that does not follow from the seed has a part in it: a thread, `random`, the order of a set"
+)
 
 
 def explore(
@@ -44,7 +46,7 @@ def explore(
     inline: bool | Literal["both"] = "both",
     replay: Sequence[Move] | None = None,
     patience: int = PATIENCE,
-    longest: int = LONGEST,
+    longest: int = MAX_TURNS,
     shutdown_within: float = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
@@ -72,7 +74,7 @@ def explore(
     if schedules < 1 or patience < 1 or longest < 1:
         raise ValueError("schedules, patience and longest are whole numbers of at least 1")
     options = {"shutdown_within": shutdown_within, "unread_failures": unread_failures, "unhealthy": unhealthy}
-    runner = Runner(test, patience, longest, options)
+    runner = ScheduleRunner(test, patience, longest, options)
     ways = (True, False) if inline == "both" else (inline,)
     if replay is not None:
         run = runner.replay(replay, seed, ways[0])
@@ -85,7 +87,7 @@ def explore(
         way = ways[number % len(ways)]
         run = runner.run(strategy_for(number // len(ways), seed + number, turns.get(way, {})), seed + number, way)
         if run.failure is not None:
-            raise _narrowed(runner, run, seed + number, way, f"in schedule {number} of {name_of(test)}")
+            raise _shrink_failure(runner, run, seed + number, way, f"in schedule {number} of {name_of(test)}")
         turns.setdefault(way, run.turns)
         found.add(hash((way, run.steps)))
     return len(found)
@@ -98,7 +100,7 @@ def explored(
     inline: bool | Literal["both"] = "both",
     replay: Sequence[Move] | None = None,
     patience: int = PATIENCE,
-    longest: int = LONGEST,
+    longest: int = MAX_TURNS,
     shutdown_within: float = SHUTDOWN_WITHIN,
     unread_failures: bool = False,
     unhealthy: bool = False,
@@ -129,34 +131,36 @@ def explored(
     return decorate
 
 
-def _narrowed(runner: Runner, run: ScheduleRun, seed: int, inline: bool, where: str) -> BaseException:
+def _shrink_failure(runner: ScheduleRunner, run: ScheduleRun, seed: int, inline: bool, where: str) -> BaseException:
     """The failure of the smallest schedule that fails in the same way, with notes for the reader."""
     with without_logs():
         again = runner.run(Planned(run.moves), seed, inline)
     if not again.is_like(run):
-        return _noted(run, f"{where}, which does not go the same way again: {difference(run, again)}. {NOT_BY_SEED}")
+        return _with_notes(
+            run, f"{where}, which does not go the same way again: {difference(run, again)}. {NONDETERMINISM_HINT}"
+        )
     with without_logs():
         best = Shrinker(runner, again, seed, inline).shrink()
-        runner = _hasty(runner, best, seed, inline)
+        runner = _minimize_patience(runner, best, seed, inline)
     best = runner.run(Planned(best.moves), seed, inline, [(task, turn) for task, turn, _ in best.moves])
     options = [f"seed={seed}", f"inline={inline}"]
     options += [f"patience={runner.patience}"] if runner.patience != PATIENCE else []
-    options += [f"longest={runner.longest}"] if runner.longest != LONGEST else []
+    options += [f"longest={runner.longest}"] if runner.longest != MAX_TURNS else []
     options += [f"replay={list(best.moves)!r}"]
-    return _noted(best, f"{where}; to see it again: @explored({', '.join(options)})", explained(best))
+    return _with_notes(best, f"{where}; to see it again: @explored({', '.join(options)})", describe_schedule(best))
 
 
-def _hasty(runner: Runner, best: ScheduleRun, seed: int, inline: bool) -> Runner:
+def _minimize_patience(runner: ScheduleRunner, best: ScheduleRun, seed: int, inline: bool) -> ScheduleRunner:
     """The same with the least patience that the failure takes."""
-    for patience in LITTLE_PATIENCE:
-        hasty = attrs.evolve(runner, patience=min(patience, runner.patience))
-        run = hasty.run(Planned(best.moves), seed, inline)
+    for patience in SHRINK_PATIENCE:
+        candidate = attrs.evolve(runner, patience=min(patience, runner.patience))
+        run = candidate.run(Planned(best.moves), seed, inline)
         if run.failed_at == best.failed_at and run.moves == best.moves:
-            return hasty
+            return candidate
     return runner
 
 
-def _noted(run: ScheduleRun, *notes: str) -> BaseException:
+def _with_notes(run: ScheduleRun, *notes: str) -> BaseException:
     assert run.failure is not None
     for note in notes:
         run.failure.add_note(note)

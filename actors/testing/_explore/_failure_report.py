@@ -11,18 +11,18 @@ if TYPE_CHECKING:
     from ._run_queue import Move
     from ._schedule_run import ScheduleRun
 
-MOST_NAMES = 4
+MAX_NAMES = 4
 
 
-def explained(run: ScheduleRun) -> str:
+def describe_schedule(run: ScheduleRun) -> str:
     """The moves of the schedule, a line for each, and what each has changed."""
     if not run.moves:
         return "it fails when all tasks run in the order in which they became ready"
-    lines = "".join(f"\n  {_explained(run, move)}" for move in run.moves)
+    lines = "".join(f"\n  {_describe_move(run, move)}" for move in run.moves)
     return f"it fails when tasks run in the order in which they became ready, except that{lines}"
 
 
-def _explained(run: ScheduleRun, move: Move) -> str:
+def _describe_move(run: ScheduleRun, move: Move) -> str:
     task, turn, _ = move
     place = next(place for place, step in enumerate(run.steps) if step.task == task and step.turn == turn)
     step = run.steps[place]
@@ -33,9 +33,9 @@ def _explained(run: ScheduleRun, move: Move) -> str:
 
 
 def _names(tasks: Counter[str]) -> str:
-    names = [name if times == 1 else f"{name} ({times} turns)" for name, times in tasks.most_common(MOST_NAMES)]
-    if len(tasks) > MOST_NAMES:
-        names.append(f"{len(tasks) - MOST_NAMES} more")
+    names = [name if times == 1 else f"{name} ({times} turns)" for name, times in tasks.most_common(MAX_NAMES)]
+    if len(tasks) > MAX_NAMES:
+        names.append(f"{len(tasks) - MAX_NAMES} more")
     return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
 
 

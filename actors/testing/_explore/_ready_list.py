@@ -16,7 +16,7 @@ import trio
 
 from actors._core._current import CURRENT
 from actors._core._runner import run as run_actor
-from actors.testing._watchdog import place_of
+from actors.testing._watchdog import task_location
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Generator, MutableSequence
@@ -89,7 +89,7 @@ def _kind(task: Task) -> str:
 
 def _where(task: Task) -> str:
     """The line that the task goes on with, or the message that its actor takes next."""
-    place = place_of(task, in_actors=False)
+    place = task_location(task, in_actors=False)
     cell = task.context.get(CURRENT)
     if place:
         return f"at {place}"

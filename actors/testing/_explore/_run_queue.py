@@ -18,7 +18,7 @@ Move: TypeAlias = tuple[str, int, int]
 """A task, one of its turns, and its rank from then on."""
 
 
-class Strategy(Protocol):
+class ScheduleStrategy(Protocol):
     """What makes a schedule: it is asked for a rank at every turn of every task."""
 
     def rank(self, task: str, turn: int) -> int | None:
@@ -34,7 +34,7 @@ class Planned:
         self._ranks = {(task, turn): rank for task, turn, rank in moves}
 
     def rank(self, task: str, turn: int) -> int | None:
-        """See `Strategy`."""
+        """See `ScheduleStrategy`."""
         return self._ranks.pop((task, turn), None)
 
     @property
@@ -71,7 +71,7 @@ class RunQueue:
     While a task waits, no other has more than `patience` turns: so nobody waits for ever, whatever the ranks.
     """
 
-    def __init__(self, strategy: Strategy, patience: int) -> None:
+    def __init__(self, strategy: ScheduleStrategy, patience: int) -> None:
         self.steps: list[Step] = []
         """What has run, in order."""
         self.moves: list[Move] = []
@@ -103,15 +103,15 @@ class RunQueue:
         """Take out the task that runs now. At least one must be ready."""
         ready = self._ready
         first = min(ready.values())
-        if len(ready) > 1 and self._has_had_its_share(first):
-            first = min(entry for entry in ready.values() if not self._has_had_its_share(entry))
+        if len(ready) > 1 and self._exceeds_patience(first):
+            first = min(entry for entry in ready.values() if not self._exceeds_patience(entry))
         task = first.step.task
         del ready[task]
         self._runs.setdefault(task, deque(maxlen=self._patience)).append(len(self.steps))
         self.steps.append(first.step)
         return task
 
-    def _has_had_its_share(self, entry: _Ready) -> bool:
+    def _exceeds_patience(self, entry: _Ready) -> bool:
         """Whether the task has had all its turns since another began to wait. The one that waits longest has not."""
         runs = self._runs.get(entry.step.task)
         if runs is None or len(runs) < self._patience:

@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 
     from actors import System
 
-    from ._run_queue import Move, Step, Strategy
+    from ._run_queue import Move, ScheduleStrategy, Step
 
-Place: TypeAlias = tuple[str, str, int]
+FailureSite: TypeAlias = tuple[str, str, int]
 """A type of exception, and the file and the line that raised it."""
 
 CHECK_EVERY = 64
@@ -48,7 +48,7 @@ class ScheduleRun:
     """Where the tasks were at the turns that were wanted."""
 
     @property
-    def failed_at(self) -> frozenset[Place]:
+    def failed_at(self) -> frozenset[FailureSite]:
         """What failed where: two runs that have this in common have failed in the same way."""
         return frozenset(_failed_at(self.failure))
 
@@ -59,7 +59,7 @@ class ScheduleRun:
 
 @final
 @attrs.frozen(eq=False)
-class Runner:
+class ScheduleRunner:
     """Runs one test as often as needed, each time in a `trio.run` of its own."""
 
     test: Callable[[System], Awaitable[object]]
@@ -68,7 +68,9 @@ class Runner:
     options: dict[str, Any]
     """Of `open_test_system`."""
 
-    def run(self, strategy: Strategy, seed: int, inline: bool, wanted: Collection[tuple[str, int]] = ()) -> ScheduleRun:
+    def run(
+        self, strategy: ScheduleStrategy, seed: int, inline: bool, wanted: Collection[tuple[str, int]] = ()
+    ) -> ScheduleRun:
         """Never raises what the test raises, but for what is meant to end the process."""
         order = RunQueue(strategy, self.patience)
         tasks = ReadyList(order, wanted)
@@ -90,7 +92,7 @@ class Runner:
 
         failure: BaseException | None = None
         watchdog = Watchdog(self.longest, CHECK_EVERY, grace=0)
-        with _no_collector(), ready_list(tasks):
+        with _gc_disabled(), ready_list(tasks):
             try:
                 run_watched(main, watchdog, seed=seed)
             except (KeyboardInterrupt, SystemExit):
@@ -129,7 +131,7 @@ def _yield_often(system: System) -> None:
 
 
 @contextmanager
-def _no_collector() -> Generator[None]:
+def _gc_disabled() -> Generator[None]:
     """When the garbage collector runs depends on what the process has done before: not within a schedule."""
     enabled = gc.isenabled()
     gc.disable()
@@ -140,7 +142,7 @@ def _no_collector() -> Generator[None]:
             gc.enable()
 
 
-def _failed_at(error: BaseException | None) -> Generator[Place]:
+def _failed_at(error: BaseException | None) -> Generator[FailureSite]:
     for each in [] if error is None else leaves(error):
         file, line = "", 0
         trace = each.__traceback__

@@ -10,9 +10,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from ._run_queue import Move, Step
-    from ._schedule_run import Runner, ScheduleRun
+    from ._schedule_run import ScheduleRun, ScheduleRunner
 
-MOST_STEPS = 100_000
+MAX_STEPS = 100_000
 """Of all runs of one search together: some seconds."""
 
 
@@ -20,13 +20,13 @@ MOST_STEPS = 100_000
 class Shrinker:
     """Leaves moves out as long as the test fails in the same way, and lets those that stay come as late as they can."""
 
-    def __init__(self, runner: Runner, found: ScheduleRun, seed: int, inline: bool) -> None:
+    def __init__(self, runner: ScheduleRunner, found: ScheduleRun, seed: int, inline: bool) -> None:
         self.best = found
         self.runs = 0
         self._runner = runner
         self._seed = seed
         self._inline = inline
-        self._left = MOST_STEPS
+        self._left = MAX_STEPS
 
     def shrink(self) -> ScheduleRun:
         """The smallest that was found; it has been run, and fails."""
@@ -34,21 +34,21 @@ class Shrinker:
             self._hold_one()
         size = len(self.best.moves)
         while size:
-            if not self._leave_out(size) or size > 1:
+            if not self._remove_moves(size) or size > 1:
                 size //= 2
         for number in range(len(self.best.moves)):
             self._delay(number)
-        self._try(_ranked_plainly(self.best.moves))
+        self._try(_normalize_ranks(self.best.moves))
         return self.best
 
     def _hold_one(self) -> None:
         """Most of what fails does so when one task is held back once: look for that first, from the end."""
         plain = self._runner.run(Planned(()), self._seed, self._inline)
         for step in _contested(plain.steps):
-            if self._left < MOST_STEPS // 2 or self._try(((step.task, step.turn, -1),)):
+            if self._left < MAX_STEPS // 2 or self._try(((step.task, step.turn, -1),)):
                 return
 
-    def _leave_out(self, size: int) -> bool:
+    def _remove_moves(self, size: int) -> bool:
         """Try without each so many moves; whether any could go."""
         start = 0
         before = len(self.best.moves)
@@ -88,7 +88,7 @@ def _contested(steps: tuple[Step, ...]) -> Iterator[Step]:
         earliest = min(earliest, steps[place].ready)
 
 
-def _ranked_plainly(moves: tuple[Move, ...]) -> tuple[Move, ...]:
+def _normalize_ranks(moves: tuple[Move, ...]) -> tuple[Move, ...]:
     """The same order with small numbers."""
     ranks = sorted({0, *(rank for _, _, rank in moves)})
     zero = ranks.index(0)

@@ -10,10 +10,10 @@ from ._run_queue import Planned
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from ._run_queue import Strategy
+    from ._run_queue import ScheduleStrategy
 
 RANKS = 1 << 20
-MOST_CHANGES = 3
+MAX_CHANGES = 3
 
 
 @final
@@ -25,7 +25,7 @@ class Shuffled:
         self._random = seed
 
     def rank(self, task: str, turn: int) -> int | None:
-        """See `Strategy`."""
+        """See `ScheduleStrategy`."""
         return -self._random.randrange(1, RANKS)
 
 
@@ -47,7 +47,7 @@ class Priorities:
         self._lowest = -RANKS
 
     def rank(self, task: str, turn: int) -> int | None:
-        """See `Strategy`."""
+        """See `ScheduleStrategy`."""
         number = self._turns.get(task, 0)
         self._turns[task] = number + 1
         if (task, number) in self._changes:
@@ -56,11 +56,11 @@ class Priorities:
         return -self._random.randrange(1, RANKS) if number == 0 else None
 
 
-def strategy_for(number: int, seed: int, turns: Mapping[str, int]) -> Strategy:
+def strategy_for(number: int, seed: int, turns: Mapping[str, int]) -> ScheduleStrategy:
     """What makes the schedule with this number. Number 0 is first come, first served."""
     random = Random(f"schedule {seed}")
     if number == 0:
         return Planned(())
     if number % 2:
         return Shuffled(random)
-    return Priorities(random, number // 2 % (MOST_CHANGES + 1), turns)
+    return Priorities(random, number // 2 % (MAX_CHANGES + 1), turns)

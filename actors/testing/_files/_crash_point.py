@@ -15,11 +15,13 @@ from ._memory_changes import ROOT
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from ._disk import Disk, Entries, Options
+    from ._disk import Disk, Entries, FileVersions
 
 V = TypeVar("V")
 
-_LAYOUTS: Final = 10  # with more names in doubt than this, their combinations are counted and not looked at
+_MAX_ENUMERATED_CHANGES: Final = (
+    10  # with more names in doubt than this, their combinations are counted and not looked at
+)
 
 
 @attrs.frozen
@@ -43,7 +45,7 @@ class _Layout:
 
 
 @attrs.frozen
-class _Found:
+class _FileVersion:
     """One version of a file."""
 
     content: bytes
@@ -52,21 +54,21 @@ class _Found:
 
 
 class CrashPoint:
-    """A disk at the moment of a cut. Must be done with before the disk is told more."""
+    """A disk at the moment of a cut. Must be done with before the disk is history more."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
-        self._versions: dict[int, tuple[list[_Found], list[list[_Found]]]] = {}
+        self._versions: dict[int, tuple[list[_FileVersion], list[list[_FileVersion]]]] = {}
 
     def count(self) -> int:
         """How many states there are: exact for few names in doubt, at most so many for more. Doubles are counted."""
-        names = self._disk.optional()
-        if len(names) <= _LAYOUTS:
-            return sum(self._ways([node for _, node in layout.files]) for layout in self._layouts())
-        everything = self._ways(list(self._disk.unsettled()))
+        names = self._disk.unsynced_names()
+        if len(names) <= _MAX_ENUMERATED_CHANGES:
+            return sum(self._count_versions([node for _, node in layout.files]) for layout in self._layouts())
+        everything = self._count_versions(list(self._disk.unsynced_files()))
         return everything << len(names)
 
-    def _ways(self, nodes: list[int]) -> int:
+    def _count_versions(self, nodes: list[int]) -> int:
         each = [self._disk.options(node) for node in nodes]
         whole = math.prod(options.count for options in each)
         torn = ((options, number) for options in each for number, _ in options.torn)
@@ -74,7 +76,7 @@ class CrashPoint:
 
     # -- every state
 
-    def every(self) -> Iterator[DiskImage]:
+    def enumerate_all(self) -> Iterator[DiskImage]:
         """All states, each at least once. At most one block in a state is torn."""
         for layout in self._layouts():
             nodes = [node for _, node in layout.files]
@@ -87,7 +89,7 @@ class CrashPoint:
                         yield _image(layout, found)
 
     def _layouts(self) -> Iterator[_Layout]:
-        names = self._disk.optional()
+        names = self._disk.unsynced_names()
         seen: set[tuple[tuple[Path, int], ...]] = set()
         for lost in chain.from_iterable(combinations(names, size) for size in range(len(names) + 1)):
             layout = self._layout(lost)
@@ -102,7 +104,7 @@ class CrashPoint:
         files.sort(key=lambda file: file[1])
         return _Layout(tuple(files), tuple(directories), tuple(map(self._disk.call, lost)))
 
-    def _all_versions(self, node: int) -> tuple[list[_Found], list[list[_Found]]]:
+    def _all_versions(self, node: int) -> tuple[list[_FileVersion], list[list[_FileVersion]]]:
         """Those with no block torn, and for each block torn in some way those with that."""
         if node not in self._versions:
             options = self._disk.options(node)
@@ -113,35 +115,35 @@ class CrashPoint:
 
     # -- some states
 
-    def some(self, number: int, dice: random.Random) -> Iterator[DiskImage]:
-        """So many: first those at the edges (nothing lost, all lost, one thing lost), then by the dice."""
-        names = self._disk.optional()
+    def sample(self, number: int, rng: random.Random) -> Iterator[DiskImage]:
+        """So many: first those at the edges (nothing lost, all lost, one thing lost), then by the rng."""
+        names = self._disk.unsynced_names()
         edges = [(lost, oldest) for lost in ((), tuple(names)) for oldest in (False, True)]
         single: list[tuple[tuple[int, ...], bool]] = [((name,), oldest) for name in names for oldest in (False, True)]
         single += [(tuple(other for other in names if other != name), False) for name in names]
-        dice.shuffle(single)
+        rng.shuffle(single)
         left = number
         for lost, oldest in [*edges, *single][: max(4, number // 2)]:
             layout = self._layout(lost)
             yield _image(layout, tuple(_edge(self._disk.options(node), oldest) for _, node in layout.files))
             left -= 1
         for _ in range(left):
-            yield self._one(names, dice)
+            yield self._one(names, rng)
 
-    def _one(self, names: list[int], dice: random.Random) -> DiskImage:
-        odds = dice.choice((0.0, 0.1, 0.5, 0.9))
-        layout = self._layout(tuple(name for name in names if dice.random() < odds))
-        age = dice.choice((0.1, 0.5, 0.9))
-        found: list[_Found] = []
-        tear = dice.random() < 0.3
+    def _one(self, names: list[int], rng: random.Random) -> DiskImage:
+        odds = rng.choice((0.0, 0.1, 0.5, 0.9))
+        layout = self._layout(tuple(name for name in names if rng.random() < odds))
+        age = rng.choice((0.1, 0.5, 0.9))
+        found: list[_FileVersion] = []
+        tear = rng.random() < 0.3
         for _, node in layout.files:
             options = self._disk.options(node)
-            blocks = {place: _pick(versions, age, dice) for place, versions in options.blocks.items()}
+            blocks = {place: _pick(versions, age, rng) for place, versions in options.blocks.items()}
             if tear and options.torn:
-                place, half = dice.choice(options.torn)
+                place, half = rng.choice(options.torn)
                 blocks[place] = half
                 tear = False
-            found.append(_found(options, _pick(options.sizes, age, dice), _pick(options.modes, age, dice), blocks))
+            found.append(_file_version(options, _pick(options.sizes, age, rng), _pick(options.modes, age, rng), blocks))
         return _image(layout, tuple(found))
 
 
@@ -160,31 +162,31 @@ def _walk(disk: Disk, entries: Entries) -> tuple[list[tuple[Path, int]], list[Pa
     return files, directories
 
 
-def _choose(options: Options, fixed: dict[int, bytes]) -> Iterator[_Found]:
+def _choose(options: FileVersions, fixed: dict[int, bytes]) -> Iterator[_FileVersion]:
     free = [number for number in options.blocks if number not in fixed]
     for size, mode, *versions in product(options.sizes, options.modes, *(options.blocks[number] for number in free)):
         assert isinstance(size, int)
         assert isinstance(mode, int)
         chosen = {number: version for number, version in zip(free, versions, strict=True) if isinstance(version, bytes)}
-        yield _found(options, size, mode, {**chosen, **fixed})
+        yield _file_version(options, size, mode, {**chosen, **fixed})
 
 
-def _edge(options: Options, oldest: bool) -> _Found:
+def _edge(options: FileVersions, oldest: bool) -> _FileVersion:
     end = 0 if oldest else -1
     blocks = {number: versions[end] for number, versions in options.blocks.items()}
-    return _found(options, options.sizes[end], options.modes[end], blocks)
+    return _file_version(options, options.sizes[end], options.modes[end], blocks)
 
 
-def _found(options: Options, size: int, mode: int, blocks: dict[int, bytes]) -> _Found:
+def _file_version(options: FileVersions, size: int, mode: int, blocks: dict[int, bytes]) -> _FileVersion:
     content = options.build(size, blocks)
-    return _Found(content, mode, content == options.content and mode == options.modes[-1])
+    return _FileVersion(content, mode, content == options.content and mode == options.modes[-1])
 
 
-def _pick(versions: tuple[V, ...], age: float, dice: random.Random) -> V:
-    return versions[-1] if dice.random() >= age else dice.choice(versions)
+def _pick(versions: tuple[V, ...], age: float, rng: random.Random) -> V:
+    return versions[-1] if rng.random() >= age else rng.choice(versions)
 
 
-def _image(layout: _Layout, found: tuple[_Found, ...]) -> DiskImage:
+def _image(layout: _Layout, found: tuple[_FileVersion, ...]) -> DiskImage:
     pairs = [(path, each) for (path, _), each in zip(layout.files, found, strict=True)]
     files = tuple((path, each.content, each.mode) for path, each in pairs)
     old = tuple(f"part of what was done to {path}" for path, each in pairs if not each.newest)

@@ -115,7 +115,7 @@ class CutStates:
         self.limit = limit
         self._recording = recording
         self._events = tuple(recording.events)
-        self._counts = [moment.count() for moment, _ in self._moments()]
+        self._counts = [moment.count() for moment, _ in self._crash_points()]
 
     def __repr__(self) -> str:
         kind = "all" if self.exhaustive else f"by seed {self.seed}, {self.limit} of"
@@ -132,37 +132,37 @@ class CutStates:
         return self.total <= self.limit
 
     def __iter__(self) -> Iterator[CutState]:
-        dice = random.Random(self.seed)
-        shares = self._counts if self.exhaustive else _shares(self._counts, self.limit, dice)
+        rng = random.Random(self.seed)
+        shares = self._counts if self.exhaustive else _shares(self._counts, self.limit, rng)
         seen: set[int] = set()
         number = 0
-        for (moment, told), share, count in zip(self._moments(), shares, self._counts, strict=True):
-            images = moment.every() if share >= count else moment.some(share, dice) if share else ()
+        for (moment, history), share, count in zip(self._crash_points(), shares, self._counts, strict=True):
+            images = moment.enumerate_all() if share >= count else moment.sample(share, rng) if share else ()
             for image in images:
-                key = hash((len(told.begun), len(told.acknowledged), image.files, image.directories))
+                key = hash((len(history.begun), len(history.acknowledged), image.files, image.directories))
                 if key not in seen:
                     seen.add(key)
                     number += 1
-                    yield told.state(number, image)
+                    yield history.state(number, image)
 
-    def _moments(self) -> Iterator[tuple[CrashPoint, _Told]]:
+    def _crash_points(self) -> Iterator[tuple[CrashPoint, _History]]:
         """Each moment at which a cut may leave what no later cut can.
 
         Changes only add to what may be left, so it is enough to look before something narrows it or is promised.
         """
         disk = Disk(self._recording.files, self._recording.directories, self._recording.block)
-        told = _Told()
+        history = _History()
         for event in self._events:
             if not isinstance(event, Called) or isinstance(event.change, Synced):
-                yield CrashPoint(disk), told
-            told.take(event)
+                yield CrashPoint(disk), history
+            history.take(event)
             if isinstance(event, Called):
                 disk.apply(event.change, event.call)
-        yield CrashPoint(disk), told
+        yield CrashPoint(disk), history
 
 
 @attrs.define
-class _Told:
+class _History:
     """What has happened up to a moment."""
 
     calls: int = 0
@@ -193,13 +193,13 @@ class _Told:
         )
 
 
-def _shares(counts: list[int], limit: int, dice: random.Random) -> list[int]:
+def _shares(counts: list[int], limit: int, rng: random.Random) -> list[int]:
     """How many states each moment gets: small ones all of theirs, the others the same number of the rest."""
     shares = [0] * len(counts)
     order = sorted(range(len(counts)), key=counts.__getitem__)
     if len(order) > limit:
         last = len(counts) - 1
-        order = sorted([*dice.sample(range(last), limit - 1), last], key=counts.__getitem__)
+        order = sorted([*rng.sample(range(last), limit - 1), last], key=counts.__getitem__)
     for place, moment in enumerate(order):
         shares[moment] = min(counts[moment], limit // (len(order) - place))
         limit -= shares[moment]

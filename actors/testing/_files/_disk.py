@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 import attrs
 
-from ._memory_changes import ModeSet, Named, Synced, Wrote
+from ._memory_changes import ModeSet, NameChanged, Synced, Wrote
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -24,7 +24,7 @@ Entries = dict[int, dict[str, int]]  # of each directory, by number
 
 
 @attrs.frozen
-class Options:
+class FileVersions:
     """What may be found of one file: each list from the oldest, synced version to the newest."""
 
     sizes: tuple[int, ...]
@@ -60,7 +60,7 @@ class _FileOnDisk:
         self.mode = mode
         self.block = block
         self.pending: list[Wrote | ModeSet] = []
-        self._options: Options | None = None
+        self._options: FileVersions | None = None
 
     def apply(self, change: Wrote | ModeSet) -> None:
         self.pending.append(change)
@@ -77,12 +77,12 @@ class _FileOnDisk:
         self.pending = kept
         self._options = None
 
-    def options(self) -> Options:
+    def options(self) -> FileVersions:
         if self._options is None:
             self._options = self._all_options()
         return self._options
 
-    def _all_options(self) -> Options:
+    def _all_options(self) -> FileVersions:
         content = bytearray(self.content)
         sizes, modes = [len(content)], [self.mode]
         blocks: dict[int, list[bytes]] = {}
@@ -93,7 +93,7 @@ class _FileOnDisk:
             touched = self._touched(change, len(content))
             for number in touched:
                 blocks.setdefault(number, [self._version(content, number)])
-            _carry_out(content, change)
+            _apply_write(content, change)
             sizes.append(len(content))
             for number in touched:
                 blocks[number].append(self._version(content, number))
@@ -105,7 +105,7 @@ class _FileOnDisk:
             if half not in versions
         ]
         newest = bytes(content)
-        return Options(_distinct(sizes), _distinct(modes), several, tuple(torn), newest, self.block)
+        return FileVersions(_distinct(sizes), _distinct(modes), several, tuple(torn), newest, self.block)
 
     def _touched(self, change: Wrote, size: int) -> range:
         start, end = change.offset, size
@@ -125,11 +125,11 @@ class Disk:
         self._files = {node: _FileOnDisk(content, mode, block) for node, (content, mode) in files.items()}
         self._directories = {node: dict(names) for node, names in directories.items()}
         # The changes of names from the oldest that may be lost; with the directories that must be synced for each.
-        self._changes: list[tuple[Named, str, set[int]]] = []
+        self._changes: list[tuple[NameChanged, str, set[int]]] = []
 
     def apply(self, change: Change, call: str) -> None:
         """Take in the next change, by this call."""
-        if isinstance(change, Named):
+        if isinstance(change, NameChanged):
             if change.made == "file":
                 self._files[change.node] = _FileOnDisk(b"", change.mode, self._block)
             elif change.made == "directory":
@@ -147,9 +147,9 @@ class Disk:
         for _, _, unsynced in self._changes:
             unsynced.discard(directory)
         while self._changes and not self._changes[0][2]:
-            carry_out_name(self._directories, self._changes.pop(0)[0])
+            apply_name_change(self._directories, self._changes.pop(0)[0])
 
-    def optional(self) -> list[int]:
+    def unsynced_names(self) -> list[int]:
         """The changes of names that may be lost, by their numbers for `entries`."""
         return [number for number, (_, _, unsynced) in enumerate(self._changes) if unsynced]
 
@@ -162,10 +162,10 @@ class Disk:
         entries = {node: dict(names) for node, names in self._directories.items()}
         for number, (change, _, _) in enumerate(self._changes):
             if number not in lost:
-                carry_out_name(entries, change)
+                apply_name_change(entries, change)
         return entries
 
-    def options(self, node: int) -> Options:
+    def options(self, node: int) -> FileVersions:
         """What may be found of a file."""
         return self._files[node].options()
 
@@ -173,12 +173,12 @@ class Disk:
         """Whether it is one, and no directory."""
         return node in self._files
 
-    def unsettled(self) -> Iterator[int]:
+    def unsynced_files(self) -> Iterator[int]:
         """The files of which more than one version may be found."""
         return (node for node, file in self._files.items() if file.pending)
 
 
-def carry_out_name(entries: Entries, change: Named) -> None:
+def apply_name_change(entries: Entries, change: NameChanged) -> None:
     """Change a name. A node has one name at most: wherever it is, it leaves that place."""
     for names in entries.values():
         for name in [name for name, node in names.items() if node == change.node]:
@@ -188,7 +188,7 @@ def carry_out_name(entries: Entries, change: Named) -> None:
         entries[directory][name] = change.node
 
 
-def _carry_out(content: bytearray, change: Wrote) -> None:
+def _apply_write(content: bytearray, change: Wrote) -> None:
     if change.data is None:
         del content[change.offset :]
         content.extend(bytes(change.offset - len(content)))

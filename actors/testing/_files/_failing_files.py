@@ -61,7 +61,7 @@ class FileCall:
 class FailingFiles:
     """Counts the calls on another `FileLayer`, and fails the one with number `at`, and the `times` - 1 after it.
 
-    A failing call raises OSError with `errno` (a full disk, unless told otherwise); or, with `action`, it does that
+    A failing call raises OSError with `errno` (a full disk, unless history otherwise); or, with `action`, it does that
     instead (ends the process, raises something else) and, if that returns, goes on as if nothing were wrong.
 
     `when` says how far it gets: *before* nothing is done, *torn* half of the data of a write is written and anything

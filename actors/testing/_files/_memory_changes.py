@@ -1,4 +1,4 @@
-"""The changes that files in memory tell of. Files and directories have numbers, which stay when names change."""
+"""The changes that files in memory on_change of. Files and directories have numbers, which stay when names change."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class ModeSet:
 
 
 @attrs.frozen
-class Named:
+class NameChanged:
     """A node was created, renamed or removed. A place is a directory and a name; None where there is none."""
 
     node: int
@@ -50,4 +50,4 @@ class Synced:
     data_only: bool = False
 
 
-Change: TypeAlias = Wrote | ModeSet | Named | Synced
+Change: TypeAlias = Wrote | ModeSet | NameChanged | Synced

@@ -13,7 +13,7 @@ import attrs
 
 from lifecycle import FileStatus
 
-from ._memory_changes import ROOT, ModeSet, Named, Synced, Wrote
+from ._memory_changes import ROOT, ModeSet, NameChanged, Synced, Wrote
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -45,24 +45,24 @@ _Node: TypeAlias = _File | _Directory
 
 
 class MemoryFiles:
-    """A tree of files in memory. `tell` is called with each change and with what was called, under the tree's lock."""
+    """A tree of files in memory. `on_change` is called with each change and with what was called, under the tree's lock."""
 
     def __init__(
         self,
         files: Mapping[Path, tuple[bytes, int]],
         directories: tuple[Path, ...],
-        tell: Callable[[Change, str], object] = lambda change, call: None,
+        on_change: Callable[[Change, str], object] = lambda change, call: None,
     ) -> None:
         self.lock = threading.RLock()
         self._nodes = ROOT
-        self.life = 0
-        self.tell: Callable[[Change, str], object] = lambda change, call: None
+        self.generation = 0
+        self.on_change: Callable[[Change, str], object] = lambda change, call: None
         self._root = _Directory(ROOT)
         for directory in directories:
             self._make_all(directory)
         for path, (content, mode) in files.items():
             self._make_all(path.parent).names[path.name] = _File(self._number(), mode, bytearray(content))
-        self.tell = tell
+        self.on_change = on_change
 
     def __repr__(self) -> str:
         return "<files in memory>"
@@ -70,7 +70,7 @@ class MemoryFiles:
     def kill(self) -> None:
         """Ends all who have files open: what they hold is closed, no lock is held any more. The files stay."""
         with self.lock:
-            self.life += 1
+            self.generation += 1
 
     def nodes(self) -> tuple[dict[int, tuple[bytes, int]], dict[int, dict[str, int]]]:
         """Content and mode of each file, entries of each directory, by number."""
@@ -91,19 +91,19 @@ class MemoryFiles:
 
     def create(self, path: Path, mode: int = 0o666) -> OpenFile:
         with self.lock:
-            place, name = self._place(path)
+            place, name = self._parent_and_name(path)
             if name in place.names:
                 raise _error(errno.EEXIST, path)
             file = place.names[name] = _File(self._number(), mode & ~0o022, bytearray())
-            self.tell(Named(file.node, None, (place.node, name), "file", file.mode), f"create {path}")
-            return _MemoryFile(self, path, file, self.life, True)
+            self.on_change(NameChanged(file.node, None, (place.node, name), "file", file.mode), f"create {path}")
+            return _MemoryFile(self, path, file, self.generation, True)
 
     def open(self, path: Path, *, write: bool = False) -> OpenFile:
         with self.lock:
             node = self._find(path)
             if isinstance(node, _Directory):
                 raise _error(errno.EISDIR, path)
-            return _MemoryFile(self, path, node, self.life, write)
+            return _MemoryFile(self, path, node, self.generation, write)
 
     def status(self, path: Path) -> FileStatus | None:
         with self.lock:
@@ -121,7 +121,7 @@ class MemoryFiles:
 
     def rename(self, source: Path, target: Path) -> None:
         with self.lock:
-            (old, old_name), (new, new_name) = self._place(source), self._place(target)
+            (old, old_name), (new, new_name) = self._parent_and_name(source), self._parent_and_name(target)
             node = old.names.get(old_name)
             if node is None:
                 raise _error(errno.ENOENT, source)
@@ -131,31 +131,33 @@ class MemoryFiles:
             self._may_replace(node, there, source, target)
             del old.names[old_name]
             new.names[new_name] = node
-            self.tell(Named(node.node, (old.node, old_name), (new.node, new_name)), f"rename {source} to {target}")
+            self.on_change(
+                NameChanged(node.node, (old.node, old_name), (new.node, new_name)), f"rename {source} to {target}"
+            )
 
     def remove(self, path: Path) -> None:
         with self.lock:
             if isinstance(self._find(path), _Directory):
                 raise _error(errno.EISDIR, path)
-            self._unname(path)
+            self._unlink(path)
 
     def make_directory(self, path: Path) -> None:
         with self.lock:
-            place, name = self._place(path)
+            place, name = self._parent_and_name(path)
             if name in place.names:
                 raise _error(errno.EEXIST, path)
             node = place.names[name] = _Directory(self._number())
-            self.tell(Named(node.node, None, (place.node, name), "directory"), f"make directory {path}")
+            self.on_change(NameChanged(node.node, None, (place.node, name), "directory"), f"make directory {path}")
 
     def remove_directory(self, path: Path) -> None:
         with self.lock:
             if self._directory(path).names:
                 raise _error(errno.ENOTEMPTY, path)
-            self._unname(path)
+            self._unlink(path)
 
     def sync_directory(self, path: Path) -> None:
         with self.lock:
-            self.tell(Synced(self._directory(path).node), f"sync directory {path}")
+            self.on_change(Synced(self._directory(path).node), f"sync directory {path}")
 
     # -- inside
 
@@ -163,10 +165,10 @@ class MemoryFiles:
         self._nodes += 1
         return self._nodes
 
-    def _unname(self, path: Path) -> None:
-        place, name = self._place(path)
+    def _unlink(self, path: Path) -> None:
+        place, name = self._parent_and_name(path)
         node = place.names.pop(name)
-        self.tell(Named(node.node, (place.node, name), None), f"remove {path}")
+        self.on_change(NameChanged(node.node, (place.node, name), None), f"remove {path}")
 
     def _find(self, path: Path) -> _Node:
         node: _Node = self._root
@@ -184,7 +186,7 @@ class MemoryFiles:
             raise _error(errno.ENOTDIR, path)
         return node
 
-    def _place(self, path: Path) -> tuple[_Directory, str]:
+    def _parent_and_name(self, path: Path) -> tuple[_Directory, str]:
         path = self.resolve(path)
         return self._directory(path.parent), path.name
 
@@ -210,11 +212,11 @@ class MemoryFiles:
 
 
 class _MemoryFile:
-    def __init__(self, tree: MemoryFiles, path: Path, file: _File, life: int, writable: bool) -> None:
+    def __init__(self, tree: MemoryFiles, path: Path, file: _File, generation: int, writable: bool) -> None:
         self._tree = tree
         self._path = path
         self._file = file
-        self._life: int | None = life
+        self._generation: int | None = generation
         self._writable = writable
 
     @property
@@ -223,11 +225,11 @@ class _MemoryFile:
 
     def read(self, size: int, offset: int) -> bytes:
         with self._tree.lock:
-            return bytes(self._held().content[offset : offset + size])
+            return bytes(self._check_open().content[offset : offset + size])
 
     def write(self, data: FileData, offset: int) -> None:
         with self._tree.lock:
-            file = self._held(write=True)
+            file = self._check_open(write=True)
             new = bytes(data)
             if not new:
                 return
@@ -235,61 +237,61 @@ class _MemoryFile:
             if len(content) < offset:
                 content.extend(bytes(offset - len(content)))
             content[offset : offset + len(new)] = new
-            self._tell(Wrote(file.node, offset, new), f"write {len(new)} bytes at {offset} of")
+            self._record(Wrote(file.node, offset, new), f"write {len(new)} bytes at {offset} of")
 
     def append(self, data: FileData) -> int:
         with self._tree.lock:
-            end = len(self._held(write=True).content)
+            end = len(self._check_open(write=True).content)
             self.write(data, end)
             return end
 
     def truncate(self, size: int) -> None:
         with self._tree.lock:
-            file = self._held(write=True)
+            file = self._check_open(write=True)
             if size < 0:
                 raise _error(errno.EINVAL, self._path)
             del file.content[size:]
             file.content.extend(bytes(size - len(file.content)))
-            self._tell(Wrote(file.node, size, None), f"set size {size} of")
+            self._record(Wrote(file.node, size, None), f"set size {size} of")
 
     def preallocate(self, size: int) -> None:
         with self._tree.lock:
-            if len(self._held(write=True).content) < size:
+            if len(self._check_open(write=True).content) < size:
                 self.truncate(size)
 
     def sync(self, *, data_only: bool = False) -> None:
         with self._tree.lock:
-            self._tell(Synced(self._held().node, data_only), "sync")
+            self._record(Synced(self._check_open().node, data_only), "sync")
 
     def status(self) -> FileStatus:
         with self._tree.lock:
-            return _status(self._held())
+            return _status(self._check_open())
 
     def set_mode(self, mode: int) -> None:
         with self._tree.lock:
-            file = self._held()
+            file = self._check_open()
             file.mode = mode
-            self._tell(ModeSet(file.node, mode), f"set mode {mode:o} of")
+            self._record(ModeSet(file.node, mode), f"set mode {mode:o} of")
 
     def set_owner(self, user: int, group: int) -> None:
         with self._tree.lock:
-            file = self._held()
+            file = self._check_open()
             file.user, file.group = user, group
 
     def lock(self) -> bool:
         with self._tree.lock:
-            file = self._held()
+            file = self._check_open()
             holder = file.holder
             if holder is None or not holder.alive():
                 file.holder = self
             return file.holder is self
 
     def alive(self) -> bool:
-        return self._life == self._tree.life
+        return self._generation == self._tree.generation
 
     def close(self) -> None:
         with self._tree.lock:
-            self._life = None
+            self._generation = None
             if self._file.holder is self:
                 self._file.holder = None
 
@@ -301,13 +303,13 @@ class _MemoryFile:
     ) -> None:
         self.close()
 
-    def _held(self, *, write: bool = False) -> _File:
+    def _check_open(self, *, write: bool = False) -> _File:
         if not self.alive() or (write and not self._writable):
             raise _error(errno.EBADF, self._path)
         return self._file
 
-    def _tell(self, change: Change, call: str) -> None:
-        self._tree.tell(change, f"{call} {self._path}")
+    def _record(self, change: Change, call: str) -> None:
+        self._tree.on_change(change, f"{call} {self._path}")
 
 
 def _status(node: _Node) -> FileStatus:

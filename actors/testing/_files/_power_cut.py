@@ -51,8 +51,8 @@ class CutReport:
 class PowerCut:
     """A `FileLayer` in memory whose power can be cut at any moment.
 
-    Give `layer()` to what writes, tell it `begin(value)` before a value is written and `acknowledge(value)` when its
-    writer is told that it is durable, then let `check` recover from every state that a cut, at any moment from the
+    Give `layer()` to what writes, on_change it `begin(value)` before a value is written and `acknowledge(value)` when its
+    writer is history that it is durable, then let `check` recover from every state that a cut, at any moment from the
     first call to the last, could have left:
 
     - of a file, what was written since its last sync, in any part: each block of `block` bytes as it was, or as any
@@ -73,7 +73,7 @@ class PowerCut:
         assert isinstance(tree, MemoryFiles)
         self._tree = tree
         self._recording = Recording(*tree.nodes(), block)
-        tree.tell = self._record
+        tree.on_change = self._record
 
     def __repr__(self) -> str:
         return f"<PowerCut, {len(self._recording.events)} events>"
@@ -134,7 +134,7 @@ class PowerCut:
             found = _recover(recover, state, state, rule, ())
             number += 1
             if again:
-                number += _again(recover, state, rule, found, seed, again)
+                number += _check_second_cut(recover, state, rule, found, seed, again)
         return CutReport(number, states.total, states.exhaustive, seed)
 
 
@@ -145,20 +145,22 @@ def _recover(
     try:
         found = recover(state.layer())
     except Exception as error:
-        raise PowerCutFailed(_tell(base, state), f"recovery raised {error!r}") from error
-    problem = _broken(base, found, rule)
+        raise PowerCutFailed(_describe(base, state), f"recovery raised {error!r}") from error
+    problem = _rule_violation(base, found, rule)
     if problem is None and settled and found != settled[0]:
         problem = f"recovery found {found!r}, and had found {settled[0]!r} before the second cut"
     if problem is not None:
-        raise PowerCutFailed(_tell(base, state), problem)
+        raise PowerCutFailed(_describe(base, state), problem)
     return found
 
 
-def _again(recover: Callable[[FileLayer], T], base: CutState, rule: CutRule[T], found: T, seed: int, limit: int) -> int:
+def _check_second_cut(
+    recover: Callable[[FileLayer], T], base: CutState, rule: CutRule[T], found: T, seed: int, limit: int
+) -> int:
     second = PowerCut(start=base)
     settled = recover(second.layer())
     if settled != found:
-        raise PowerCutFailed(_tell(base, base), f"recovery found {found!r}, and then {settled!r} in the same files")
+        raise PowerCutFailed(_describe(base, base), f"recovery found {found!r}, and then {settled!r} in the same files")
     second.acknowledge(settled)
     number = 0
     for state in second.states(seed=seed, limit=limit):
@@ -167,15 +169,15 @@ def _again(recover: Callable[[FileLayer], T], base: CutState, rule: CutRule[T], 
     return number
 
 
-def _broken(state: CutState, found: T, rule: CutRule[T]) -> str | None:
+def _rule_violation(state: CutState, found: T, rule: CutRule[T]) -> str | None:
     if rule == "latest":
         return None if found in state.possible else f"recovery found {found!r}, which is none of {state.possible!r}"
     if rule == "log":
-        return _broken_log(state, found)
+        return _log_violation(state, found)
     return None if rule(state, found) else f"recovery found {found!r}, which breaks the rule"
 
 
-def _broken_log(state: CutState, found: object) -> str | None:
+def _log_violation(state: CutState, found: object) -> str | None:
     if isinstance(found, (list, tuple)):
         values = tuple(cast("Sequence[object]", found))
         if values == state.begun[: len(values)] and all(value in values for value in state.acknowledged):
@@ -183,7 +185,7 @@ def _broken_log(state: CutState, found: object) -> str | None:
     return f"recovery found {found!r}, of {state.begun!r} with {state.acknowledged!r} acknowledged"
 
 
-def _tell(base: CutState, state: CutState) -> tuple[str, ...]:
+def _describe(base: CutState, state: CutState) -> tuple[str, ...]:
     lines = _lines(base)
     return lines if state is base else (*lines, "and in the recovery from that:", *_lines(state))
 

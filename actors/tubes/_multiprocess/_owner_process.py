@@ -160,7 +160,7 @@ class FarOwner(Owner):
             line.post(HEAD.pack(serial, 0), pack_answer(answer, holds=guest is not None and bool(guest.reserved)))
 
         self._reply = reply
-        answer: Answer | TubeFigures | Later[Any] = self.handlers_.plain[type(asked)](self, asked)
+        answer: Answer | TubeFigures | Later[Any] = self.handlers_.sync_handlers[type(asked)](self, asked)
         if self._numbers.kept:
             self._numbers.give_back()
         if isinstance(answer, (Answer, TubeFigures)):

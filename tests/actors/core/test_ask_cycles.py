@@ -97,7 +97,7 @@ async def test_a_promised_answer_closes_no_cycle(system: System) -> None:
     laters: list[Later[Any]] = []
 
     def defer(actor: Doer) -> Later[Any]:
-        item = actor.context.cell_.in_hand
+        item = actor.context.cell_.current
         assert item is not None
         laters.append(actor.context.later(item[0]))  # type: ignore[arg-type]
         return laters[0]

@@ -116,7 +116,7 @@ async def test_a_promise_that_is_let_go_raises_no_reply(system: System) -> None:
         await wait_all_tasks_blocked()
         await target.ask(DoNow(lambda actor: actor.open.clear()))
         gc.collect()
-    assert cell_of(target).links.laters == set()
+    assert cell_of(target).extras.laters == set()
 
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])

@@ -249,7 +249,7 @@ async def test_an_interrupted_actor_is_run_inline_again(system: System) -> None:
     with trio.move_on_after(0.5):
         await target.ask(AskSlowly(1))
     await wait_all_tasks_blocked()
-    assert cell_of(target).box.inline is cell_of(target).plain
+    assert cell_of(target).box.inline is cell_of(target).sync_handlers
 
 
 async def test_an_actor_that_is_told_to_end_is_not_run_inline(system: System) -> None:
@@ -310,6 +310,6 @@ async def test_what_is_no_exception_leaves_through_the_asker(system: System) -> 
     await wait_all_tasks_blocked()
     with pytest.raises(Abort):
         await target.ask(Ask(0))
-    assert cell_of(target).in_hand is None
+    assert cell_of(target).current is None
     assert await target.ask(Ask(1)) == 1
     assert target.generation == 1

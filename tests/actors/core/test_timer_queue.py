@@ -5,13 +5,12 @@ from fractions import Fraction
 from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from actors import TimerInvalid
 from actors._core._timer_queue import (
-    SHORTEST_PERIOD,
+    MIN_PERIOD,
     Tick,
     TimerEntry,
     TimerQueue,
@@ -156,7 +155,7 @@ def test_fixed_rate_is_right_where_the_division_rounds_down() -> None:
 
 @given(
     first=st.floats(0, 1e7),
-    period=st.floats(SHORTEST_PERIOD, 1e5),
+    period=st.floats(MIN_PERIOD, 1e5),
     number=st.integers(0, 10**6),
     late=st.floats(0, 1e7),
 )
@@ -199,5 +198,5 @@ def test_a_period_that_cannot_work(value: Any) -> None:
 def test_delays_and_periods_that_work() -> None:
     for delay in (0, 0.0, 1, 1e9):
         check_delay(delay)
-    for period in (SHORTEST_PERIOD, 1, 1e9):
+    for period in (MIN_PERIOD, 1, 1e9):
         check_period(period)

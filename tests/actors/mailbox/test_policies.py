@@ -131,7 +131,7 @@ async def test_coalesce_holds_after_unstash(system: System) -> None:
     # Now the prices of a, b and c below 0 are aside again, and the ones below are queued.
     board.tell(Price("b", 5))
     board.tell(Price("x", 6))
-    cell_of(board).links.unstash_all()
+    cell_of(board).extras.unstash_all()
     board.tell(Price("b", 7))
     board.tell(Price("y", 8))
     board.tell(Price("a", 9))

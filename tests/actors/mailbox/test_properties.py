@@ -7,8 +7,7 @@ from typing import Any
 import attrs
 import pytest
 import trio
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 from trio.testing import wait_all_tasks_blocked
 
 from actors import Actor, Mailbox, MailboxFull, MessageDropped, Request, coalesce, drop_stale, handles, open_system
@@ -175,7 +174,7 @@ async def follow(policy: str, limit: int, early: list[int], steps: list[tuple[st
 
             refused: set[int] = set()
             target: Any = await system.spawn(Keeper, log, mailbox=Mailbox(limit=limit, policy=POLICIES[policy]))
-            links = cell_of(target).links
+            links = cell_of(target).extras
             until = trio.Event()
             stashed: list[Entry] = []
             for n, key in enumerate(early):

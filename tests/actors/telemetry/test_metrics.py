@@ -7,13 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 import trio
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 from prometheus_client import CollectorRegistry, generate_latest
 
 from actors import ActorMetrics, Child, Inbox, InvalidSetting, SystemStopped, one_for_one
 from actors._telemetry._metrics import METRICS
-from actors._telemetry._stats import AT_ONCE
+from actors._telemetry._stats import SAMPLE_BATCH
 from lifecycle import metrics_page
 from lifecycle._metrics._label_limit import MOST_NAMES, REST
 from tests._prometheus import Numbers, numbers_of
@@ -141,7 +140,7 @@ async def test_metrics_that_come_later_count_what_was_there() -> None:
 async def test_many_actors_are_looked_at_in_turn() -> None:
     async with small_system() as system:
         metrics = ActorMetrics(system, every=5)
-        refs = [await system.spawn(quiet) for _ in range(2 * AT_ONCE + 1)]
+        refs = [await system.spawn(quiet) for _ in range(2 * SAMPLE_BATCH + 1)]
         for ref in refs:
             ref.tell(Note(1))
         await settled()
@@ -150,10 +149,10 @@ async def test_many_actors_are_looked_at_in_turn() -> None:
         assert messages(found, "quiet") == (0, 0, 0)  # it has not been its turn
         await trio.sleep(5.1)
         assert messages(parsed(metrics), "quiet") == (len(refs), 0, 0)
-        for ref in refs[: AT_ONCE + 1]:
+        for ref in refs[: SAMPLE_BATCH + 1]:
             ref.tell(Note(2))
             await ref.drain()
-        assert messages(parsed(metrics), "quiet") == (len(refs) + AT_ONCE + 1, 0, 0)  # who ends is counted at once
+        assert messages(parsed(metrics), "quiet") == (len(refs) + SAMPLE_BATCH + 1, 0, 0)  # who ends is counted at once
 
 
 @virtual

@@ -14,7 +14,7 @@ import trio
 
 from actors import Actor, ActorStopped, AnyRef, Child, Ref, Request, System, Terminated, handles, one_for_one
 from actors.testing import open_test_system, run_virtual
-from actors.testing._explore._schedule_run import Runner
+from actors.testing._explore._schedule_run import ScheduleRunner
 from actors.testing._explore._strategies import strategy_for
 
 if TYPE_CHECKING:
@@ -354,7 +354,7 @@ PLANTED: dict[str, Program] = {
 
 
 def found_by_explorer(program: Program, schedules: int) -> int:
-    runner = Runner(program, 50, 20_000, {"unhealthy": True})
+    runner = ScheduleRunner(program, 50, 20_000, {"unhealthy": True})
     turns = {way: runner.run(strategy_for(0, 0, {}), 0, way).turns for way in (True, False)}
     return sum(
         runner.run(strategy_for(number // 2, number, turns[number % 2 == 0]), number, number % 2 == 0).failure
