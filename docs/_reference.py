@@ -1,8 +1,7 @@
-"""The pages of the API reference: every public name of a package, from its docstring, sorted by what it is about.
+"""Sphinx extension that generates the API reference from each package's `__all__`.
 
-A page says `{names of PACKAGE}` on a line of its own. What stands there is made from the package's `__all__`, so a new
-name needs nothing. A part of the page is one feature: the folder, or the first word of the module, of its names.
-`{names elsewhere}` stands for all public modules that no page names.
+A line `{names of PACKAGE}` expands to the package's public names, grouped by the folder or module prefix that defines
+them. `{names elsewhere}` expands to all public modules that no page mentions.
 """
 
 from __future__ import annotations
@@ -33,27 +32,26 @@ if TYPE_CHECKING:
 _log = getLogger(__name__)
 
 PACKAGES = ("actors", "leases", "lifecycle", "transport")
-"""With what is in them, but for private modules and these:"""
 PROGRAMS = ("actors.cli", "actors.demo")
 NAME = re.compile(r"[A-Za-z_][\w.]*(\(\))?")
 PLURAL = re.compile(r"(`[^`\n]+`)(\w?)")
 FUNCTION = re.compile(r"<(?:built-in )?(?:function|class|method) '?(?:[\w.]+\.)?(\w+)'?[^>]*>")
 SECTIONS = Config(napoleon_use_ivar=True)
-PLACE = re.compile(r"^\{names of ([\w.]+)\}$", re.MULTILINE)
+PLACEHOLDER = re.compile(r"^\{names of ([\w.]+)\}$", re.MULTILINE)
 ELSEWHERE = "{names elsewhere}"
 PAGES = Path(__file__).parent / "reference"
-NO_PARTS_BELOW = 12
-"""Names. A package with fewer is told in one go."""
+MIN_NAMES_FOR_SECTIONS = 12
+"""Packages with fewer names than this are not split into sections."""
 LAST = ("types", "errors")
-"""They are many, and nobody begins with them."""
+"""Sections that come last, because they are long and rarely read first."""
 MEMBERS = """\
 :members:
 :inherited-members: object, BaseException, Exception, Enum, dict, list, tuple, int, str, Actor, Request"""
-"""What comes from these is told there."""
+"""Autodoc options. Members inherited from the listed classes are omitted."""
 
 
 class Code(PyXRefRole):
-    """What a docstring has in single backticks: code, and a link if it is the name of something."""
+    """Default role: renders single backticks as code, and links them if they name an object."""
 
     def run(self) -> tuple[list[nodes.Node], list[nodes.system_message]]:
         if NAME.fullmatch(self.text):
@@ -66,27 +64,27 @@ def setup(app: Sphinx) -> dict[str, Any]:
     app.add_role("code-or-name", Code(innernodeclass=nodes.literal))
     app.connect("autodoc-process-docstring", _read_docstring)
     app.connect("autodoc-process-signature", _name_defaults)
-    app.connect("source-read", _fill)
+    app.connect("source-read", _expand_placeholders)
     app.connect("autodoc-skip-member", _skip)
-    app.connect("doctree-read", _be_exact)
+    app.connect("doctree-read", _disable_fuzzy_links)
     app.connect("missing-reference", _find)
     app.connect("env-check-consistency", _check)
     return {"parallel_read_safe": True, "parallel_write_safe": True}
 
 
-def _fill(app: Sphinx, page: str, source: list[str]) -> None:
-    text = PLACE.sub(lambda match: "\n".join(_parts(match[1], _level(match))), source[0])
+def _expand_placeholders(app: Sphinx, page: str, source: list[str]) -> None:
+    text = PLACEHOLDER.sub(lambda match: "\n".join(_sections(match[1], _level(match))), source[0])
     source[0] = text.replace(ELSEWHERE, "\n".join(_elsewhere())) if page.startswith("reference/") else text
 
 
 def _level(place: re.Match[str]) -> int:
-    """Of the headings at a place: below the heading that it is under."""
+    """Return the heading level for the sections that replace a placeholder."""
     return 3 if "\n## " in place.string[: place.start()] else 2
 
 
 @cache
 def _modules() -> tuple[str, ...]:
-    """All that a program may import from, the packages first."""
+    """Return all public modules, top-level packages first."""
     inner = [
         module.name
         for package in PACKAGES
@@ -97,27 +95,27 @@ def _modules() -> tuple[str, ...]:
 
 
 def _elsewhere() -> Iterator[str]:
-    """The modules that no page has a place for."""
-    placed = {name for page in PAGES.glob("*.md") for name in PLACE.findall(page.read_text())}
+    """Yield sections for the public modules that have no placeholder."""
+    placed = {name for page in PAGES.glob("*.md") for name in PLACEHOLDER.findall(page.read_text())}
     for name in _modules():
         if name not in placed:
             yield f"## {name}\n"
-            yield from _parts(name, 3)
+            yield from _sections(name, 3)
 
 
-def _parts(package: str, level: int = 2) -> Iterator[str]:
-    """The parts of a package, in Markdown."""
+def _sections(package: str, level: int = 2) -> Iterator[str]:
+    """Yield the Markdown sections of a package."""
     module = import_module(package)
     parts: defaultdict[str, list[str]] = defaultdict(list)
     homes: defaultdict[str, set[str]] = defaultdict(set)
     for name in module.__all__:
         value = getattr(module, name)
-        if _is_at_home(package, name, value):
-            home = _home(package, value)
+        if _is_documented_here(package, name, value):
+            home = _section_of(package, value)
             noun = home.partition("_")[0]
             parts[noun].append(name)
             homes[noun].add(home)
-    if sum(map(len, parts.values())) < NO_PARTS_BELOW:
+    if sum(map(len, parts.values())) < MIN_NAMES_FOR_SECTIONS:
         parts = defaultdict(list, {"": [name for names in parts.values() for name in names]})
     for noun in sorted(parts, key=lambda noun: (noun in LAST, noun)):
         if noun:
@@ -132,14 +130,14 @@ def _parts(package: str, level: int = 2) -> Iterator[str]:
         yield "```\n"
 
 
-def _is_at_home(package: str, name: str, value: object) -> bool:
-    """Whether no package above has the same name for the same thing: it is documented there."""
+def _is_documented_here(package: str, name: str, value: object) -> bool:
+    """Return False if the parent package also exports this object, and therefore documents it."""
     above = package.rpartition(".")[0]
     return not above or getattr(import_module(above), name, None) is not value
 
 
-def _home(package: str, value: object) -> str:
-    """The private module that something is in, without its underscore."""
+def _section_of(package: str, value: object) -> str:
+    """Return the section for an object: its private folder or module, without the underscore."""
     if isinstance(value, type) and issubclass(value, BaseException):
         return "errors"
     home = getattr(value, "__module__", "") if inspect.isclass(value) or inspect.isroutine(value) else ""
@@ -161,34 +159,33 @@ def _entry(package: str, name: str, value: object) -> Iterator[str]:
 
 
 def _read_docstring(app: Sphinx, what: str, name: str, obj: object, options: object, lines: list[str]) -> None:
-    """Make reStructuredText of "Args:" and "Attributes:", and of "`Ref`s", whose backticks end before a letter."""
+    """Convert Google-style sections to reStructuredText, and escape plurals such as "`Ref`s"."""
     if what in ("class", "exception", "function", "method"):
         lines[:] = GoogleDocstring(lines, SECTIONS, app, what, name, obj, options).lines()
     lines[:] = [PLURAL.sub(lambda match: "\\ ".join(filter(None, match.groups())), line) for line in lines]
 
 
 def _name_defaults(
-    app: Sphinx, what: str, name: str, obj: object, options: object, arguments: str | None, answer: str | None
+    app: Sphinx, what: str, name: str, obj: object, options: object, arguments: str | None, returns: str | None
 ) -> tuple[str | None, str | None]:
-    """A default such as `<function current_time>` is no Python, and would spoil the whole signature. `NOTHING` is what
-    attrs has where it makes a new object each time."""
-    return (None if arguments is None else FUNCTION.sub(r"\1", arguments).replace("= NOTHING", "= ...")), answer
+    """Replace defaults such as `<function current_time>`, which Sphinx cannot parse, and attrs' `NOTHING`."""
+    return (None if arguments is None else FUNCTION.sub(r"\1", arguments).replace("= NOTHING", "= ...")), returns
 
 
 def _skip(app: Sphinx, what: str, name: str, obj: object, skip: bool, options: object) -> bool | None:
-    """Names that end with an underscore are the framework's own."""
+    """Skip names with a trailing underscore, which are internal to the framework."""
     return True if name.endswith("_") and not name.startswith("__") else None
 
 
-def _be_exact(app: Sphinx, doctree: nodes.document) -> None:
-    """Sphinx asks whether the attribute is there, not what it says, and so takes the type `bytes` for any attribute."""
+def _disable_fuzzy_links(app: Sphinx, doctree: nodes.document) -> None:
+    """Drop false `refspecific` flags. Sphinx only tests their presence, and would link `bytes` to an attribute."""
     for node in doctree.findall(pending_xref):
         if not node.get("refspecific"):
             node.attributes.pop("refspecific", None)
 
 
 def _find(app: Sphinx, env: BuildEnvironment, node: pending_xref, content: nodes.Element) -> nodes.Element | None:
-    """Lead from a bare name in a signature or a docstring, `Budget`, to the package that exports it."""
+    """Resolve an unqualified name, such as `Budget`, to the package that exports it."""
     if node.get("refdomain") != "py":
         return None
     target = str(node.get("reftarget", "")).partition("[")[0].strip("()")
@@ -200,10 +197,10 @@ def _find(app: Sphinx, env: BuildEnvironment, node: pending_xref, content: nodes
 
 
 def _check(app: Sphinx, env: BuildEnvironment) -> None:
-    """Every public name is on a page."""
-    there = env.domains["py"].objects
+    """Warn about public names that the reference omits."""
+    documented = env.domains["py"].objects
     for package in _modules():
         module = import_module(package)
         for name in module.__all__:
-            if _is_at_home(package, name, getattr(module, name)) and f"{package}.{name}" not in there:
-                _log.warning("%s.%s is in no page of the reference", package, name)
+            if _is_documented_here(package, name, getattr(module, name)) and f"{package}.{name}" not in documented:
+                _log.warning("%s.%s is missing from the API reference", package, name)

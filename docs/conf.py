@@ -1,4 +1,4 @@
-"""How Sphinx makes the documentation: `make docs`."""
+"""Sphinx configuration for `make docs`."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ pygments_dark_style = "github-dark"
 myst_enable_extensions = ["colon_fence"]
 myst_heading_anchors = 3
 
-default_role = "code-or-name"  # what docstrings have in single backticks
+default_role = "code-or-name"  # single backticks in docstrings
 add_module_names = False
-toc_object_entries = False  # the tree of contents is on every page
+toc_object_entries = False  # keeps the sidebar, which every page repeats, small
 autodoc_member_order = "bysource"
 autodoc_class_signature = "mixed"
 python_maximum_signature_line_length = 110
