@@ -1,4 +1,4 @@
-"""Stores by URL."""
+"""Open a coordination store by URL."""
 
 from __future__ import annotations
 
@@ -15,40 +15,46 @@ if TYPE_CHECKING:
     from ._store._values import StoreLimits
 
 EMBEDDED = "embedded:"
-"""The URL of a fresh store in this process."""
+"""The URL of a new in-memory store."""
 
 
 @asynccontextmanager
 async def open_store(
     where: str | CoordinationStore, *, limits: StoreLimits | None = None
 ) -> AsyncGenerator[CoordinationStore, None]:
-    """A store for the length of a block.
+    """Open a coordination store for an `async with` block. Closing it changes no stored data.
 
-    `where` is `"embedded:"` (a fresh store in this process), `"etcd://host:port,host:port/prefix?..."` (see `EtcdUrl`),
-    or a store, which is then the caller's: it is given as it is, and is not closed. Such a store brings its own limits.
+    Args:
+        where: `"embedded:"` (a new in-memory store), `"sqlite:PATH"` (a file shared by the processes of one machine),
+            `"etcd://host:port,host:port/prefix"` (see `EtcdUrl`), or an open store, which is not closed on exit.
+        limits: Replaces the backend's default limits. Valid only with a URL.
 
-    Raises `StoreUrlInvalid` for another URL, and what opening the store raises: an etcd that does not answer is
-    `StoreUnavailable` within the caller's deadline, or the URL's `timeout`. Leaving the block closes what was opened,
-    and changes nothing that is stored.
+    Raises:
+        StoreUrlInvalid: The URL is invalid.
+        StoreError: The store cannot be opened, such as `StoreUnavailable` after the URL's `timeout`.
     """
     if not isinstance(where, str):
         if limits is not None:
-            raise StoreUrlInvalid(where.uid, "limits are given to a store when it is made, not when it is passed on")
+            raise StoreUrlInvalid(where.uid, "limits= applies only to a URL; an open store has its own limits")
         yield where
         return
-    async with _made(where, limits) as store:
+    async with _from_url(where, limits) as store:
         yield store
 
 
-def _made(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManager[CoordinationStore]:
-    scheme = url.partition(":")[0]
+def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManager[CoordinationStore]:
+    scheme = url.lstrip().partition(":")[0]
     if url == EMBEDDED:
         from .memory import MemoryStore
 
         return MemoryStore() if limits is None else MemoryStore(limits=limits)
+    if scheme == "sqlite":
+        from .sqlite import SqliteStore
+
+        return SqliteStore(url, limits=limits)
     if scheme == "etcd":
         from .etcd import EtcdStore
 
         return EtcdStore(url) if limits is None else EtcdStore(url, limits=limits)
     shown = url if "@" not in url else f"{scheme}:..."
-    raise StoreUrlInvalid(shown, f"a store is {EMBEDDED!r} or begins with 'etcd://'")
+    raise StoreUrlInvalid(shown, f"expected {EMBEDDED!r}, 'sqlite:PATH' or 'etcd://HOST:PORT'")

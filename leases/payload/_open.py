@@ -1,4 +1,4 @@
-"""Payload stores by URL."""
+"""Open a payload store by URL."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from .._errors import StoreUrlInvalid
-from .._net._url import redact
-from .._open import EMBEDDED, open_store
-from ..memory import MemoryClient
+from leases._errors import StoreUrlInvalid
+from leases._net._url import redact
+from leases._open import EMBEDDED, open_store
+from leases._store._values import StoreLimits
+from leases.memory import MemoryClient
+
 from ._coordinated import CoordinatedPayloads
 from ._memory import MEMORY_PAYLOAD_LIMITS, MemoryPayloads
 from ._redis._store import REDIS_LIMITS, RedisPayloads
@@ -22,57 +24,78 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from leases._store._protocol import CoordinationStore
-    from leases._store._values import StoreLimits
 
 
 @asynccontextmanager
 async def open_payloads(
     where: str | PayloadStore | CoordinationStore, *, limits: StoreLimits | None = None, min_ttl: int | None = None
 ) -> AsyncGenerator[PayloadStore, None]:
-    """A payload store for the length of a block.
+    """Open a payload store for an `async with` block. Closing it changes no stored data.
 
-    `where` is `"embedded:"` (a fresh store in this process), a Redis or Sentinel URL (see
-    `RedisUrl`), `"etcd://..."` (see `EtcdUrl`; for small values), or a store: a payload store is given as it is, an
-    embedded coordination store has one that goes with it, of others the keys are used. Such a store is the caller's, is
-    not closed, and brings its own limits. `min_ttl` changes only that one of the limits that the kind of store has.
+    Args:
+        where: `"embedded:"` (a new in-memory store), `"sqlite:PATH"`, a Redis or Sentinel URL (see `RedisUrl`),
+            `"etcd://..."` (for small values), or an open store, which is not closed on exit. Embedded and SQLite
+            coordination stores have a built-in payload store; any other keeps payloads as ordinary keys.
+        limits: Replaces the backend's default limits. Valid only with a URL.
+        min_ttl: Replaces only the default minimum TTL, in seconds. Ignored with `limits` or an open store.
 
-    Raises `StoreUrlInvalid` for another URL, and what opening the store raises. Leaving the block closes what was
-    opened, and changes nothing that is stored.
+    Raises:
+        StoreUrlInvalid: The URL is invalid.
+        StoreError: The store cannot be opened.
     """
     if isinstance(where, str):
-        async with _made(where, limits, min_ttl) as made:
-            yield made
+        async with _from_url(where, limits, min_ttl) as payloads:
+            yield payloads
     elif limits is not None:
-        raise StoreUrlInvalid(where.uid, "limits are given to a store when it is made, not when it is passed on")
+        raise StoreUrlInvalid(where.uid, "limits= applies only to a URL; an open store has its own limits")
     elif isinstance(where, PayloadStore):
         yield where
-    elif isinstance(where, MemoryClient):
-        yield where.payloads
     else:
-        yield CoordinatedPayloads(where)
+        yield _from_store(where)
 
 
-def _made(url: str, limits: StoreLimits | None, min_ttl: int | None) -> AbstractAsyncContextManager[PayloadStore]:
+def _from_store(store: CoordinationStore) -> PayloadStore:
+    if isinstance(store, MemoryClient):
+        return store.payloads
+    if store.uid.startswith("sqlite:"):  # Other backends must work on a Python built without sqlite3.
+        from leases.sqlite import SqliteStore
+
+        if isinstance(store, SqliteStore):
+            return store.payload_store()
+    return CoordinatedPayloads(store)
+
+
+def _from_url(url: str, limits: StoreLimits | None, min_ttl: int | None) -> AbstractAsyncContextManager[PayloadStore]:
     scheme, found, _ = url.partition("://")
     if url == EMBEDDED:
-        return MemoryPayloads(limits=limits or _with(MEMORY_PAYLOAD_LIMITS, min_ttl))
+        return MemoryPayloads(limits=limits or _with_min_ttl(MEMORY_PAYLOAD_LIMITS, min_ttl))
+    if url.lstrip().startswith("sqlite:"):
+        return _on_sqlite(url, limits, min_ttl)
     if found and scheme in SCHEMES:
-        return RedisPayloads(url, limits=limits or _with(REDIS_LIMITS, min_ttl))
+        return RedisPayloads(url, limits=limits or _with_min_ttl(REDIS_LIMITS, min_ttl))
     if found and scheme == "etcd":
         return _on_etcd(url, limits, min_ttl)
     raise StoreUrlInvalid(
         redact(url),
-        f"a payload store is {EMBEDDED!r} or begins with 'redis[s]://', 'redis[s]+sentinel://' or 'etcd://'",
+        f"expected {EMBEDDED!r}, 'sqlite:PATH', 'redis[s]://', 'redis[s]+sentinel://' or 'etcd://'",
     )
 
 
-def _with(limits: StoreLimits, min_ttl: int | None) -> StoreLimits:
+def _with_min_ttl(limits: StoreLimits, min_ttl: int | None) -> StoreLimits:
     return limits if min_ttl is None else attrs.evolve(limits, min_ttl=min_ttl)
 
 
 @asynccontextmanager
 async def _on_etcd(url: str, limits: StoreLimits | None, min_ttl: int | None) -> AsyncGenerator[PayloadStore, None]:
-    from ..etcd import ETCD_LIMITS
+    from leases.etcd import ETCD_LIMITS
 
-    async with open_store(url, limits=limits or _with(ETCD_LIMITS, min_ttl)) as store:
+    async with open_store(url, limits=limits or _with_min_ttl(ETCD_LIMITS, min_ttl)) as store:
         yield CoordinatedPayloads(store)
+
+
+@asynccontextmanager
+async def _on_sqlite(url: str, limits: StoreLimits | None, min_ttl: int | None) -> AsyncGenerator[PayloadStore, None]:
+    from leases.sqlite import SqliteStore
+
+    async with SqliteStore(url, limits=limits or _with_min_ttl(StoreLimits(), min_ttl)) as store:
+        yield store.payload_store() if limits is None else store.payload_store(max_value=limits.max_value)

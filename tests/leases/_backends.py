@@ -6,7 +6,7 @@ import secrets
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from leases import StoreLimits
+from leases import StoreLimits, open_store
 
 from ._etcd import store_url
 
@@ -32,14 +32,17 @@ class Backend:
     `server` is the etcd that is behind it; it is shared by the whole session, and by nobody else while a test runs.
     """
 
-    def __init__(self, name: str, server: EtcdServer | None = None) -> None:
+    def __init__(self, name: str, server: EtcdServer | None = None, *, url: str = "") -> None:
         self.name = name
+        self.url = url
         self.server = server
         self.namespace = f"test-{secrets.token_hex(4)}"
         self._memory: MemoryStore | None = None
 
     def open(self, name: str = "store") -> AbstractAsyncContextManager[CoordinationStore]:
         """A store for the length of a block. Each name is another client."""
+        if self.url:
+            return open_store(self.url, limits=LIMITS)
         return self._open_memory(name) if self.server is None else self.open_etcd()
 
     def open_etcd(

@@ -33,13 +33,15 @@ def etcd_alternate() -> Iterator[EtcdServer]:
         yield server
 
 
-@pytest.fixture(params=[*MEMORY, *ETCD])
+@pytest.fixture(params=[*MEMORY, "sqlite", *ETCD])
 def backend(request: pytest.FixtureRequest) -> Backend:
     """Every backend, in a namespace of the test's own. Those in this process run in virtual time."""
     if request.param in MEMORY:
         # The nearest mark says how pytest-trio runs the test; a clock among its arguments would have to be named there.
         request.node.add_marker(pytest.mark.trio(run=_run_virtual), append=False)
         return Backend(request.param)
+    if request.param == "sqlite":
+        return Backend("sqlite", url=f"sqlite:{request.getfixturevalue('tmp_path')}/state.db")
     server: EtcdServer = request.getfixturevalue(
         "etcd_alternate" if request.param == "etcd-alternate" else "etcd_default"
     )

@@ -49,10 +49,12 @@ def servers() -> Iterator[dict[str, EtcdServer]]:
         server.stop()
 
 
-@pytest.fixture(params=[MEMORY[1], *ETCD])
+@pytest.fixture(params=[MEMORY[1], "sqlite", *ETCD])
 def other(request: pytest.FixtureRequest, servers: dict[str, EtcdServer]) -> Backend:
     if request.param in MEMORY:
         return Backend(request.param)
+    if request.param == "sqlite":
+        return Backend("sqlite", url=f"sqlite:{request.getfixturevalue('tmp_path')}/state.db")
     pytest.importorskip("leases.etcd")
     binary = "alternate" if request.param == "etcd-alternate" else "default"
     if binary not in servers:

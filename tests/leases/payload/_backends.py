@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from leases import CoordinatedPayloads, EtcdStore, MemoryPayloads, MemoryStore, RedisPayloads
+from leases import CoordinatedPayloads, EtcdStore, MemoryPayloads, MemoryStore, RedisPayloads, open_payloads
 from leases.etcd import ETCD_LIMITS
 from leases.payload import MEMORY_PAYLOAD_LIMITS, REDIS_LIMITS
 
@@ -22,18 +22,19 @@ if TYPE_CHECKING:
     from ._redis import RedisServer
 
 VIRTUAL = ("memory", "coordinated")
-REAL = ("redis", "etcd")
+REAL = ("sqlite", "redis", "etcd")
 
 
 class Backend:
     """Where the payload stores of one test come from. Each `open()` plays another process on the same data."""
 
-    def __init__(self, name: str, server: RedisServer | EtcdServer | None = None) -> None:
+    def __init__(self, name: str, server: RedisServer | EtcdServer | None = None, *, url: str = "") -> None:
         self.name = name
+        self.url = url
         self.server = server
         self.ttl = 1 if name == "redis" else 2
         """Seconds of the shortest lease, so that it can be waited for."""
-        self.large = 8 * 2**20 if name in ("memory", "redis") else 900_000
+        self.large = 8 * 2**20 if name in ("memory", "sqlite", "redis") else 900_000
         """Bytes of a value that is large and fits."""
         self._namespace = f"test-{secrets.token_hex(4)}"
         self._memory = MemoryPayloads(limits=attrs.evolve(MEMORY_PAYLOAD_LIMITS, max_value=2**26))
@@ -46,6 +47,9 @@ class Backend:
             yield self._memory
         elif self.name == "coordinated":
             yield CoordinatedPayloads(self._store.client("payloads"))
+        elif self.url:
+            async with open_payloads(self.url) as payloads:
+                yield payloads
         elif isinstance(self.server, EtcdServer):
             url = store_url(self.server.endpoint, self._namespace)
             async with EtcdStore(url, limits=attrs.evolve(ETCD_LIMITS, min_ttl=2)) as store:

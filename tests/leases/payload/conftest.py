@@ -28,6 +28,8 @@ def payload_backend(request: pytest.FixtureRequest) -> Backend:
     if request.param in VIRTUAL:
         request.getfixturevalue("virtual_time")
         return Backend(request.param)
+    if request.param == "sqlite":
+        return Backend("sqlite", url=f"sqlite:{request.getfixturevalue('tmp_path')}/state.db")
     return Backend(
         request.param, request.getfixturevalue("redis_server" if request.param == "redis" else "etcd_default")
     )

@@ -1,0 +1,82 @@
+"""The Trio side of the worker thread: its lifetime, timeouts and cancellation."""
+
+from __future__ import annotations
+
+import threading
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import trio
+
+from leases._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
+
+from ._requests import RequestQueue
+from ._worker import Worker
+
+if TYPE_CHECKING:
+    from ._requests import Request
+    from ._url import SqliteUrl
+
+T = TypeVar("T")
+
+
+class WorkerClient:
+    """Starts a worker thread, which runs until `aclose`."""
+
+    def __init__(self, url: SqliteUrl, uid: str) -> None:
+        self._uid = uid
+        self._timeout = url.timeout
+        self._queue = RequestQueue()
+        self._worker = Worker(url.path, uid, self._queue)
+        self._stopped = trio.Event()
+        # A daemon, so that a hung disk cannot block interpreter exit.
+        self._thread = threading.Thread(target=self._run, name="tenure-sqlite", daemon=True)
+        self._thread.start()
+
+    def submit(self, request: Request[Any]) -> None:
+        """Queue a request without waiting for it. Raises StoreClosed."""
+        if not self._queue.submit(request):
+            raise StoreClosed(self._uid)
+
+    def cancel(self, request: Request[Any]) -> bool:
+        """Cancel a request. Return whether it is certain to have no effect."""
+        request.cancelled = True
+        return self._queue.withdraw(request) or request.kind != "write"
+
+    async def call(self, request: Request[T]) -> T:
+        """Run a request. The timeout restarts while earlier requests complete, so local queueing does not count."""
+        await trio.lowlevel.checkpoint_if_cancelled()
+        self.submit(request)
+        completed = -1
+        try:
+            while completed != (completed := self._queue.completed[request.kind]):
+                with trio.move_on_after(self._timeout):
+                    await request.done.wait()
+                    return request.unwrap()
+        finally:
+            had_no_effect = self.cancel(request)
+        if self._worker.locked_since is None:
+            cause = "the disk"
+        else:
+            cause = "the write lock (the process that holds it may be paused)"
+        problem = f"timed out after {self._timeout:g} s waiting for {cause}"
+        raise (StoreUnavailable if had_no_effect else OutcomeUnknown)(self._uid, request.operation, problem)
+
+    async def aclose(self) -> None:
+        """Fail queued requests, and wait up to the timeout for the transaction in flight. Not cancellable."""
+        self._close_queue()
+        with trio.move_on_after(self._timeout, shield=True):
+            await self._stopped.wait()
+            self._thread.join()  # Setting the event is the thread's last action.
+
+    def _run(self) -> None:
+        try:
+            self._worker.run()
+        finally:
+            self._close_queue()
+            self._queue.notify([self._stopped])
+
+    def _close_queue(self) -> None:
+        requests = self._queue.close()
+        for request in requests:
+            request.error = StoreClosed(self._uid)
+        self._queue.complete(requests)

@@ -1,0 +1,150 @@
+"""The payload store on SQLite. Payloads have their own table, so they take no space in the key history."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar
+
+import attrs
+import trio
+
+from leases._errors import NewerFormat, OutcomeUnknown, RecordDamaged, StoreClosed, StoreSilent
+from leases._store._validation import check_lease_id, check_prefix
+from leases.payload._frame import FORMAT, Unreadable, framed, unframed
+from leases.payload._store import PayloadUsage
+from leases.payload._validation import check_names, check_values, kept
+
+from ._requests import GROUP_BYTES, Request
+from ._schema import prefix_range
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Mapping, Sequence
+    from typing import Any
+
+    from leases._store._protocol import LeaseStore
+    from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
+    from leases.payload._store import Parts
+
+    from ._client import WorkerClient
+    from ._transaction import Transaction
+
+T = TypeVar("T")
+
+
+class SqlitePayloads:
+    """A `PayloadStore` that shares the file, thread and leases of a `SqliteStore`."""
+
+    def __init__(self, store: LeaseStore, client: Callable[[], WorkerClient], max_value: int) -> None:
+        self.uid: str = store.uid
+        self.limits: StoreLimits = attrs.evolve(store.limits, max_value=max_value)
+        self._store = store
+        self._client = client
+        self._closed = False
+
+    def __repr__(self) -> str:
+        return f"<SqlitePayloads {self.uid}{' closed' if self._closed else ''}>"
+
+    async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
+        """Store values. A large call is split into transactions, so that it does not hold the write lock for long."""
+        check_values(lease_id, values, self.limits)
+        copies = [(name, *kept(name, parts, self.limits)) for name, parts in values.items()]
+        start = total = 0
+        for index, (_, _, size) in enumerate(copies):
+            if total and total + size > GROUP_BYTES:
+                await self._put(lease_id, copies[start:index], total)
+                start, total = index, 0
+            total += size
+        await self._put(lease_id, copies[start:], total)
+
+    async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
+        """Return the values that exist. Raises RecordDamaged or NewerFormat."""
+        keys = self._keys(lease_id, names)
+
+        def read(tx: Transaction) -> dict[str, Parts]:
+            query = "SELECT value FROM payloads WHERE lease = ? AND name = ?"
+            rows = ((name, tx.connection.execute(query, key).fetchone()) for name, key in keys.items())
+            return {name: self._decode(name, row[0]) for name, row in rows if row is not None}
+
+        return await self._call(Request("read", "get", read))
+
+    async def delete(self, lease_id: int, names: Collection[str]) -> int:
+        """Delete values and return how many existed."""
+        keys = self._keys(lease_id, names)
+
+        def write(tx: Transaction) -> int:
+            statement = "DELETE FROM payloads WHERE lease = ? AND name = ?"
+            return tx.connection.executemany(statement, keys.values()).rowcount
+
+        return await self._call(Request("write", "delete", write))
+
+    async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
+        """Return the number and total bytes of the values whose names have a prefix."""
+        (row,) = await self._scan("usage", "count(*), coalesce(sum(size), 0)", lease_id, prefix)
+        return PayloadUsage(*row)
+
+    async def names(self, lease_id: int, prefix: str = "") -> Sequence[str]:
+        """Return the names with a prefix."""
+        return [name.decode() for (name,) in await self._scan("names", "name", lease_id, prefix)]
+
+    async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
+        """See `SqliteStore.grant`."""
+        self._check_open()
+        return await self._store.grant(ttl, lease_id=lease_id)
+
+    async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
+        """See `SqliteStore.keep_alive`."""
+        self._check_open()
+        return await self._store.keep_alive(lease_ids)
+
+    async def time_to_live(self, lease_id: int) -> LeaseInfo:
+        """See `SqliteStore.time_to_live`."""
+        self._check_open()
+        return await self._store.time_to_live(lease_id)
+
+    async def revoke(self, lease_id: int) -> None:
+        """See `SqliteStore.revoke`."""
+        self._check_open()
+        await self._store.revoke(lease_id)
+
+    async def aclose(self) -> None:
+        """Make later calls raise StoreClosed. The coordination store stays open."""
+        self._closed = True
+        await trio.lowlevel.checkpoint()
+
+    def _check_open(self) -> None:
+        if self._closed:
+            raise StoreClosed(self.uid)
+
+    def _keys(self, lease_id: int, names: Collection[str]) -> dict[str, tuple[int, bytes]]:
+        check_lease_id(lease_id)
+        check_names(names, self.limits)
+        return {name: (lease_id, name.encode()) for name in names}
+
+    async def _call(self, request: Request[T]) -> T:
+        self._check_open()
+        try:
+            return await self._client().call(request)
+        except OutcomeUnknown as error:  # Payload writes are idempotent.
+            raise StoreSilent(self.uid, request.operation, error.problem) from error
+
+    async def _put(self, lease_id: int, values: Sequence[tuple[str, Parts, int]], total: int) -> None:
+        def write(tx: Transaction) -> None:
+            tx.time_to_live(lease_id)  # Raises LeaseNotFound.
+            rows = ((lease_id, name.encode(), size, framed(parts)) for name, parts, size in values)
+            tx.connection.executemany("REPLACE INTO payloads VALUES (?, ?, ?, ?)", rows)
+
+        await self._call(Request("write", "put", write, total))
+
+    async def _scan(self, operation: str, columns: str, lease_id: int, prefix: str) -> list[Any]:
+        check_lease_id(lease_id)
+        check_prefix(prefix, self.limits)
+        query = f"SELECT {columns} FROM payloads WHERE lease = ? AND name >= ? AND name < ?"
+        arguments = (lease_id, *prefix_range(prefix))
+        return await self._call(Request("read", operation, lambda tx: list(tx.connection.execute(query, arguments))))
+
+    def _decode(self, name: str, value: bytes) -> Parts:
+        try:
+            return unframed(value)
+        except Unreadable as error:
+            if error.newer:
+                raise NewerFormat(self.uid, name, error.newer, FORMAT) from None
+            raise RecordDamaged(self.uid, name, str(error)) from None

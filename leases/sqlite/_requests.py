@@ -1,0 +1,142 @@
+"""Requests, and the queue that passes them from Trio tasks to the worker thread."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, cast
+
+import attrs
+import trio
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from ._transaction import Transaction
+
+T = TypeVar("T")
+Kind = Literal["read", "write", "watch"]
+
+GROUP_BYTES: Final = 16 * 1024**2
+GROUP_REQUESTS: Final = 256
+
+
+@attrs.define
+class WatchPosition:
+    """The revision up to which a watch has read its prefix. Only the worker thread changes it."""
+
+    prefix: str
+    after: int
+
+
+@attrs.define(eq=False)
+class Request(Generic[T]):
+    """One call. `size` is the bytes that it writes. A watch request stays queued until `run` returns a result."""
+
+    kind: Kind
+    operation: str
+    run: Callable[[Transaction], T]
+    size: int = 0
+    position: WatchPosition | None = None
+    alone: bool = False
+    cancelled: bool = False
+    result: T | None = None
+    error: Exception | None = None
+    done: trio.Event = attrs.field(factory=trio.Event)
+
+    def unwrap(self) -> T:
+        """Return the result or raise the error."""
+        if self.error is not None:
+            raise self.error
+        return cast("T", self.result)
+
+
+class RequestQueue:
+    """Thread-safe FIFO queues, one per kind. Callers withdraw cancelled requests, so each task adds at most one."""
+
+    def __init__(self) -> None:
+        self.closed: bool = False
+        self.completed: dict[Kind, int] = {"read": 0, "write": 0, "watch": 0}
+        self._queued: dict[Kind, dict[Request[Any], None]] = {"read": {}, "write": {}, "watch": {}}
+        self._lock = threading.Lock()
+        self._wakeup = threading.Event()
+        self._token = trio.lowlevel.current_trio_token()
+
+    def submit(self, request: Request[Any]) -> bool:
+        """Add a request. Return False if the queue is closed."""
+        with self._lock:
+            if self.closed:
+                return False
+            self._queued[request.kind][request] = None
+        self._wakeup.set()
+        return True
+
+    def withdraw(self, request: Request[Any]) -> bool:
+        """Remove a request. Return False if it was already taken."""
+        with self._lock:
+            return self._queued[request.kind].pop(request, True) is None
+
+    def close(self) -> list[Request[Any]]:
+        """Refuse new requests. Remove and return the queued ones."""
+        with self._lock:
+            self.closed = True
+            requests = [request for queued in self._queued.values() for request in queued]
+            for queued in self._queued.values():
+                queued.clear()
+        self._wakeup.set()
+        return requests
+
+    def has(self, kind: Kind) -> bool:
+        """Return whether a request of this kind is queued."""
+        return bool(self._queued[kind])
+
+    def peek(self, kind: Kind) -> list[Request[Any]]:
+        """Return the queued requests without removing them."""
+        with self._lock:
+            return list(self._queued[kind])
+
+    def take(self, kind: Kind) -> list[Request[Any]]:
+        """Remove and return the oldest requests, as many as fit in one transaction."""
+        group: list[Request[Any]] = []
+        size = 0
+        with self._lock:
+            for request in self._queued[kind]:
+                size += request.size
+                if group and (size > GROUP_BYTES or len(group) == GROUP_REQUESTS or group[0].alone):
+                    break
+                group.append(request)
+            for request in group:
+                del self._queued[kind][request]
+        return group
+
+    def retry_alone(self, writes: list[Request[Any]]) -> list[Request[Any]]:
+        """Requeue rolled-back writes at the front, each for its own transaction. Return them instead if closed."""
+        with self._lock:
+            if self.closed:
+                return writes
+            for write in writes:
+                write.alone, write.error = True, None
+            self._queued["write"] = {write: None for write in writes if not write.cancelled} | self._queued["write"]
+        return []
+
+    def wait(self, timeout: float | None) -> None:
+        """Block until a request is submitted, the queue closes, or `timeout` seconds pass."""
+        if self._wakeup.wait(timeout):
+            self._wakeup.clear()
+
+    def complete(self, requests: Sequence[Request[Any]]) -> None:
+        """Wake the callers of finished requests."""
+        for request in requests:
+            self.completed[request.kind] += 1
+        if requests:
+            self.notify([request.done for request in requests])
+
+    def notify(self, events: Sequence[trio.Event]) -> None:
+        """Set Trio events from any thread."""
+        with suppress(trio.RunFinishedError):
+            self._token.run_sync_soon(_set_all, events)
+
+
+def _set_all(events: Sequence[trio.Event]) -> None:
+    for event in events:
+        event.set()

@@ -1,0 +1,41 @@
+"""Parse `sqlite:PATH[?timeout=SECONDS]`."""
+
+from __future__ import annotations
+
+import os.path
+from pathlib import Path
+
+import attrs
+
+from leases._errors import StoreUrlInvalid
+from leases._net._url import StoreUrl
+
+
+@attrs.frozen
+class SqliteUrl:
+    """The absolute path of the database, and the call timeout in seconds."""
+
+    path: Path
+    timeout: float
+
+    @classmethod
+    def parse(cls, url: str) -> SqliteUrl:
+        """Parse a URL, resolving a relative path against the working directory. Raises StoreUrlInvalid."""
+        location, _, query = url.strip().partition("?")
+        scheme, _, path = location.partition(":")
+        if scheme != "sqlite" or not path or "\0" in path:
+            raise StoreUrlInvalid(location, "expected 'sqlite:PATH', such as 'sqlite:state.db'")
+        if path.lstrip("/") == ":memory:":
+            raise StoreUrlInvalid(location, "use 'embedded:' for an in-memory store")
+        # 'sqlite:///a' is relative in SQLAlchemy but absolute as a URI. A wrong guess would open an empty store.
+        if path.startswith("//") and not path.startswith("////"):
+            name = path.lstrip("/") or "PATH"
+            problem = f"the path is ambiguous; write 'sqlite:{name}' (relative) or 'sqlite:/{name}' (absolute)"
+            raise StoreUrlInvalid(location, problem)
+        if query and not all(option.startswith("timeout=") for option in query.split("&")):
+            raise StoreUrlInvalid(location, "the only valid option is timeout=SECONDS")
+        try:
+            timeout = StoreUrl(f"sqlite://?{query}", schemes=("sqlite",), options=()).timeout()
+        except StoreUrlInvalid as error:
+            raise StoreUrlInvalid(location, error.problem) from None
+        return cls(Path(os.path.realpath(os.path.expanduser(path))), timeout)

@@ -1,0 +1,66 @@
+"""A watch stream, which reads the change history from its own position."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import trio
+
+from leases._errors import RevisionNotReached, StoreUnavailable, WatchLost
+from leases._store._values import Batch
+
+from ._requests import Request, WatchPosition
+
+if TYPE_CHECKING:
+    from ._client import WorkerClient
+    from ._transaction import Transaction
+
+
+class SqliteWatch:
+    """A `WatchStream`. It buffers at most one batch."""
+
+    def __init__(self, client: WorkerClient, uid: str, prefix: str, after: int) -> None:
+        self._client = client
+        self._uid = uid
+        self._position = WatchPosition(prefix, after)
+        self._request: Request[Batch | None] | None = None  # Outlives a cancelled receive(), so no batch is lost.
+        self._receiving = False
+        self._closed = False
+
+    async def receive(self) -> Batch:
+        """Wait for the next changes. Raises WatchLost or Compacted. Cancellation loses nothing."""
+        await trio.lowlevel.checkpoint_if_cancelled()
+        if self._receiving:
+            raise trio.BusyResourceError("Another task is already receiving from this watch")
+        self._receiving = True
+        try:
+            batch = None if self._closed else await self._next_batch()
+        except (StoreUnavailable, RevisionNotReached) as error:
+            raise WatchLost(self._uid, self._position.prefix, str(error)) from error
+        finally:
+            self._receiving = False
+        if batch is None:
+            raise WatchLost(self._uid, self._position.prefix, "the watch is closed")
+        return batch
+
+    def close(self) -> None:
+        """End the stream and wake a waiting receiver."""
+        self._closed = True
+        if self._request is not None:
+            self._client.cancel(self._request)
+            self._request.done.set()
+
+    async def _next_batch(self) -> Batch | None:
+        request = self._request
+        if request is None:
+            request = Request("watch", "watch", self._read, position=self._position)
+            self._client.submit(request)
+            self._request = request
+        await request.done.wait()
+        self._request = None
+        return request.unwrap()
+
+    def _read(self, transaction: Transaction) -> Batch | None:
+        position = self._position
+        changes, position.after = transaction.keys.changes(position.prefix, position.after)
+        return Batch(tuple(changes), changes[-1].revision) if changes else None

@@ -1,0 +1,204 @@
+"""The thread that runs all SQL of a store: group commit, reads, lease expiry and polling for watches."""
+
+from __future__ import annotations
+
+import time
+from bisect import bisect_left
+from contextlib import suppress
+from sqlite3 import Error as SqliteError
+from typing import TYPE_CHECKING, Any, Final
+
+from leases._errors import LeasesError
+
+from ._database import Database
+from ._error_mapping import is_corrupt, is_full, is_locked, store_error
+from ._requests import GROUP_REQUESTS
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from pathlib import Path
+
+    from ._requests import Request, RequestQueue
+    from ._transaction import Transaction
+
+# All in seconds. Polling slows down in proportion to how long nothing has changed.
+_MIN_POLL: Final = 0.001
+_MAX_POLL: Final = 0.05
+_MIN_LOCK_RETRY: Final = 0.0005
+_MAX_LOCK_RETRY: Final = 0.005
+_EXPIRY_RETRY: Final = 0.5
+# SQLite's lock has no wait queue, so a process that always has writes queued must pause to let others in.
+_MAX_WRITE_STREAK: Final = 0.05
+_STREAK_PAUSE: Final = 0.002
+
+_MANY_WATCHES: Final = 8
+
+
+class Worker:
+    """Serves a request queue until it closes. It never blocks on the write lock, so reads continue meanwhile."""
+
+    def __init__(self, path: Path, uid: str, queue: RequestQueue) -> None:
+        self.locked_since: float | None = None
+        """When another connection began to block this one, or None if it is not blocked."""
+        self._path = path
+        self._uid = uid
+        self._queue = queue
+        self._database: Database | None = None
+        self._corruption: Exception | None = None
+        self._revision = 0
+        self._changed_at = self._streak_start = self._expire_at = time.monotonic()
+
+    def run(self) -> None:
+        """The main function of the thread."""
+        try:
+            while not self._queue.closed:
+                self.step()
+                self._wait()
+        finally:
+            self.close()
+
+    def step(self) -> None:
+        """Serve one group of writes, one group of reads, and all watches."""
+        started = time.monotonic()
+        write_blocked = self._serve_writes()
+        read_blocked = self._serve_reads()
+        self.locked_since = (self.locked_since or started) if write_blocked or read_blocked else None
+
+    def close(self) -> None:
+        """Close the file."""
+        if self._database is not None:
+            self._database.close()
+
+    def _wait(self) -> None:
+        queue, now = self._queue, time.monotonic()
+        if self.locked_since is not None:
+            queue.wait(min(_MIN_LOCK_RETRY + (now - self.locked_since) / 200, _MAX_LOCK_RETRY))
+        elif queue.has("write") or queue.has("read"):
+            if now - self._streak_start < _MAX_WRITE_STREAK:
+                return
+            time.sleep(_STREAK_PAUSE)
+        elif queue.has("watch"):
+            queue.wait(min(max((now - self._changed_at) / 10, _MIN_POLL), _MAX_POLL))
+        else:
+            queue.wait(None)
+        self._streak_start = time.monotonic()
+
+    def _open(self) -> Database:
+        if self._corruption is not None:  # Writing to a corrupt file could spread the damage.
+            raise store_error(self._corruption, self._uid, "open")
+        if self._database is None:
+            self._database = Database(self._path, self._uid)
+        return self._database
+
+    def _serve_writes(self) -> bool:
+        """Commit one group of writes with one fsync. Return whether a lock prevented it."""
+        if not self._queue.has("write"):
+            return False
+        group: list[Request[Any]] = []
+        committing = False
+        try:
+            database = self._open()
+            database.prepare_write()
+            with database.transaction(write=True) as transaction:
+                # Requests stay queued until the lock is held, so one that times out waiting has had no effect.
+                group = self._queue.take("write")
+                transaction.clean_up()
+                for request in group:
+                    _run(request, transaction)
+                committing = True
+                transaction.commit()
+        except Exception as error:
+            if is_locked(error) and not group:
+                return True
+            if is_full(error) and self._database is not None:
+                with suppress(SqliteError):
+                    self._database.checkpoint()
+            if len(group) > 1 and (is_full(error) or not committing):
+                # One oversized put must not fail the lease renewals in its group.
+                group = self._queue.retry_alone(group)
+            else:
+                group = group or self._queue.take("write")
+            self._fail(group, error, committing=committing)
+        else:
+            self._queue.complete(group)
+        return False
+
+    def _serve_reads(self) -> bool:
+        """Serve reads and watches from one snapshot. Return whether a lock prevented it."""
+        # List the requests before taking the snapshot: a read must see every commit that preceded its call.
+        reads, watches = self._queue.peek("read")[:GROUP_REQUESTS], self._queue.peek("watch")
+        if not reads and not watches:
+            return False
+        try:
+            database = self._open()
+            state = database.peek()
+            if state.has_expired_leases and time.monotonic() >= self._expire_at:
+                self._expire_leases(database)
+                state = database.peek()
+            if state.keys.revision != self._revision:
+                self._revision, self._changed_at = state.keys.revision, time.monotonic()
+            behind = [watch for watch in watches if watch.position and watch.position.after != self._revision]
+            if reads or behind:
+                with database.transaction(write=False) as transaction:
+                    self._read([*reads, *_skip_unaffected(behind, transaction)], transaction)
+        except Exception as error:
+            if is_locked(error):
+                return True
+            self._fail([request for request in (*reads, *watches) if self._queue.withdraw(request)], error)
+        return False
+
+    def _read(self, requests: Sequence[Request[Any]], transaction: Transaction) -> None:
+        finished: list[Request[Any]] = []
+        try:
+            for request in requests:
+                _run(request, transaction)
+                is_finished = request.kind == "read" or request.result is not None or request.error is not None
+                if is_finished and self._queue.withdraw(request):
+                    finished.append(request)
+        finally:
+            self._queue.complete(finished)
+
+    def _expire_leases(self, database: Database) -> None:
+        """Delete expired leases if the file is writable. Otherwise they expire late, which is safe."""
+        try:
+            database.prepare_write()
+            with database.transaction(write=True) as transaction:
+                transaction.clean_up()
+                transaction.commit()
+        except SqliteError as error:
+            if is_corrupt(error):
+                raise
+            if not is_locked(error):  # Every write runs the same cleanup and reports the error to its caller.
+                self._expire_at = time.monotonic() + _EXPIRY_RETRY
+
+    def _fail(self, requests: Sequence[Request[Any]], error: Exception, *, committing: bool = False) -> None:
+        if is_corrupt(error):
+            self._corruption = error
+        for request in requests:
+            request.error = store_error(error, self._uid, request.operation, committing=committing)
+        self._queue.complete(requests)
+
+
+def _run(request: Request[Any], transaction: Transaction) -> None:
+    try:
+        request.result = request.run(transaction)
+    except LeasesError as error:
+        request.error = error
+
+
+def _skip_unaffected(watches: list[Request[Any]], transaction: Transaction) -> list[Request[Any]]:
+    """Advance the watches whose prefix has no changes, using one query for all, and return the others."""
+    if len(watches) < _MANY_WATCHES:
+        return watches
+    positions = {watch: watch.position for watch in watches if watch.position}
+    keys = transaction.keys.changed_keys(min(position.after for position in positions.values()))
+    if keys is None:
+        return watches
+    affected: list[Request[Any]] = []
+    for watch, position in positions.items():
+        index = bisect_left(keys, position.prefix)
+        if index < len(keys) and keys[index].startswith(position.prefix):
+            affected.append(watch)
+        else:
+            position.after = transaction.keys.revision
+    return affected

@@ -1,0 +1,46 @@
+"""Child processes and direct access to the database file."""
+from __future__ import annotations
+
+import sqlite3
+import subprocess
+import sys
+from contextlib import asynccontextmanager, closing, contextmanager
+from pathlib import Path
+
+import trio
+
+CHILD = (sys.executable, str(Path(__file__).with_name("_child.py")))
+
+
+def sql(path, statement):
+    with closing(sqlite3.connect(path, isolation_level=None)) as connection:
+        return connection.execute(statement).fetchall()
+
+
+@contextmanager
+def write_lock(path):
+    with closing(sqlite3.connect(path, isolation_level=None)) as connection:
+        connection.execute("BEGIN IMMEDIATE")
+        yield
+
+
+@asynccontextmanager
+async def child(*arguments):
+    """Run a function of _child.py, and kill it at the end of the block."""
+    process = await trio.lowlevel.open_process([*CHILD, *arguments], stdout=subprocess.PIPE)
+    async with process.stdout:
+        try:
+            yield process
+        finally:
+            process.kill()
+            with trio.CancelScope(shield=True):
+                await process.wait()
+
+
+async def read_lines(process, count):
+    output = b""
+    while output.count(b"\n") < count:
+        data = await process.stdout.receive_some()
+        assert data, "the child exited early"
+        output += data
+    return output

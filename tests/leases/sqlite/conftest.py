@@ -1,0 +1,14 @@
+"""Fixtures for the SQLite store."""
+from __future__ import annotations
+
+import pytest
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "state.db"
+
+
+@pytest.fixture
+def url(path):
+    return f"sqlite:{path}"
