@@ -101,11 +101,11 @@ class BudgetedMessageQueue(MessageQueue):
         self.wake()
 
     def _put_or_wait(self, item: MessageEnvelope) -> bool:
-        hopeless = self._budget.hopeless_(self._bytes(item))
+        hopeless = self._budget.permanent_error_(self._bytes(item))
         if hopeless is not None:
             raise self._budget_error(hopeless)
         self.admit()
-        if self.waiting or len(self.data) >= self.spec.limit or self._budget.is_awaited_():
+        if self.waiting or len(self.data) >= self.spec.limit or self._budget.has_waiters_():
             self._exhausted = self._budget.path
             return False
         found = self._try_charge(item)
@@ -213,7 +213,7 @@ class BudgetedMessageQueue(MessageQueue):
         return error
 
     def free(self) -> int:
-        return max(0, min(super().free(), self._budget.room_()))
+        return max(0, min(super().free(), self._budget.free_count_()))
 
     # -- waiting for room
 
@@ -250,7 +250,7 @@ class BudgetedMessageQueue(MessageQueue):
                     self._discard_cancelled(self.waiting.popleft())
                     continue
                 nbytes = self._bytes(parked.item)
-                hopeless = self._budget.hopeless_(nbytes)
+                hopeless = self._budget.permanent_error_(nbytes)
                 if hopeless is not None:
                     self._failed(hopeless)
                     continue

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 import trio
 
 from lifecycle._metrics._collector import Collector
-from lifecycle._metrics._label_limit import MOST_NAMES, REST
+from lifecycle._metrics._label_limit import MAX_NAMES, REST
 from lifecycle._metrics._metric import NAMES, Metric
 
 from ._client import TubeClient
@@ -96,7 +96,7 @@ class TubeMetrics(Collector):
                 async with client:
                     while True:
                         with trio.fail_after(PATIENCE):
-                            names = (await client.list_tubes())[:MOST_NAMES]
+                            names = (await client.list_tubes())[:MAX_NAMES]
                             self._tubes = await client.stats_tubes(names)
                             self._figures = await client.stats()
                         await trio.sleep(every)
@@ -129,7 +129,7 @@ class TubeMetrics(Collector):
                 number = _number(figures, figure)
                 rest -= number
                 yield name, (*label, tube, *labels), number
-            if len(self._tubes) >= MOST_NAMES:
+            if len(self._tubes) >= MAX_NAMES:
                 yield name, (*label, REST, *labels), max(0, rest)  # the server was not asked for all at one moment
 
 

@@ -280,7 +280,7 @@ class Budget:
             take_again(self.chain_, permit.count_, permit.bytes_, permit.control_)
         return found is None
 
-    def hopeless_(self, nbytes: int) -> BudgetRefusal | None:
+    def permanent_error_(self, nbytes: int) -> BudgetRefusal | None:
         """Why to wait for one would be in vain, for data work."""
         found = closed_node(self.chain_) or impossible(self.chain_, 1, nbytes, control=False)
         return None if found is None else refusal(self._node, found, 1, nbytes, control=False, policy="wait")
@@ -298,11 +298,11 @@ class Budget:
         self._node.tree.enter(waiter)
         return waiter
 
-    def is_awaited_(self) -> bool:
+    def has_waiters_(self) -> bool:
         """Whether others wait for a share, at this level or above."""
         return any(node.data_waiters or node.control_waiters for node in self.chain_)
 
-    def room_(self) -> int:
+    def free_count_(self) -> int:
         """For how many of no bytes there is room."""
         return min(0 if node.closed else node.data_count_limit - node.used for node in self.chain_)
 

@@ -169,7 +169,7 @@ class ProcessLane:
         except TooLarge as exc:
             raise AnswerTooLarge(self.name, call.name, exc.size, self._max_bytes) from None
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            status = await worker.bury()  # noqa: ASYNC120 (shielded)
+            status = await worker.kill_and_wait()  # noqa: ASYNC120 (shielded)
             if worker.began or not used:
                 raise WorkerDied(self.name, call.name, status) from None
             call.started = given_up = False
@@ -188,10 +188,10 @@ class ProcessLane:
             worker = self._idle.pop()
             if worker.alive:
                 return worker
-            await worker.bury()  # it has ended by itself meanwhile
+            await worker.kill_and_wait()  # it has ended by itself meanwhile
         worker = await Worker.start()
         if self._over:
-            await worker.bury()
+            await worker.kill_and_wait()
             raise LaneClosed(self.name, call.name, self._scope.path)
         if self._nursery is not None:
             self._nursery.start_soon(worker.process.wait)  # kills what the worker leaves behind if it dies
@@ -241,7 +241,7 @@ class ProcessLane:
             self._idle.clear()
 
     async def _bury(self, worker: Worker) -> None:
-        await worker.bury()
+        await worker.kill_and_wait()
         call = self._busy.pop(worker, None)
         if call is not None:
             self._pool.let_go(call)

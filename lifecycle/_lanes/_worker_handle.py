@@ -107,9 +107,9 @@ class Worker:
         """End the process and those that it has started, now. Sync; may be called again."""
         self.process.kill()
 
-    async def bury(self) -> int | None:
+    async def kill_and_wait(self) -> int | None:
         """Kill the process, wait until it has ended, and return its status. Not ended by cancellation."""
-        status = await self.process.bury()
+        status = await self.process.kill_and_wait()
         with trio.CancelScope(shield=True):
             await self._requests.aclose()
             await self._replies.aclose()

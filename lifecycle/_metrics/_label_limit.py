@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-MOST_NAMES: Final = 200
+MAX_NAMES: Final = 200
 """Names that are told apart, of those that were ever used."""
 
 REST: Final = "other"
@@ -24,7 +24,7 @@ class LabelLimiter:
         """What stands for this name."""
         if name in self._given:
             return name
-        if len(self._given) >= MOST_NAMES:
+        if len(self._given) >= MAX_NAMES:
             return REST
         self._given.add(name)
         return name

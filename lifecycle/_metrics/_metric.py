@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 import attrs
 
-from ._label_limit import MOST_NAMES
+from ._label_limit import MAX_NAMES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 MetricKind: TypeAlias = Literal["gauge", "counter", "histogram"]
 
 NAMES: Final[tuple[str, ...]] = ()
-"""In place of the values of a label that is for names: as many as `MOST_NAMES`, and one for all others."""
+"""In place of the values of a label that is for names: as many as `MAX_NAMES`, and one for all others."""
 
 
 @attrs.frozen
@@ -34,7 +34,7 @@ class Metric:
     @property
     def series(self) -> int:
         """How many series it can have, at most."""
-        named = MOST_NAMES + 1 if NAMES in self.labels.values() else 1  # several names are those of one thing
+        named = MAX_NAMES + 1 if NAMES in self.labels.values() else 1  # several names are those of one thing
         return named * prod(len(values) or 1 for values in self.labels.values())
 
     @property

@@ -77,7 +77,7 @@ class ChildProcess:
             except (ProcessLookupError, PermissionError):  # macOS reports a group of zombies as EPERM
                 self._process.kill()
 
-    async def bury(self) -> int | None:
+    async def kill_and_wait(self) -> int | None:
         """Kill the process, wait until it has ended, and return its status. Not ended by cancellation."""
         self.kill()
         with trio.CancelScope(shield=True):

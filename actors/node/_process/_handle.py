@@ -95,7 +95,7 @@ class Process:
         with trio.CancelScope(shield=True):
             with trio.move_on_after(within):
                 await self._child.wait()
-            await self._child.bury()
+            await self._child.kill_and_wait()
             os.close(self._lifeline)
             await trio.aclose_forcefully(self._stream)
 

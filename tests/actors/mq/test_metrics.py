@@ -14,7 +14,7 @@ from actors.mq._payload._codec import pack
 from actors.mq._stats._metrics import EVENTS, METRICS
 from leases import MemoryPayloads, MemoryStore
 from lifecycle import MetricsUnavailable
-from lifecycle._metrics._label_limit import MOST_NAMES, REST
+from lifecycle._metrics._label_limit import MAX_NAMES, REST
 from tests._prometheus import Numbers, numbers_of
 
 if TYPE_CHECKING:
@@ -95,12 +95,12 @@ async def test_only_so_many_channels_have_a_label_of_their_own(autojump_clock: t
     more = 5
     async with open_kv_client(store, payload=payloads) as kv:
         metrics = ChannelMetrics(kv)
-        for number in range(MOST_NAMES + more):
+        for number in range(MAX_NAMES + more):
             async with kv.producer(f"channel {number}") as producer:
                 await producer.put(b"x")
         metrics.show(await kv.channels())
         found = parsed(metrics)
-    assert {labels[0] for _, *labels in found} == {f"channel {n}" for n in range(MOST_NAMES)} | {REST}
+    assert {labels[0] for _, *labels in found} == {f"channel {n}" for n in range(MAX_NAMES)} | {REST}
     assert found["messages_total", "channel 7", "put"] == 1
     assert found["messages_total", REST, "put"] == more
     assert found["backlog", REST, "store"] == more

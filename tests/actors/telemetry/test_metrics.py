@@ -14,7 +14,7 @@ from actors import ActorMetrics, Child, Inbox, InvalidSetting, SystemStopped, on
 from actors._telemetry._metrics import METRICS
 from actors._telemetry._stats import SAMPLE_BATCH
 from lifecycle import metrics_page
-from lifecycle._metrics._label_limit import MOST_NAMES, REST
+from lifecycle._metrics._label_limit import MAX_NAMES, REST
 from tests._prometheus import Numbers, numbers_of
 from tests.actors._systems import Ask, Do, Doer, Note, Recorder, outcome_of
 from tests.actors._trees import raises, settled, sleeps, small_system, virtual
@@ -159,7 +159,7 @@ async def test_many_actors_are_looked_at_in_turn() -> None:
 async def test_only_so_many_classes_have_a_label_of_their_own() -> None:
     async with small_system() as system:
         metrics = ActorMetrics(system)
-        for number in range(MOST_NAMES + 5):
+        for number in range(MAX_NAMES + 5):
 
             async def body(inbox: Inbox[Note]) -> None:
                 await quiet(inbox)
@@ -168,7 +168,7 @@ async def test_only_so_many_classes_have_a_label_of_their_own() -> None:
             await system.spawn(body)
         found = parsed(metrics)
         alive = {actor: count for (name, actor, *_), count in found.items() if name == "alive"}
-        assert len(alive) == MOST_NAMES + 1
+        assert len(alive) == MAX_NAMES + 1
         assert alive[REST] == 5
         assert alive["body_7"] == 1
 

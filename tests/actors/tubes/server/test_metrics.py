@@ -38,7 +38,7 @@ async def put(address: str, *tubes: str) -> TubeClient:
 async def test_the_numbers_are_those_of_the_server(
     actor_system: System, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_metrics, "MOST_NAMES", 3)
+    monkeypatch.setattr(_metrics, "MAX_NAMES", 3)
     server: Ref[GetAddresses] = await actor_system.spawn(lambda: TubeServer(listen=[(f"unix:{tmp_path}/tubes", 0)]))
     (address,) = await server.ask(GetAddresses())
     metrics = TubeMetrics(address)
