@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from actors._core._message import Exit
     from actors._core._reply import Later
 
-    from ._channel._engine import Engine
-    from ._consumer._engine import Subscriber
+    from ._channel._engine import EndpointEngine
+    from ._consumer._engine import ConsumerEngine
     from ._consumer._message import Message
-    from ._producer._engine import Outgoing, Publisher
+    from ._producer._engine import Outgoing, ProducerEngine
 
 _log = logging.getLogger("tenure.mq")
 
@@ -49,7 +49,7 @@ class GetMessage(Request["Message"]):
     shield: ClassVar[bool] = False
 
 
-async def _start(actor: Actor[PutMessages] | Actor[GetMessage], engine: Engine) -> None:
+async def _start(actor: Actor[PutMessages] | Actor[GetMessage], engine: EndpointEngine) -> None:
     """Run the engine beside the actor's mailbox. After a restart the engine rejoins in the background."""
     cell = actor.context.cell_
 
@@ -73,7 +73,7 @@ async def _start(actor: Actor[PutMessages] | Actor[GetMessage], engine: Engine) 
 class ProducerActor(Actor[PutMessages]):
     """The actor behind a `Producer`. It is restarted after a crash, and leaves the channel when it stops."""
 
-    def __init__(self, publisher: Publisher) -> None:
+    def __init__(self, publisher: ProducerEngine) -> None:
         self.publisher = publisher
 
     async def started(self) -> None:
@@ -108,7 +108,7 @@ class ConsumerActor(Actor[GetMessage]):
 
     interrupt_on_stop_: ClassVar[bool] = True  # a GetMessage may wait forever
 
-    def __init__(self, subscriber: Subscriber) -> None:
+    def __init__(self, subscriber: ConsumerEngine) -> None:
         self.subscriber = subscriber
 
     async def started(self) -> None:

@@ -11,18 +11,18 @@ import attrs
 
 from leases import Compare, CompareFailed, Delete, Get, LeaseNotFound, OutcomeUnknown, Put
 
-from ._channel._capacity import Room, Taking
-from ._channel._join import attach, find_channel, wrong_payload_store
-from ._channel._keys import DEAD, ChannelKeys, moved_line
+from ._channel._capacity import CapacityReservation, CapacityTracker
+from ._channel._join import find_channel, join_channel, wrong_payload_store
+from ._channel._keys import DEAD, ChannelKeys, moved_name
 from ._channel._limits import PrefixScan
 from ._channel._members import sub_order
-from ._channel._records import FORMAT, Batch, Meta, Sub, encode_packed, read
+from ._channel._records import FORMAT, Batch, Meta, SubChannelRecord, encode_packed, read
 from ._channel._retention import revoke_lease, revoke_retired_lease
-from ._channel._retry import Retry
+from ._channel._retry import StoreRetry
 from ._channel._settings import ChannelSettings
 from ._consumer._backlog import Backlog, BacklogLimits
 from ._consumer._log_reader import decode
-from ._consumer._offsets import Ledger
+from ._consumer._offsets import OffsetWriter
 from ._consumer._progress import size_of
 from ._errors import ChannelBroken, ChannelNotFound
 
@@ -31,14 +31,14 @@ if TYPE_CHECKING:
 
     from leases import Action, KeyValue
 
-    from ._channel._client_context import Stores
-    from ._channel._membership import Attachment, RoleName
+    from ._channel._client_context import ClientContext
+    from ._channel._membership import ChannelMembership, RoleName
     from ._channel._records import Migration
 
 _log = logging.getLogger("tenure.mq")
 
 
-async def delete(stores: Stores, target: str | int) -> None:
+async def delete(stores: ClientContext, target: str | int) -> None:
     """Delete a channel; see `KvClient.delete`."""
     control, channel = stores.control, await _id_of(stores, target)
     keys = ChannelKeys.of(stores.cluster, channel)
@@ -58,7 +58,7 @@ async def delete(stores: Stores, target: str | int) -> None:
     await revoke_retired_lease(stores, meta)
     leases: list[Meta | Migration] = [meta] if meta.migration is None else [meta, meta.migration]
     # Once the keys are gone nothing records the lease ids, so the caller could not repeat these steps.
-    retry = Retry(stores, str(channel), "finish deleting the channel")
+    retry = StoreRetry(stores, str(channel), "finish deleting the channel")
     try:
         await control.delete_prefix(f"{keys.root}/")
     except OutcomeUnknown:
@@ -68,7 +68,7 @@ async def delete(stores: Stores, target: str | int) -> None:
         await retry.call(partial(revoke_lease, stores.payloads, pair.payload_lease))
 
 
-async def purge(stores: Stores, target: str | int, *, dead_letters: bool) -> int:
+async def purge(stores: ClientContext, target: str | int, *, dead_letters: bool) -> int:
     """Delete a channel's messages or dead letters; see `KvClient.purge`."""
     async with _joined(stores, target, "reader" if dead_letters else "producer") as member:
         if dead_letters:
@@ -80,7 +80,7 @@ async def purge(stores: Stores, target: str | int, *, dead_letters: bool) -> int
         return sum([await _discard(member, sub, token) for sub, token in tokens.items()])
 
 
-async def redrive(stores: Stores, target: str | int) -> int:
+async def redrive(stores: ClientContext, target: str | int) -> int:
     """Move dead letters back into their channel; see `KvClient.redrive`."""
     # The reader role is exclusive. Another reader would delete the payloads of the letters that it sees disappear.
     async with _joined(stores, target, "reader") as member:
@@ -96,7 +96,7 @@ async def redrive(stores: Stores, target: str | int) -> int:
 class _Redrive:
     """Moves dead letters to a sub-channel, within the channel's capacity."""
 
-    def __init__(self, member: Attachment) -> None:
+    def __init__(self, member: ChannelMembership) -> None:
         self.count = 0
         self.is_full = False
         self._member = member
@@ -120,12 +120,16 @@ class _Redrive:
         member = self._member
         stores, keys, lease = member.stores, member.keys, member.meta.shared_lease
         control = stores.control
-        subs = {name: item for name, item in (await _subs(member)).items() if not read(Sub, control.uid, item).closing}
+        subs = {
+            name: item
+            for name, item in (await _subs(member)).items()
+            if not read(SubChannelRecord, control.uid, item).closing
+        }
         if not subs:
             raise ChannelNotFound(member.name)
-        room = Room(control.uid, keys, member.meta, stores.limits, stores.random)
+        room = CapacityTracker(control.uid, keys, member.meta, stores.limits, stores.random)
         room.learn((await control.range(keys.room)).items)
-        sub, taking, positions = max(subs, key=room.left), Taking(room), dict(self._positions)
+        sub, reservation, positions = max(subs, key=room.left), CapacityReservation(room), dict(self._positions)
         compares = [
             Compare.unmodified(member.key, member.created),
             Compare.unmodified(subs[sub].key, subs[sub].mod_revision),
@@ -137,52 +141,52 @@ class _Redrive:
             if record is None or record.batch.fate is None:
                 continue
             (body,), producer = record.batch.bodies, record.batch.fate.producer
-            free_count, free_size = taking.left(sub)
+            free_count, free_size = reservation.left(sub)
             if is_full := free_count < 1 or free_size < size_of(body):
                 break
-            taking.add(sub, 1, size_of(body))
+            reservation.add(sub, 1, size_of(body))
             number, before = positions.get((sub, producer), (0, 0))
             positions[sub, producer] = (number + 1, before + size_of(body))
             batch = encode_packed(Batch(FORMAT, stores.clock.now(), 1, [body], before=before))
             compares.append(Compare.present(letter.key))
             actions += [
                 Delete(letter.key),
-                Put(keys.batch(sub, moved_line(producer, member.member), number), batch, lease=lease),
+                Put(keys.batch(sub, moved_name(producer, member.member), number), batch, lease=lease),
             ]
             moved += 1
-        reserved, counters = taking.plan()
+        reserved, counters = reservation.plan()
         reads = [Get(member.key), *(Get(letter.key) for letter in letters)]
         await control.commit([*compares, *reserved], [*actions, *counters], reads)
         self._positions, self.count, self.is_full = positions, self.count + moved, is_full
 
 
-async def _discard(member: Attachment, sub: str, token: int) -> int:
+async def _discard(member: ChannelMembership, sub: str, token: int) -> int:
     """Settle the messages that a sub-channel held at revision `token`, as its owner."""
-    backlog, ledger = Backlog(BacklogLimits(), sub), Ledger(member.stores, member, sub, token)
+    backlog, writer = Backlog(BacklogLimits(), sub), OffsetWriter(member.stores, member, sub, token)
     prefix, count = member.keys.log(sub), 0
-    await ledger.load(backlog)
+    await writer.load(backlog)
     scan = PrefixScan(member.stores.control, prefix)
     while scan.has_more:
         for item in await scan.next():
             if item.create_revision < token and (record := decode(member, prefix, item)) is not None:
                 count += backlog.discard(record)
         backlog.close()
-        while backlog.has_changes or ledger.is_pending:
-            await ledger.write(backlog)
-            if ledger.lost:
-                raise ChannelBroken(member.name, f"the purge was interrupted because {ledger.lost}")
+        while backlog.has_changes or writer.is_pending:
+            await writer.write(backlog)
+            if writer.lost:
+                raise ChannelBroken(member.name, f"the purge was interrupted because {writer.lost}")
     return count
 
 
-async def _subs(member: Attachment) -> dict[str, KeyValue]:
+async def _subs(member: ChannelMembership) -> dict[str, KeyValue]:
     prefix = member.keys.sub("")
     items = sorted((await member.stores.control.range(prefix)).items, key=lambda item: sub_order(item.key))
     return {item.key.removeprefix(prefix): item for item in items}
 
 
 @asynccontextmanager
-async def _joined(stores: Stores, target: str | int, role: RoleName) -> AsyncGenerator[Attachment, None]:
-    member = await attach(stores, await _id_of(stores, target), role, ChannelSettings())
+async def _joined(stores: ClientContext, target: str | int, role: RoleName) -> AsyncGenerator[ChannelMembership, None]:
+    member = await join_channel(stores, await _id_of(stores, target), role, ChannelSettings())
     try:
         with member.handles["member"].holding():  # limits retries to one TTL without the store
             yield member
@@ -190,7 +194,7 @@ async def _joined(stores: Stores, target: str | int, role: RoleName) -> AsyncGen
         await member.leave()  # noqa: ASYNC102 (shielded)
 
 
-async def _id_of(stores: Stores, target: str | int) -> int:
+async def _id_of(stores: ClientContext, target: str | int) -> int:
     channel = target if isinstance(target, int) else await find_channel(stores, target)
     if channel is None:
         raise ChannelNotFound(repr(target))

@@ -15,16 +15,16 @@ from actors._supervision._child import Child
 from .._errors import ActorStopped, StartFailed
 from . import _admin
 from ._actors import ConsumerActor, ProducerActor
-from ._channel._endpoint_registry import Children
+from ._channel._endpoint_registry import EndpointRegistry
 from ._channel._settings import ChannelSettings
 from ._consumer._consumer import Consumer
-from ._consumer._engine import Subscriber
+from ._consumer._engine import ConsumerEngine
 from ._consumer._receiver import ConsumerOptions
 from ._errors import ClientClosed
-from ._producer._engine import Publisher
+from ._producer._engine import ProducerEngine
 from ._producer._producer import Producer
-from ._stats._counters import Figures
-from ._stats._inspector import Surveyor
+from ._stats._counters import ClientCounters
+from ._stats._inspector import ChannelInspector
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from actors._core._ref import Ref
     from actors._supervision._handle import Supervision
 
-    from ._channel._client_context import Stores
+    from ._channel._client_context import ClientContext
     from ._channel._membership import RoleName
     from ._channel._records import DeadLetterPolicy, Kind, Scope
     from ._consumer._receiver import Delivery
@@ -70,29 +70,29 @@ class KvClient:
     closed, dropped, or the client is closed.
     """
 
-    def __init__(self, stores: Stores, supervision: Supervision, close_within: float) -> None:
-        self._stores: Stores = stores
+    def __init__(self, stores: ClientContext, supervision: Supervision, close_within: float) -> None:
+        self._stores: ClientContext = stores
         self._supervision: Supervision = supervision
         self._close_within: float = close_within
-        self._children: Children = Children(stores.instance)
-        self.figures: Figures = Figures()
+        self._children: EndpointRegistry = EndpointRegistry(stores.instance)
+        self.figures: ClientCounters = ClientCounters()
         """The numbers of its producers and consumers, for `ChannelMetrics`."""
-        self._surveyor: Surveyor = Surveyor(stores.control, stores.cluster, stores.clock.now)
+        self._inspector: ChannelInspector = ChannelInspector(stores.control, stores.cluster, stores.clock.now)
         self._system = supervision.ref.box_.cell.system
-        self._subscribers: WeakSet[Subscriber] = WeakSet()
-        self.workers_: Children = Children(stores.instance)  # drained before the consumers close
+        self._subscribers: WeakSet[ConsumerEngine] = WeakSet()
+        self.workers_: EndpointRegistry = EndpointRegistry(stores.instance)  # drained before the consumers close
         supervision.before_stop_(self._outlast_users)
 
     def __repr__(self) -> str:
         return f"<KvClient {self._stores.instance} of {self._stores.control.uid}, {self._children.state}>"
 
     @property
-    def stores(self) -> Stores:
+    def stores(self) -> ClientContext:
         """The parts that it is made of, for those who compose them."""
         return self._stores
 
     @property
-    def children(self) -> Children:
+    def children(self) -> EndpointRegistry:
         """What is closed before the client: its producers and consumers, and what else somebody registers."""
         return self._children
 
@@ -120,7 +120,7 @@ class KvClient:
         Cancelled, it leaves nothing behind.
         """
         wanted = ChannelSettings.of(settings)
-        publisher = Publisher(self._stores, channel, wanted, weight=weight, keep_shared_leases=keep_shared_leases)
+        publisher = ProducerEngine(self._stores, channel, wanted, weight=weight, keep_shared_leases=keep_shared_leases)
         child = Child(ProducerActor, publisher, restart="transient")
         producer = await Producer(publisher).open_(self._children, lambda: self._start(child))
         self.figures.follow(publisher)
@@ -156,7 +156,7 @@ class KvClient:
         )
         role: RoleName = "reader" if dead_letters else "consumer"
         wanted = ChannelSettings.of(settings)
-        subscriber = Subscriber(
+        subscriber = ConsumerEngine(
             self._stores, channel, wanted, options, role=role, keep_shared_leases=keep_shared_leases
         )
         child = Child(ConsumerActor, subscriber, restart="transient")
@@ -217,7 +217,7 @@ class KvClient:
         """All channels of the cluster, in the order of their ids: who takes part, what waits, for how long.
 
         It only reads: nothing is written, no lease is touched, no message is marked. Each channel is shown as it was at
-        one moment. What cannot be read is named there, and hides nothing else.
+        one reader. What cannot be read is named there, and hides nothing else.
 
         It costs about eight calls for a channel, and one or two for each producer in each sub-channel where it has
         messages; if it has many there, some more, up to about twice the logarithm of their number. Of the messages
@@ -225,11 +225,11 @@ class KvClient:
 
         Raises what the store raises. Cancelled, it leaves nothing behind.
         """
-        return tuple(await self._surveyor.channels())
+        return tuple(await self._inspector.channels())
 
     async def channel(self, channel: str | int) -> ChannelSnapshot:
         """One channel, by its name or id; see `channels`. Raises ChannelNotFound, and what the store raises."""
-        return await self._surveyor.channel(channel)
+        return await self._inspector.channel(channel)
 
     # ---------------------------------------------------------------- administration
 
@@ -295,7 +295,7 @@ class KvClient:
         await wait_for_other_actors(self._system, self._is_needed, lambda: self._system.deadline.work, rank=1)
 
     def _stop_deliveries(self) -> None:
-        for subscriber in sorted(self._subscribers, key=lambda one: one.attachment.created):
+        for subscriber in sorted(self._subscribers, key=lambda one: one.membership.created):
             subscriber.drain("the actor system is shutting down")
 
     def _is_needed(self) -> bool:

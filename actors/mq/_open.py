@@ -18,8 +18,8 @@ from leases import CoordinatedPayloads, InstantStore, LeaseManager, WatchHub, op
 
 from .._errors import NameTaken
 from ..keepalive import LeaseKeepalive, WatchFollower
-from ._channel._client_context import Stores
-from ._channel._clock import DayClock
+from ._channel._client_context import ClientContext
+from ._channel._clock import WallClock
 from ._channel._limits import TransactionLimits
 from ._client import KvClient
 
@@ -79,8 +79,8 @@ async def open_kv_client(
         inline = min(inline, TransactionLimits.of(store.limits).size)
         elsewhere = not isinstance(store, InstantStore) and not isinstance(payloads, CoordinatedPayloads)
         together = INLINE_BATCH if elsewhere else None
-        stores = Stores(
-            store, payloads, manager, hub, DayClock.of_run(), cluster, instance, inline, together, random=random
+        stores = ClientContext(
+            store, payloads, manager, hub, WallClock.of_run(), cluster, instance, inline, together, random=random
         )
         async with _client(stores, system, close_within) as client:
             yield client
@@ -95,7 +95,7 @@ def _seed(system: System) -> int:
     return _CLIENTS_OPENED.get() << 65 | system.random.getrandbits(64)
 
 
-async def _supervise(stores: Stores, system: System) -> Supervision:
+async def _supervise(stores: ClientContext, system: System) -> Supervision:
     children = Child(LeaseKeepalive, stores.manager, name="leases"), Child(WatchFollower, stores.hub, name="watches")
     name, number = f"kv {stores.instance}", 1
     while True:
@@ -106,7 +106,7 @@ async def _supervise(stores: Stores, system: System) -> Supervision:
 
 
 @asynccontextmanager
-async def _client(stores: Stores, system: System, close_within: float) -> AsyncGenerator[KvClient, None]:
+async def _client(stores: ClientContext, system: System, close_within: float) -> AsyncGenerator[KvClient, None]:
     supervision = await _supervise(stores, system)
     client = KvClient(stores, supervision, close_within)
     try:

@@ -11,8 +11,8 @@ from actors._supervision._backoff import Backoff
 from leases import LeasesError
 from lifecycle._util._background import running
 
-from ._channel._retry import Retry
-from ._channel._settings import ChannelSettings, check_whole
+from ._channel._retry import StoreRetry
+from ._channel._settings import ChannelSettings, check_integer
 from ._consumer._message import Message
 from ._errors import ChannelBroken, ChannelClosed, ClientClosed, ConsumerPresent, DeliveryOver, SettingRefused
 
@@ -55,7 +55,7 @@ class ChannelWorker(Worker[Message]):
         backoff: Backoff = DEFAULT_BACKOFF,
         **settings: Unpack[ChannelOptions],
     ) -> None:
-        check_whole(concurrency, "concurrency")
+        check_integer(concurrency, "concurrency")
         if not callable(handler):
             raise SettingRefused("handler", handler, "it must be an async function")
         if not isinstance(backoff, Backoff):  # pyright: ignore[reportUnnecessaryIsInstance]
@@ -67,9 +67,9 @@ class ChannelWorker(Worker[Message]):
         self._settings = settings
 
     async def _serve(self, run: WorkerRun) -> None:
-        retry, stopper = Retry(self._client.stores, repr(self._channel), "consume messages"), _Stopper(run)
+        retry, stopper = StoreRetry(self._client.stores, repr(self._channel), "consume messages"), _Stopper(run)
         try:
-            with self._client.workers_.register(stopper.stop).making():
+            with self._client.workers_.register(stopper.stop).opening():
                 pass
             while not run.is_stopping:
                 try:
@@ -84,7 +84,7 @@ class ChannelWorker(Worker[Message]):
         finally:
             stopper.finished.set()
 
-    async def _consume(self, run: WorkerRun, retry: Retry) -> None:
+    async def _consume(self, run: WorkerRun, retry: StoreRetry) -> None:
         consumer, concurrency = None, self._concurrency
         with run.until_stopping():
             consumer = await self._client.open_consumer(

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from actors.mq._consumer._ready_queue import Queue
-from actors.mq._producer._commit_tracker import Courier
+from actors.mq._consumer._ready_queue import ReadyQueue
+from actors.mq._producer._commit_tracker import CommitTracker
 from tests.soak._channels import soak_channels
 
 if TYPE_CHECKING:
-    from actors.mq._consumer._progress import Item
-    from actors.mq._producer._send_buffer import Shipment
+    from actors.mq._consumer._progress import UnackedMessage
+    from actors.mq._producer._send_buffer import WriteBatch
 
 SEED = 4
 
@@ -25,19 +25,21 @@ def test_nothing_is_lost_or_overtaken() -> None:
     assert ledger.counts["messages: put"] > 500
 
 
-async def believe(sender: Courier, shipment: Shipment) -> None:
+async def believe(sender: CommitTracker, shipment: WriteBatch) -> None:
     """What has no answer was done, surely."""
     sender._done(shipment, 0)
 
 
-def put_last(queue: Queue, item: Item) -> None:
+def put_last(queue: ReadyQueue, item: UnackedMessage) -> None:
     """What comes again comes after all others."""
     lane = queue._lane(item)
     lane.ready.append(item)
     lane.queue()
 
 
-@pytest.mark.parametrize(("place", "name", "mutant"), [(Courier, "_settle", believe), (Queue, "put_back", put_last)])
+@pytest.mark.parametrize(
+    ("place", "name", "mutant"), [(CommitTracker, "_settle", believe), (ReadyQueue, "put_back", put_last)]
+)
 def test_a_broken_promise_is_noticed(monkeypatch: pytest.MonkeyPatch, place: type, name: str, mutant: object) -> None:
     monkeypatch.setattr(place, name, mutant)
     assert soak_channels("embedded", 30, SEED, print).broken

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from lifecycle._util._struct import replace
 
-from ._records import Stored
+from ._records import PayloadRef
 
 if TYPE_CHECKING:
     from leases.payload import Parts
@@ -19,7 +19,7 @@ def bundle(batch: Batch, name: str) -> Parts:
     """Remove the inline bodies from `batch` and return them, to be stored under `name`."""
     parts = tuple(body for body in batch.bodies if isinstance(body, bytes))
     batch.bundle = name
-    batch.bodies = [Stored("", len(body)) if isinstance(body, bytes) else body for body in batch.bodies]
+    batch.bodies = [PayloadRef("", len(body)) if isinstance(body, bytes) else body for body in batch.bodies]
     return parts
 
 
@@ -27,6 +27,6 @@ def unbundled(batch: Batch, parts: Parts | None) -> Batch:
     """Return `batch` with its bodies restored. Lost ones refer to a missing payload, and so become dead letters."""
     rest, bodies = deque(parts or ()), list(batch.bodies)
     for index, body in enumerate(bodies):
-        if isinstance(body, Stored) and not body.name:
-            bodies[index] = bytes(rest.popleft()) if rest else Stored(f"{batch.bundle}/gone", body.size)
+        if isinstance(body, PayloadRef) and not body.name:
+            bodies[index] = bytes(rest.popleft()) if rest else PayloadRef(f"{batch.bundle}/gone", body.size)
     return replace(batch, bodies=bodies)

@@ -15,14 +15,14 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 from ._limits import TransactionLimits
 
 if TYPE_CHECKING:
-    from actors.mq._producer._group_commit import Convoy
+    from actors.mq._producer._group_commit import GroupCommitter
     from leases import CoordinationStore, LeaseManager, PayloadStore, WatchHub
 
-    from ._clock import DayClock
+    from ._clock import WallClock
 
 
 @attrs.frozen
-class Stores:
+class ClientContext:
     """`control` holds who owns what and which messages there are, `payloads` the large messages. `inline` is the size
     in bytes up to which a message is in `control` itself, and `inline_batch` the same for all that are put together;
     None: they always are."""
@@ -31,12 +31,14 @@ class Stores:
     payloads: PayloadStore
     manager: LeaseManager
     hub: WatchHub
-    clock: DayClock
+    clock: WallClock
     cluster: str
     instance: str
     inline: int = 4096
     inline_batch: int | None = None
-    convoys: WeakValueDictionary[int, Convoy] = attrs.field(factory=lambda: WeakValueDictionary[int, "Convoy"]())
+    committers: WeakValueDictionary[int, GroupCommitter] = attrs.field(
+        factory=lambda: WeakValueDictionary[int, "GroupCommitter"]()
+    )
     """The group committers that this client's producers share, by the channel's lease."""
     random: Random = attrs.field(factory=Random)
     warnings: RateLimitedLog = attrs.field(factory=lambda: RateLimitedLog(logging.getLogger("tenure.mq")))

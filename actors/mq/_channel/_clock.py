@@ -1,4 +1,4 @@
-"""The time of day, as messages carry it from machine to machine."""
+"""The time of day, as messages commit it from machine to machine."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import final
 
 import trio
 
-_ASK_EVERY = 30.0
-_APART = 1.0
-_CLOCK = trio.lowlevel.RunVar["DayClock | None"]("tenure_wall_clock", default=None)
+_RESYNC_INTERVAL = 30.0
+_MAX_DRIFT = 1.0
+_CLOCK = trio.lowlevel.RunVar["WallClock | None"]("tenure_wall_clock", default=None)
 
 
 @final
-class DayClock:
+class WallClock:
     """Seconds since the epoch, which go on with Trio's clock: so delays and expiries can be tried in virtual time.
 
     Twice a minute the machine's clock is asked again, and followed, if it was set or the machine slept. Where Trio's
@@ -29,7 +29,7 @@ class DayClock:
         self._offset = time() - self._asked
 
     @classmethod
-    def of_run(cls) -> DayClock:
+    def of_run(cls) -> WallClock:
         """Return the clock of this Trio run. Clients share it, so that they agree on the time under a virtual clock."""
         clock = _CLOCK.get() or cls()
         _CLOCK.set(clock)
@@ -38,9 +38,9 @@ class DayClock:
     def now(self) -> float:
         """The time of day."""
         ticks = self._ticks()
-        if ticks - self._asked > _ASK_EVERY:
+        if ticks - self._asked > _RESYNC_INTERVAL:
             real = monotonic()
-            if abs((real - self._real) - (ticks - self._asked)) < _APART:
+            if abs((real - self._real) - (ticks - self._asked)) < _MAX_DRIFT:
                 self._offset = time() - ticks
             self._asked, self._real = ticks, real
         return ticks + self._offset

@@ -13,32 +13,32 @@ if TYPE_CHECKING:
 
     from actors._core._ref import Ref
 
-    from ._endpoint_registry import Children, Registration
-    from ._engine import Engine
+    from ._endpoint_registry import EndpointRegistration, EndpointRegistry
+    from ._engine import EndpointEngine
 
 
-class Endpoint:
+class ChannelEndpoint:
     """A producer or a consumer. The tree of actors does not hold it: when its user has dropped it without closing it,
     its actor ends too, contributes to no lease any more, and deletes nothing; the rest goes by the TTL."""
 
-    def __init__(self, engine: Engine) -> None:
-        self._engine: Engine = engine
+    def __init__(self, engine: EndpointEngine) -> None:
+        self._engine: EndpointEngine = engine
         self._actor: Ref[Any] | None = None
-        self._registration: Registration | None = None
+        self._registration: EndpointRegistration | None = None
         self._closing: trio.Lock = trio.Lock()
         self._finalizer = weakref.finalize(self, _abandon, engine, trio.lowlevel.current_trio_token())
         self._finalizer.atexit = False
 
     def __repr__(self) -> str:
         state = "closed" if self.is_closed else "open"
-        return f"<{type(self).__name__} {self.member} of channel {self._engine.attachment.name}, {state}>"
+        return f"<{type(self).__name__} {self.member} of channel {self._engine.membership.name}, {state}>"
 
-    async def open_(self, children: Children, start: Callable[[], Awaitable[Ref[Any]]]) -> Self:
+    async def open_(self, children: EndpointRegistry, start: Callable[[], Awaitable[Ref[Any]]]) -> Self:
         """Be a child of a client, and let `start` start the actor. Called once, by the client."""
         self._registration = children.register(self.aclose)
         self._engine.unregister = self._registration.unregister  # also if aclose() is cancelled or never called
         try:
-            with self._registration.making():
+            with self._registration.opening():
                 self._actor = await start()
         except BaseException:
             self._finalizer.detach()
@@ -49,12 +49,12 @@ class Endpoint:
     @property
     def channel(self) -> int:
         """The id of the channel. Others can open it by that, if they know no name of it."""
-        return self._engine.attachment.channel
+        return self._engine.membership.channel
 
     @property
     def member(self) -> str:
         """What names this producer or consumer in its channel, and no other. It changes after a rejoin."""
-        return self._engine.attachment.member
+        return self._engine.membership.member
 
     @property
     def is_closed(self) -> bool:
@@ -94,7 +94,7 @@ class Endpoint:
         await self.aclose()
 
 
-def _abandon(engine: Engine, token: trio.lowlevel.TrioToken) -> None:
+def _abandon(engine: EndpointEngine, token: trio.lowlevel.TrioToken) -> None:
     """In any thread, perhaps from garbage collection."""
     try:
         token.run_sync_soon(engine.abandon)

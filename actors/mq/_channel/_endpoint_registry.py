@@ -1,4 +1,4 @@
-"""What a client closes before itself: its producers and consumers, also those that are still being made."""
+"""What a client closes before itself: its producers and consumers, also those that are still being opened."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from actors.mq._errors import ClientClosed, CloseFailed
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
 
-ChildrenState = Literal["open", "closing", "closed"]
+RegistryState = Literal["open", "closing", "closed"]
 
 
 @final
-class Registration:
+class EndpointRegistration:
     """One child. `unregister` when it has closed by itself."""
 
-    def __init__(self, children: Children, close: Callable[[], Awaitable[None]]) -> None:
+    def __init__(self, children: EndpointRegistry, close: Callable[[], Awaitable[None]]) -> None:
         self._children = children
         self._close = weakref.WeakMethod(close)  # a child that nobody has any more is no child
-        self._made = trio.Event()
-        self._making = trio.CancelScope()
+        self._opened = trio.Event()
+        self._opening = trio.CancelScope()
 
     @property
     def is_alive(self) -> bool:
@@ -32,35 +32,35 @@ class Registration:
         return self._close() is not None
 
     @contextmanager
-    def making(self) -> Generator[None, None, None]:
-        """The block in which the child is made: a close of its parent waits for the end of it, and cancels it if it
+    def opening(self) -> Generator[None, None, None]:
+        """The block in which the child is opened: a close of its parent waits for the end of it, and cancels it if it
         takes too long. Raises ClientClosed then."""
         try:
-            with self._making:
+            with self._opening:
                 yield
         finally:
-            self._made.set()
-        if self._making.cancelled_caught:
+            self._opened.set()
+        if self._opening.cancelled_caught:
             raise ClientClosed(self._children.name)
 
     def unregister(self) -> None:
         """It has closed, and is none of the parent's any more. May be repeated."""
         self._children.forget(self)
 
-    async def close(self, patience: float) -> None:
-        """Close the child, when it is made. Raises what its own close raises."""
-        with trio.move_on_after(patience) as waiting:
-            await self._made.wait()
+    async def close(self, timeout: float) -> None:
+        """Close the child, when it is opened. Raises what its own close raises."""
+        with trio.move_on_after(timeout) as waiting:
+            await self._opened.wait()
         if waiting.cancelled_caught:
-            self._making.cancel()
-            await self._made.wait()
+            self._opening.cancel()
+            await self._opened.wait()
         close = self._close()
         if close is not None:
             await close()
 
 
 @final
-class Children:
+class EndpointRegistry:
     """The children of one parent, which go before it.
 
     `close` closes all of them, at once, by the close that each has for everybody. If one fails, the others are closed
@@ -69,14 +69,14 @@ class Children:
 
     def __init__(self, name: str) -> None:
         self.name: str = name
-        self.state: ChildrenState = "open"
-        self._registrations: dict[Registration, None] = {}
+        self.state: RegistryState = "open"
+        self._registrations: dict[EndpointRegistration, None] = {}
         self._closing = trio.Lock()
 
     def __len__(self) -> int:
         return sum(registration.is_alive for registration in self._registrations)
 
-    def register(self, close: Callable[[], Awaitable[None]]) -> Registration:
+    def register(self, close: Callable[[], Awaitable[None]]) -> EndpointRegistration:
         """One more child, by its bound method `close`, which is held weakly. Before anything is done to make it.
 
         Raises ClientClosed.
@@ -85,11 +85,11 @@ class Children:
             raise ClientClosed(self.name)
         for dead in [registration for registration in self._registrations if not registration.is_alive]:
             del self._registrations[dead]
-        registration = Registration(self, close)
+        registration = EndpointRegistration(self, close)
         self._registrations[registration] = None
         return registration
 
-    def forget(self, registration: Registration) -> None:
+    def forget(self, registration: EndpointRegistration) -> None:
         """It is no child any more."""
         self._registrations.pop(registration, None)
 
@@ -97,15 +97,15 @@ class Children:
         """Refuse new children."""
         self.state = "closing" if self.state == "open" else self.state
 
-    async def close(self, patience: float) -> None:
-        """Close all children. Children that are being made have so many seconds to be ready. Raises CloseFailed."""
+    async def close(self, timeout: float) -> None:
+        """Close all children. Children that are being opened have so many seconds to be ready. Raises CloseFailed."""
         self.begin_closing()
         async with self._closing:
             failures: list[Exception] = []
 
-            async def close(registration: Registration) -> None:
+            async def close(registration: EndpointRegistration) -> None:
                 try:
-                    await registration.close(patience)
+                    await registration.close(timeout)
                 except Exception as error:
                     failures.append(error)
                 else:

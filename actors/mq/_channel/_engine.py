@@ -13,18 +13,18 @@ from actors.mq._errors import ChannelClosed, ChannelError, ChannelNotFound
 from leases import LeaseNotFound, LeasesError, ManagerClosed, StoreClosed
 from lifecycle._util._background import running
 
-from ._join import attach
+from ._join import join_channel
 from ._records import Meta, read
 from ._retention import revoke_lease
-from ._retry import Retry
+from ._retry import StoreRetry
 from ._settings import ChannelSettings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from ._client_context import Stores
-    from ._members import Roster
-    from ._membership import Attachment, RoleName
+    from ._client_context import ClientContext
+    from ._members import ChannelMembers
+    from ._membership import ChannelMembership, RoleName
 
 CHANNEL_ENDED: Final = "the channel has ended: it expired or was deleted"
 LEASE_LOST: Final = "its member lease is gone, and only members of a channel with retention= rejoin"
@@ -44,7 +44,7 @@ class _NoActor:
     handled: int = 0
 
 
-class Engine(ABC):
+class EndpointEngine(ABC):
     """Runs one *session* after another, each as a new member of the same channel.
 
     A session ends when its member lease is lost or its actor crashes. The engine then fences the old member and
@@ -53,7 +53,12 @@ class Engine(ABC):
     """
 
     def __init__(
-        self, stores: Stores, target: str | int | None, role: RoleName, settings: ChannelSettings, keep_shared: bool
+        self,
+        stores: ClientContext,
+        target: str | int | None,
+        role: RoleName,
+        settings: ChannelSettings,
+        keep_shared: bool,
     ) -> None:
         self.closed: ChannelClosed | None = None
         """The error for new calls, once the engine accepts no more work."""
@@ -65,12 +70,12 @@ class Engine(ABC):
         self.on_abandoned: Callable[[], None] = lambda: None
         self.unregister: Callable[[], None] = lambda: None
         self.on_closed: Callable[[], None] = lambda: None
-        self._stores: Stores = stores
+        self._stores: ClientContext = stores
         self._target: str | int | None = target
         self._role: RoleName = role
         self._settings: ChannelSettings = settings
         self._keep_shared: bool = keep_shared
-        self._attachment: Attachment | None = None
+        self._membership: ChannelMembership | None = None
         self._member_ids: Iterator[int] | None = None
         self._started: trio.Event = trio.Event()
         self._running: trio.CancelScope = trio.CancelScope()
@@ -78,10 +83,10 @@ class Engine(ABC):
         self._interruption: str = ""  # why the last session ended; empty while one may run
 
     @property
-    def attachment(self) -> Attachment:
+    def membership(self) -> ChannelMembership:
         """The current or last membership."""
-        assert self._attachment is not None, "open() was called"
-        return self._attachment
+        assert self._membership is not None, "open() was called"
+        return self._membership
 
     @abstractmethod
     async def _serve(self) -> None:
@@ -96,15 +101,15 @@ class Engine(ABC):
         """Resolve the writes that the session left in flight. The member may still hold its lease."""
 
     @abstractmethod
-    async def _wind_up(self) -> None:
+    async def _finish_last_session(self) -> None:
         """Finish the last session within a few seconds, and wake every waiter even if that fails."""
 
     async def open(self) -> None:
         """Join the channel, unless this is a restart. Raises what `attach` raises."""
-        if self._attachment is None:
+        if self._membership is None:
             await self._join(self._target, self._settings)
             # Ascending ids make the batches of successive sessions sort in the order in which they were put.
-            self._member_ids = itertools.count(self.attachment.lease + 1)
+            self._member_ids = itertools.count(self.membership.lease + 1)
 
     async def wait_started(self) -> None:
         """Wait until the first session accepts calls."""
@@ -112,11 +117,11 @@ class Engine(ABC):
 
     async def run(self) -> None:
         """Run sessions until the engine closes. After a crash it can be called again."""
-        retry = Retry(self._stores, self.attachment.name, f"rejoin as a {self._role}")
+        retry = StoreRetry(self._stores, self.membership.name, f"rejoin as a {self._role}")
         with trio.CancelScope() as self._running:
             while self.closed is None:
                 # The channel's leases are renewed between sessions too, or payloads would expire while etcd is down.
-                async with running(self.attachment.keep_channel_alive):
+                async with running(self.membership.keep_channel_alive):
                     if not self._interruption:
                         await self._run_session(retry)
                     await self._rejoin(retry)
@@ -130,57 +135,57 @@ class Engine(ABC):
 
     def shut(self, reason: str) -> None:
         """Accept no more work, and wake waiters with `ChannelClosed`."""
-        if self.closed is None and self._attachment is not None:
+        if self.closed is None and self._membership is not None:
             role = "producer" if self._role == "producer" else "consumer"
-            self.closed = ChannelClosed(self._attachment.name, role, reason)
+            self.closed = ChannelClosed(self._membership.name, role, reason)
             self._running.cancel()
 
     async def close(self, reason: str) -> None:
         """Finish the session and leave the channel. If it fails, it can be called again."""
         self.shut(reason)
-        if self._attachment is not None:
-            await self._wind_up()
+        if self._membership is not None:
+            await self._finish_last_session()
             if not self.is_closed:
-                await self._attachment.leave()
+                await self._membership.leave()
         self.is_closed = True
         self.unregister()
         self.on_closed()
 
     def abandon(self) -> None:
         """Stop renewing leases and delete nothing, because the handle was garbage collected."""
-        if self._attachment is not None and not self.is_closed:
+        if self._membership is not None and not self.is_closed:
             self.shut("its handle was garbage collected")
-            self._attachment.let_go()
+            self._membership.release_leases()
             self.is_closed = True
         self.on_abandoned()
 
     def _close_on_expiry(self) -> None:
         """Close when the member lease runs out during an outage, unless the channel has retention."""
-        handle = self.attachment.handles["member"]
+        handle = self.membership.handles["member"]
 
         def lost() -> None:
             if handle.reason != "gone":  # if the store has answered, `_rejoin` asks it for the cause
                 self.shut(LEASE_LOST)
                 self.interrupt(LEASE_LOST)
 
-        if self.attachment.meta.retention is None:
+        if self.membership.meta.retention is None:
             handle.on_lost(lost)
 
-    def _membership_problem(self, roster: Roster, revision: int) -> str:
+    def _membership_problem(self, roster: ChannelMembers, revision: int) -> str:
         """Return why the session must end according to the member list at `revision`, or an empty string."""
-        attachment = self.attachment
+        membership = self.membership
         if roster.was_reset:
             return "the store was restored or emptied"
-        if revision < attachment.created:  # a view shared with other members may lag behind this one's join
+        if revision < membership.created:  # a view shared with other members may lag behind this one's join
             return ""
         if roster.is_over:
             return CHANNEL_ENDED
         members = roster.producers if self._role == "producer" else roster.consumers
-        if self._role != "reader" and attachment.member not in members and attachment.key not in roster.damaged:
+        if self._role != "reader" and membership.member not in members and membership.key not in roster.damaged:
             return "its member lease has ended"
         return ""
 
-    async def _run_session(self, retry: Retry) -> None:
+    async def _run_session(self, retry: StoreRetry) -> None:
         began = trio.current_time()
         self._close_on_expiry()
         try:
@@ -200,8 +205,8 @@ class Engine(ABC):
             retry.reset()
         await retry.sleep()
 
-    async def _rejoin(self, retry: Retry) -> None:
-        old = self.attachment
+    async def _rejoin(self, retry: StoreRetry) -> None:
+        old = self.membership
         self._suspend(self._interruption)
         old.release_member_lease()
         may_rejoin = False
@@ -221,23 +226,23 @@ class Engine(ABC):
             except (LeasesError, ChannelError) as error:
                 await retry.wait(error)
             else:
-                old.let_go()
+                old.release_leases()
                 message = "Channel %s: %s %s rejoined as %s. Cause: %s"
-                arguments = (old.name, self._role, old.member, self.attachment.member, self._interruption)
+                arguments = (old.name, self._role, old.member, self.membership.member, self._interruption)
                 self._stores.warnings.warning(f"{old.name} {self._role} rejoined", message, *arguments)
                 self._interruption = ""
                 return
 
     async def _reason_to_close(self) -> str:
         """Ask the store what became of the member. Return why it must not rejoin, or an empty string."""
-        control, attachment = self._stores.control, self.attachment
-        item = await control.get(attachment.keys.meta)
+        control, membership = self._stores.control, self.membership
+        item = await control.get(membership.keys.meta)
         if item is None:
             return CHANNEL_ENDED
-        if (record := await control.get(attachment.key)) is not None and record.lease == attachment.lease:
+        if (record := await control.get(membership.key)) is not None and record.lease == membership.lease:
             return ""
         try:
-            if (await control.time_to_live(attachment.lease)).remaining > 0:
+            if (await control.time_to_live(membership.lease)).remaining > 0:
                 return EVICTED
         except LeaseNotFound:
             pass
@@ -245,7 +250,7 @@ class Engine(ABC):
         return LEASE_LOST if meta.retention is None and meta.migration is None else ""
 
     async def _join(self, target: str | int | None, settings: ChannelSettings) -> None:
-        self._attachment = await attach(
+        self._membership = await join_channel(
             self._stores,
             target,
             self._role,

@@ -23,8 +23,8 @@ from leases import (
 from lifecycle._util._struct import replace
 
 from ._keys import DEAD, ChannelKeys, ids_name, name_key
-from ._membership import FIRST_SUB, Attachment, record_key, restore_payload_lease
-from ._records import Meta, Role, Sub, encode_json, read
+from ._membership import FIRST_SUB, ChannelMembership, record_key, restore_payload_lease
+from ._records import MemberRecord, Meta, SubChannelRecord, encode_json, read
 from ._retention import begin_migration, finish_migration
 from ._settings import stored_retention
 
@@ -33,17 +33,17 @@ if TYPE_CHECKING:
 
     from leases import Action, KeyValue, LeaseHandle, LeaseStore
 
-    from ._client_context import Stores
+    from ._client_context import ClientContext
     from ._membership import LeaseName, RoleName
     from ._settings import ChannelSettings
 
 _MAX_ALIASES: Final = 16
-_DIGITS: Final = 19  # of a channel's id, at most
-_TRIES: Final = 8  # times that a channel may come and go while somebody joins it
+_MAX_ID_DIGITS: Final = 19  # of a channel's id, at most
+_MAX_ATTEMPTS: Final = 8  # times that a channel may come and go while somebody joins it
 
 
-async def attach(
-    stores: Stores,
+async def join_channel(
+    stores: ClientContext,
     target: str | int | None,
     role: RoleName,
     settings: ChannelSettings,
@@ -51,7 +51,7 @@ async def attach(
     weight: int = 1,
     keep_shared_leases: bool = True,
     member_ids: Iterator[int] | None = None,
-) -> Attachment:
+) -> ChannelMembership:
     """Join a channel by name (creating it if needed) or by id. None creates a channel without a name.
 
     `member_ids` supplies the id of the member lease; by default it is random.
@@ -61,8 +61,8 @@ async def attach(
     """
     settings.check_ttl(stores.control.limits)
     settings.check_ttl(stores.payloads.limits)
-    for _ in range(_TRIES):
-        attempt = _Attempt(stores, role, settings, weight, keep_shared_leases, member_ids)
+    for _ in range(_MAX_ATTEMPTS):
+        attempt = _JoinAttempt(stores, role, settings, weight, keep_shared_leases, member_ids)
         try:
             found = await find_channel(stores, target) if isinstance(target, str) else target
             if found is not None:
@@ -78,15 +78,15 @@ async def attach(
             attempt.undo()
             raise
         attempt.undo()
-    raise ChannelBroken(str(target), f"it changed {_TRIES} times during the attempt")
+    raise ChannelBroken(str(target), f"it changed {_MAX_ATTEMPTS} times during the attempt")
 
 
-async def find_channel(stores: Stores, name: str) -> int | None:
+async def find_channel(stores: ClientContext, name: str) -> int | None:
     """Which channel has a name. One that is not there any more is forgotten: somebody has deleted it by hand."""
     item = await stores.control.get(name_key(stores.cluster, name))
     if item is None:
         return None
-    if not item.value.isdigit() or len(item.value) > _DIGITS:
+    if not item.value.isdigit() or len(item.value) > _MAX_ID_DIGITS:
         raise ChannelBroken(repr(name), f"{item.key!r} does not hold the id of a channel; delete or mend it")
     channel = int(item.value)
     if await stores.control.get(ChannelKeys.of(stores.cluster, channel).meta) is not None:
@@ -95,12 +95,12 @@ async def find_channel(stores: Stores, name: str) -> int | None:
     return None
 
 
-class _Attempt:
+class _JoinAttempt:
     """One attempt to take part, and what it holds until it has succeeded."""
 
     def __init__(
         self,
-        stores: Stores,
+        stores: ClientContext,
         role: RoleName,
         settings: ChannelSettings,
         weight: int,
@@ -113,7 +113,7 @@ class _Attempt:
         self._role: RoleName = role
         self._settings = settings
         self._keep_shared = keep_shared
-        self._record = Role(instance=stores.instance, since=stores.clock.now(), weight=weight)
+        self._record = MemberRecord(instance=stores.instance, since=stores.clock.now(), weight=weight)
         self._handles: list[LeaseHandle] = []
         self._granted: list[tuple[LeaseStore, int]] = []
 
@@ -124,7 +124,7 @@ class _Attempt:
         for store, lease in self._granted:
             self._stores.manager.leftovers.revoke(store, lease)
 
-    async def make(self, name: str | None) -> Attachment | None:
+    async def make(self, name: str | None) -> ChannelMembership | None:
         """Make the channel of a name, and take part. None if somebody else has made it meanwhile."""
         stores, control = self._stores, self._stores.control
         channel = await self._new_id(name)
@@ -141,7 +141,7 @@ class _Attempt:
         compares: list[Compare] = []
         writes: list[Action] = [
             Put(keys.meta, encode_json(meta), lease=shared.lease_id),
-            Put(keys.sub(FIRST_SUB), encode_json(Sub()), lease=shared.lease_id),
+            Put(keys.sub(FIRST_SUB), encode_json(SubChannelRecord()), lease=shared.lease_id),
         ]
         if name is not None:
             named = name_key(stores.cluster, name)
@@ -149,7 +149,7 @@ class _Attempt:
             writes.append(Put(named, b"%d" % channel, lease=shared.lease_id))
         return await self._enter(channel, keys, meta, {"channel": shared, "payloads": payload}, compares, writes)
 
-    async def join(self, channel: int) -> Attachment | None:
+    async def join(self, channel: int) -> ChannelMembership | None:
         """Join an existing channel. Return None if it is missing or has changed, so that the caller starts over."""
         stores = self._stores
         keys = ChannelKeys.of(stores.cluster, channel)
@@ -202,7 +202,7 @@ class _Attempt:
         handles: dict[LeaseName, LeaseHandle],
         compares: list[Compare],
         writes: list[Action],
-    ) -> Attachment | None:
+    ) -> ChannelMembership | None:
         """Write the record of the role, under a lease of its own, which is granted last: so that none of its time is
         used up by what comes before."""
         lease = 0 if self._member_ids is None else next(self._member_ids)
@@ -211,7 +211,7 @@ class _Attempt:
         key = record_key(keys, self._role, member)
         record = member.encode() if self._role == "reader" else encode_json(self._record)
         writes = [*writes, Put(key, record, lease=own.lease_id)]
-        if (owner := _only_owner(keys, meta, self._role)) is not None:
+        if (owner := _exclusive_key(keys, meta, self._role)) is not None:
             compares = [*compares, Compare.absent(owner)]
             if owner != key:
                 writes.append(Put(owner, member.encode(), lease=own.lease_id))
@@ -223,7 +223,7 @@ class _Attempt:
         while handles and not self._keep_shared:
             handles.popitem()[1].release()
         handles["member"] = own
-        return Attachment(self._stores, channel, keys, meta, self._role, member, self._record, revision, handles)
+        return ChannelMembership(self._stores, channel, keys, meta, self._role, member, self._record, revision, handles)
 
     async def _write(self, compares: list[Compare], writes: list[Action], key: str) -> int:
         """The revision at which it was written; 0 if the store is other than it was."""
@@ -232,26 +232,26 @@ class _Attempt:
         except CompareFailed:
             return 0
         except trio.Cancelled:
-            self._may_be_shared()
+            self._keep_shared_leases()
             raise
         except (OutcomeUnknown, ServerError, StoreFull) as error:  # the commit may have been applied
-            self._may_be_shared()
+            self._keep_shared_leases()
             unknown = error
         item = await self._stores.control.get(key)  # which nobody else writes
         if item is None:
             raise unknown
         return item.create_revision
 
-    def _may_be_shared(self) -> None:
+    def _keep_shared_leases(self) -> None:
         """Others may be in the channel by now: only the lease of its own is revoked, the rest is left to the TTL."""
         del self._granted[:-1]
 
     async def _check_consumer(self, channel: int, keys: ChannelKeys, meta: Meta) -> None:
-        key = _only_owner(keys, meta, self._role)
+        key = _exclusive_key(keys, meta, self._role)
         owner = None if key is None else await self._stores.control.get(key)
         if owner is not None:
             item = await self._stores.control.get(keys.consumer(owner.value.decode()))
-            instance = "another" if item is None else read(Role, self._stores.control.uid, item).instance
+            instance = "another" if item is None else read(MemberRecord, self._stores.control.uid, item).instance
             raise ConsumerPresent(str(channel), instance)
 
     async def _grant(
@@ -287,7 +287,7 @@ class _Attempt:
             raise wrong_payload_store(stores, channel, meta)
 
 
-def wrong_payload_store(stores: Stores, channel: int, meta: Meta) -> ChannelBroken:
+def wrong_payload_store(stores: ClientContext, channel: int, meta: Meta) -> ChannelBroken:
     """Return the error for a client whose payload store is not the channel's."""
     problem = (
         f"its payloads are in {(meta.migration or meta).payload_store}, but this client uses {stores.payloads.uid}"
@@ -295,7 +295,7 @@ def wrong_payload_store(stores: Stores, channel: int, meta: Meta) -> ChannelBrok
     return ChannelBroken(str(channel), problem)
 
 
-def _only_owner(keys: ChannelKeys, meta: Meta, role: RoleName) -> str | None:
+def _exclusive_key(keys: ChannelKeys, meta: Meta, role: RoleName) -> str | None:
     """The claim without which one cannot take part."""
     if role == "reader":
         return keys.owner(DEAD)

@@ -18,7 +18,7 @@ MEMBER: Final = "member"
 DEAD: Final = "dead"
 """The name of the sub-channel that dead letters are in."""
 
-PAGE: Final = 4000
+PAGE_SIZE: Final = 4000
 """Small records that are read by one call. Each call costs a store as much again for all that come after them."""
 
 
@@ -103,7 +103,7 @@ class ChannelKeys:
         return f"{self.root}/dropped"
 
 
-def moved_line(producer: str, mover: str) -> str:
+def moved_name(producer: str, mover: str) -> str:
     """Return the name that replaces `producer` in the keys of moved messages.
 
     These keys stay under the producer's prefix, because payload cleanup looks there for references.
@@ -111,9 +111,9 @@ def moved_line(producer: str, mover: str) -> str:
     return f"{producer}/moved-{mover}"
 
 
-def producer_of(line: str) -> str:
-    """Return the producer's member id from a plain or a `moved_line` name."""
-    return line.partition("/")[0]
+def producer_of(name: str) -> str:
+    """Return the producer's member id from a plain or a `moved_name` name."""
+    return name.partition("/")[0]
 
 
 def name_key(cluster: str, name: str) -> str:

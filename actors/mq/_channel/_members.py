@@ -8,14 +8,14 @@ import attrs
 
 from leases import Changed, LeasesError
 
-from ._records import Role, Sub, read
+from ._records import MemberRecord, SubChannelRecord, read
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from leases import Change, KeyValue, PrefixView
 
-R = TypeVar("R", Role, Sub)
+R = TypeVar("R", MemberRecord, SubChannelRecord)
 
 
 @attrs.frozen
@@ -28,12 +28,12 @@ class SubChannel:
 
 
 @attrs.frozen
-class Present:
+class ChannelMember:
     """A producer or consumer: `since` is the revision at which it came."""
 
     member: str
     since: int
-    role: Role
+    role: MemberRecord
 
 
 def sub_order(sub: str) -> tuple[int, str]:
@@ -41,7 +41,7 @@ def sub_order(sub: str) -> tuple[int, str]:
     return len(sub), sub
 
 
-class Roster:
+class ChannelMembers:
     """Follows a view of the roster's prefix. `on_change` is called after each change, in the hub's task.
 
     A record that cannot be read is left out, and named in `damaged`: it troubles nobody else.
@@ -51,8 +51,8 @@ class Roster:
         self.subs: dict[str, SubChannel] = {}
         self.owners: dict[str, str] = {}
         self.idle: dict[str, str] = {}  # sub-channels whose owner asks for backlog, and that member
-        self.producers: dict[str, Present] = {}
-        self.consumers: dict[str, Present] = {}
+        self.producers: dict[str, ChannelMember] = {}
+        self.consumers: dict[str, ChannelMember] = {}
         self.damaged: dict[str, LeasesError] = {}
         self.was_reset: bool = False
         """Whether the store was restored or emptied, which invalidates all known revisions."""
@@ -102,12 +102,12 @@ class Roster:
             self.owners[name] = item.value.decode(errors="replace")
         elif kind == "idle":
             self.idle[name] = item.value.decode(errors="replace")
-        elif kind == "subs" and (sub := self._read(Sub, item)) is not None:
+        elif kind == "subs" and (sub := self._read(SubChannelRecord, item)) is not None:
             self.subs[name] = SubChannel(name, item.mod_revision, not sub.closing)
-        elif kind == "producers" and (role := self._read(Role, item)) is not None:
-            self.producers[name] = Present(name, item.create_revision, role)
-        elif kind == "consumers" and (role := self._read(Role, item)) is not None:
-            self.consumers[name] = Present(name, item.create_revision, role)
+        elif kind == "producers" and (role := self._read(MemberRecord, item)) is not None:
+            self.producers[name] = ChannelMember(name, item.create_revision, role)
+        elif kind == "consumers" and (role := self._read(MemberRecord, item)) is not None:
+            self.consumers[name] = ChannelMember(name, item.create_revision, role)
 
     def _read(self, kind: type[R], item: KeyValue) -> R | None:
         try:

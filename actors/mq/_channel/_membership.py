@@ -14,16 +14,16 @@ from leases import LeaseNotFound, LeasesError, ManagerClosed, StoreClosed
 from ._keys import DEAD
 from ._records import Meta, read
 from ._retention import ensure_lease, revoke_lease
-from ._retry import Retry
+from ._retry import StoreRetry
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
     from leases import LeaseHandle
 
-    from ._client_context import Stores
+    from ._client_context import ClientContext
     from ._keys import ChannelKeys
-    from ._records import Role
+    from ._records import MemberRecord
 
 FIRST_SUB: Final = "1"
 """The sub-channel that every channel starts with."""
@@ -43,17 +43,17 @@ _log = logging.getLogger("tenure.mq")
 
 
 @attrs.define(eq=False)
-class Attachment:
+class ChannelMembership:
     """One member of a channel. `member` is the id of its lease in hexadecimal, and `created` the revision at which it
     joined. `handles` are the leases that it renews."""
 
-    stores: Stores
+    stores: ClientContext
     channel: int
     keys: ChannelKeys
     meta: Meta
     role: RoleName
     member: str
-    record: Role
+    record: MemberRecord
     created: int
     handles: dict[LeaseName, LeaseHandle]
     dead_letters: int = 0  # how many this member has written
@@ -81,9 +81,9 @@ class Attachment:
             return DEAD
         return FIRST_SUB if self.role == "consumer" and self.meta.kind == "mpsc" else None
 
-    def retry(self, action: str) -> Retry:
+    def retry(self, action: str) -> StoreRetry:
         """Return new backoff state for an operation on this channel."""
-        return Retry(self.stores, self.name, action)
+        return StoreRetry(self.stores, self.name, action)
 
     # ---------------------------------------------------------------- leases
 
@@ -134,7 +134,7 @@ class Attachment:
         if (handle := self.handles.pop("member", None)) is not None:
             handle.release()
 
-    def let_go(self) -> None:
+    def release_leases(self) -> None:
         """Stop renewing all leases. Deletes nothing."""
         while self.handles:
             self.handles.popitem()[1].release()
@@ -184,7 +184,7 @@ class Attachment:
         with trio.move_on_after(LEAVE_WITHIN, shield=True):
             for step in steps:
                 await attempt(step)
-        self.let_go()
+        self.release_leases()
         with trio.move_on_after(0 if problems else LEAVE_WITHIN, shield=True):
             if meta.retention is None:
                 await self._warn_if_expiring()
@@ -219,7 +219,7 @@ class Attachment:
         )
 
 
-async def restore_payload_lease(stores: Stores, keys: ChannelKeys, meta: Meta) -> bool:
+async def restore_payload_lease(stores: ClientContext, keys: ChannelKeys, meta: Meta) -> bool:
     """Grant a lost payload lease again, so that only the messages whose payloads were lost are affected.
 
     Returns False if the channel no longer uses the lease, because it was deleted or migrated.

@@ -69,7 +69,7 @@ class Meta(Struct, frozen=True, kw_only=True, forbid_unknown_fields=False):
         return address in ((self.migration or self).payload_store, *self.payload_aliases)
 
 
-class Role(Struct, frozen=True, kw_only=True):
+class MemberRecord(Struct, frozen=True, kw_only=True):
     """A producer or a consumer."""
 
     format: int = FORMAT
@@ -78,14 +78,14 @@ class Role(Struct, frozen=True, kw_only=True):
     weight: Weight = 1
 
 
-class Sub(Struct, frozen=True, kw_only=True):
+class SubChannelRecord(Struct, frozen=True, kw_only=True):
     """A sub-channel. When it is `closing`, nothing is put there any more."""
 
     format: int = FORMAT
     closing: bool = False
 
 
-class Traits(Struct, frozen=True, array_like=True):
+class DeliveryOptions(Struct, frozen=True, array_like=True):
     """What is special about one message. Times are seconds since the epoch; 0 is none."""
 
     priority: int = 0
@@ -102,7 +102,7 @@ class Fate(Struct, frozen=True, array_like=True):
     number: int
 
 
-class Stored(Struct, frozen=True, array_like=True):
+class PayloadRef(Struct, frozen=True, array_like=True):
     """A message that is in the payload store, under `name`."""
 
     name: str
@@ -129,8 +129,8 @@ class Batch(Struct, array_like=True, gc=False):
     format: int
     at: float
     weight: Weight
-    bodies: Annotated[list[bytes | Stored], msgspec.Meta(min_length=1)]
-    traits: dict[int, Traits] | None = None
+    bodies: Annotated[list[bytes | PayloadRef], msgspec.Meta(min_length=1)]
+    traits: dict[int, DeliveryOptions] | None = None
     fate: Fate | None = None
     before: int = 0
     bundle: str = ""
@@ -172,13 +172,13 @@ class Total(Struct, array_like=True):
     in_hand: int = 0
 
 
-R = TypeVar("R", Meta, Role, Sub, Batch, Offsets, Total)
+R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, Total)
 
 encode_json = msgspec.json.Encoder().encode
 encode_packed = msgspec.msgpack.Encoder().encode
 
 _JSON: Final[dict[type[Any], msgspec.json.Decoder[Any]]] = {
-    kind: msgspec.json.Decoder(kind) for kind in (Meta, Role, Sub)
+    kind: msgspec.json.Decoder(kind) for kind in (Meta, MemberRecord, SubChannelRecord)
 }
 _PACKED: Final[dict[type[Any], msgspec.msgpack.Decoder[Any]]] = {
     kind: msgspec.msgpack.Decoder(kind) for kind in (Batch, Offsets, Total)

@@ -24,7 +24,7 @@ from ._records import Migration, encode_json
 if TYPE_CHECKING:
     from leases import KeyValue, LeaseStore
 
-    from ._client_context import Stores
+    from ._client_context import ClientContext
     from ._keys import ChannelKeys
     from ._records import Meta
 
@@ -34,14 +34,14 @@ _MIGRATING: Final = "transit to a longer retention"
 _PAYLOADS_PER_CALL: Final = 16
 
 
-async def begin_migration(stores: Stores, item: KeyValue, meta: Meta, retention: int) -> None:
+async def begin_migration(stores: ClientContext, item: KeyValue, meta: Meta, retention: int) -> None:
     """Record a migration in the channel's `Meta`, unless `item` has changed since it was read."""
     migration = Migration(retention, stores.new_lease_id(), stores.new_lease_id(), meta.payload_store)
     record = encode_json(replace(meta, migration=migration, payload_store=_MIGRATING))
     await stores.control.transact([_unchanged(item)], [Put(item.key, record, lease=item.lease)])
 
 
-async def finish_migration(stores: Stores, keys: ChannelKeys, item: KeyValue, old: Meta) -> None:
+async def finish_migration(stores: ClientContext, keys: ChannelKeys, item: KeyValue, old: Meta) -> None:
     """Complete the migration recorded in `old`. The caller keeps the old leases alive."""
     migration, control = old.migration, stores.control
     assert migration is not None
@@ -94,20 +94,20 @@ async def revoke_lease(store: LeaseStore, lease: int) -> bool:
     return True
 
 
-async def revoke_retired_lease(stores: Stores, meta: Meta) -> None:
+async def revoke_retired_lease(stores: ClientContext, meta: Meta) -> None:
     """Delete the copy of the payloads that an interrupted migration may have left."""
     if meta.retired_lease:
         await revoke_lease(stores.payloads, meta.retired_lease)
 
 
-async def _copy_payloads(stores: Stores, old: int, new: int) -> None:
+async def _copy_payloads(stores: ClientContext, old: int, new: int) -> None:
     payloads = stores.payloads
     names = sorted(set(await payloads.names(old)) - set(await payloads.names(new)))
     for start in range(0, len(names), _PAYLOADS_PER_CALL):
         await payloads.put(new, await payloads.get(old, names[start : start + _PAYLOADS_PER_CALL]))
 
 
-async def _rebind_keys(stores: Stores, keys: ChannelKeys, meta: KeyValue, lease: int) -> None:
+async def _rebind_keys(stores: ClientContext, keys: ChannelKeys, meta: KeyValue, lease: int) -> None:
     """Bind all keys but `meta` to `lease`. No value can change while `meta` is unchanged: there are no members."""
     scan = PrefixScan(stores.control, f"{keys.root}/")
     while scan.has_more:

@@ -12,7 +12,7 @@ from leases import CertificateRefused, LeaseContractViolation, LeasesError, Logi
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from ._client_context import Stores
+    from ._client_context import ClientContext
 
 T = TypeVar("T")
 
@@ -23,12 +23,12 @@ _BACKOFF: Final = Backoff(0.02, max=2.0, jitter=0.5)
 
 
 @final
-class Retry:
+class StoreRetry:
     """Backoff state for one operation on one channel. `action` completes the sentence "Cannot ..." in the log."""
 
     __slots__ = ("_action", "_channel", "_failures", "_stores")
 
-    def __init__(self, stores: Stores, channel: str, action: str) -> None:
+    def __init__(self, stores: ClientContext, channel: str, action: str) -> None:
         self._stores = stores
         self._channel = channel
         self._action = action

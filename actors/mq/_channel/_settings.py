@@ -31,7 +31,7 @@ FOREVER: Final = 100 * 365 * 86_400
 """The stored form of `retention=math.inf`, because a lease needs a finite TTL."""
 
 
-def check_whole(value: object, setting: str, least: int = 1) -> None:
+def check_integer(value: object, setting: str, least: int = 1) -> None:
     """Raises SettingRefused if it is no whole number, or less than `least`; True is none."""
     if not isinstance(value, int) or isinstance(value, bool):
         raise SettingRefused(setting, value, "it is a whole number")
@@ -78,7 +78,7 @@ class ChannelSettings:
             raise SettingRefused("dead_letter_policy", self.dead_letter_policy, "it is 'drop_oldest' or 'drop_newest'")
         for setting in ("ttl", "capacity", "capacity_bytes", "max_deliveries", "max_dead_letters"):
             if (value := getattr(self, setting)) is not None:
-                check_whole(value, setting)
+                check_integer(value, setting)
 
     @classmethod
     def of(cls, settings: Mapping[str, Any]) -> ChannelSettings:
@@ -93,7 +93,7 @@ class ChannelSettings:
     def check_ttl(self, limits: StoreLimits) -> None:
         """Raises SettingRefused if the TTL is shorter than the store grants."""
         if self.ttl is not None:
-            check_whole(self.ttl, "ttl", limits.min_ttl)
+            check_integer(self.ttl, "ttl", limits.min_ttl)
         if (stored_retention(self) or 0) > limits.max_ttl:
             raise SettingRefused("retention", self.retention, f"the store allows at most {limits.max_ttl} seconds")
 

@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from actors.mq._channel._keys import DEAD
-from actors.mq._channel._records import Offsets, Origin, Total, Traits
+from actors.mq._channel._records import DeliveryOptions, Offsets, Origin, Total
 from lifecycle._util._struct import replace
 
-from ._offset_commit import Changes, rewritten_size
+from ._offset_commit import OffsetCommit, rewritten_size
 from ._pages import MAX_SPAN, MIN_SPAN, category, index_batch
-from ._progress import Entry, Item, Line, LogRecord, Page
-from ._ready_queue import Queue, due_time
+from ._progress import BacklogPage, BatchRecord, ProducerProgress, StoredBatch, UnackedMessage
+from ._ready_queue import ReadyQueue, due_time
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from actors.mq._channel._records import Batch
 
-AHEAD: Final = 256
+MARK_AHEAD: Final = 256
 """So many numbers of a producer are marked as handed over at once, before the first of them is."""
 
 MAX_RETRIES_IN_PLACE: Final = 256
@@ -33,7 +33,7 @@ counts, a message that is nacked with a delay moves to a new batch, so that the 
 
 @attrs.frozen
 class BacklogLimits:
-    """At most `window` messages are in hand at a time; each is to be settled within `ack_within` seconds; after
+    """At max_keys `window` messages are in hand at a time; each is to be settled within `ack_within` seconds; after
     `max_deliveries` that failed it is a dead letter. About `resident` waiting messages are kept in memory."""
 
     window: int = 256
@@ -59,19 +59,19 @@ class Backlog:
 
     def __init__(self, limits: BacklogLimits, sub: str = "1") -> None:
         self.sub: str = sub
-        self.on_page_wanted: Callable[[Page], None] = lambda _: None
+        self.on_page_wanted: Callable[[BacklogPage], None] = lambda _: None
         """Called once for each page to be read. The answer is a call of `loaded`, immediately or later."""
         self.is_blocked: bool = False
         """Set when `take` has to wait for a settlement: the window is full, or a suspect is on trial."""
         self.has_skipped: bool = False
         """Set when `take` has expired, held or postponed a message, which may need a write or a timer."""
-        self.pages: dict[Page, None] = {}  # that are not loaded
+        self.pages: dict[BacklogPage, None] = {}  # that are not loaded
         self.stored: int = 0
         """How many settlements have been written; see `position`."""
         self.limits: BacklogLimits = limits
-        self.lines: dict[str, Line] = {}
-        self.entries: dict[str, Entry] = {}
-        self.in_hand: dict[Item, None] = {}  # in the order of their deadlines
+        self.producers: dict[str, ProducerProgress] = {}
+        self.entries: dict[str, StoredBatch] = {}
+        self.in_flight: dict[UnackedMessage, None] = {}  # in the order of their deadlines
         self.is_loaded: bool = False
         """Whether all that was there when this consumer took over has arrived: nobody else had the rest in hand."""
         self.freed: Total = Total()  # what was ever done, as it is to be written next
@@ -82,80 +82,86 @@ class Backlog:
         self.dead: int = 0
         self.unwritten: int = 0
         """How many batches are done that the store still has."""
-        self._queue: Queue = Queue()
-        self._trial: Item | None = None  # the suspect that is tried
-        self._next_trial: Item | None = None  # the same, while it may be handed over
-        self._suspects: list[Item] = []  # those that wait until it is settled
-        self._settled: deque[Item | Line] = deque()  # finished messages, and the lines of failed ones, in order
+        self._queue: ReadyQueue = ReadyQueue()
+        self._trial: UnackedMessage | None = None  # the suspect that is tried
+        self._next_trial: UnackedMessage | None = None  # the same, while it may be handed over
+        self._suspects: list[UnackedMessage] = []  # those that wait until it is settled
+        self._settled: deque[UnackedMessage | ProducerProgress] = (
+            deque()
+        )  # finished messages, and the producers of failed ones, in order
         self._planned: int = 0  # how many were taken from `_settled`
         self._forgotten: list[str] = []
         self._paged_out: int = 0  # messages that do not count as resident
-        self._awaited: Page | None = None
-        self._changed: dict[Line, None] = {}  # what else is to be written
-        self._held: list[Item] = []  # messages that wait for that
+        self._awaited: BacklogPage | None = None
+        self._changed: dict[ProducerProgress, None] = {}  # what else is to be written
+        self._held: list[UnackedMessage] = []  # messages that wait for that
         self._unmarked: int = 0  # how many do, also of those that are being written about
-        self._failed_changes: Changes | None = None
+        self._failed_changes: OffsetCommit | None = None
 
     # ---------------------------------------------------------------- what comes in
 
     def load(self, producer: str, offsets: Offsets) -> None:
         """How far a producer's messages were done when this consumer took over."""
-        self.lines[producer] = Line(producer, offsets)
+        self.producers[producer] = ProducerProgress(producer, offsets)
 
     def arrived(self, key: str, producer: str, first: int, batch: Batch, now: float) -> None:
         """Add a batch that was just put, or that existed when this consumer took over."""
         if key in self.entries:
             return
-        record = LogRecord(key, producer, first, batch)
-        line = self._line_for(record)
+        record = BatchRecord(key, producer, first, batch)
+        progress = self._progress_for(record)
         has_memory = self.left.count - self._paged_out < self.limits.resident
         if batch.bundle or not has_memory:
-            self._page_out(line, record, now, cache=has_memory)
+            self._page_out(progress, record, now, cache=has_memory)
             return
-        if line.open_pages:
-            line.open_pages = {}
-        items, add, size = self._items_of(line, record, not self.is_loaded), self._queue.add, 0
+        if progress.open_pages:
+            progress.open_pages = {}
+        items, add, size = self._items_of(progress, record, not self.is_loaded), self._queue.add, 0
         for item in items:
             size += item.size
             add(item, now)
         self.left.count += len(items)
         self.left.size += size
 
-    def discard(self, record: LogRecord) -> int:
+    def discard(self, record: BatchRecord) -> int:
         """Settle a whole batch without delivering it. Return how many of its messages were unfinished."""
-        items = self._items_of(self._line_for(record), record, False)
+        items = self._items_of(self._progress_for(record), record, False)
         for item in items:
             self.left.count += 1
             self.left.size += item.size
             self._done(item)
         return len(items)
 
-    def _line_for(self, record: LogRecord) -> Line:
+    def _progress_for(self, record: BatchRecord) -> ProducerProgress:
         _, producer, first, batch = record
-        line = self.lines.get(producer)
-        if line is None:
+        progress = self.producers.get(producer)
+        if progress is None:
             # Anything that the producer put earlier is finished, and its offsets were deleted.
-            line = self.lines[producer] = Line(producer, Offsets(next=first, count=first, size=batch.before))
-            self._changed[line] = None  # its first messages will need a high-water mark
-        if batch.stream and line.stream != batch.stream:
-            earlier = [one for one in self.lines.values() if one.stream == batch.stream]
-            line.stream = batch.stream
+            progress = self.producers[producer] = ProducerProgress(
+                producer, Offsets(next=first, count=first, size=batch.before)
+            )
+            self._changed[progress] = None  # its first messages will need a high-water mark
+        if batch.stream and progress.stream != batch.stream:
+            earlier = [one for one in self.producers.values() if one.stream == batch.stream]
+            progress.stream = batch.stream
             if earlier:
-                line.lanes, line.rank = earlier[0].lanes, max(one.rank for one in earlier) + 2**64
-                for lane in line.lanes.values():
-                    lane.line = line
-        line.weight = batch.weight
+                progress.lanes, progress.rank = earlier[0].lanes, max(one.rank for one in earlier) + 2**64
+                for lane in progress.lanes.values():
+                    lane.progress = progress
+        progress.weight = batch.weight
         size = sum([len(body) if isinstance(body, bytes) else body.size for body in batch.bodies])
-        line.came(first + len(batch.bodies), batch.before + size)
-        return line
+        progress.record_put(first + len(batch.bodies), batch.before + size)
+        return progress
 
-    def _items_of(self, line: Line, record: LogRecord, inherited: bool, page: Page | None = None) -> list[Item]:
+    def _items_of(
+        self, progress: ProducerProgress, record: BatchRecord, inherited: bool, page: BacklogPage | None = None
+    ) -> list[UnackedMessage]:
         """Create the unfinished messages of a batch: all of them, or those that belong to `page`."""
         key, _, first, batch = record
-        bodies, done = batch.bodies, line.done
+        bodies, done = batch.bodies, progress.done
         numbers = [number for number in range(first, first + len(bodies)) if number not in done]
-        entry = self.entries.get(key) or Entry(
-            key, line, first, len(bodies), len(numbers), batch.at, batch.fate, batch.bundle
+        entry = self.entries.get(key) or StoredBatch(
+            key, progress, first, len(bodies), len(numbers), batch.at, batch.fate, batch.bundle
         )
         if page is not None and (batch.traits is not None or page.priority or page.due):
             wanted = (page.priority, page.due > 0)
@@ -163,7 +169,9 @@ class Backlog:
                 one for one in numbers if page.number <= one < page.end and category(batch, one - first) == wanted
             ]
         items = [
-            Item(entry, number, body := bodies[number - first], len(body) if isinstance(body, bytes) else body.size)
+            UnackedMessage(
+                entry, number, body := bodies[number - first], len(body) if isinstance(body, bytes) else body.size
+            )
             for number in numbers
         ]
         if items:
@@ -174,11 +182,11 @@ class Backlog:
                 item.traits = None if batch.traits is None else batch.traits.get(index)
                 item.origin = None if batch.origins is None else batch.origins[index]
                 item.recount()
-                if (inherited and item.number < line.suspect_below) or (
+                if (inherited and item.number < progress.suspect_below) or (
                     item.origin is not None and item.origin.is_suspect
                 ):
                     item.is_suspect = True
-                    line.suspects += 1
+                    progress.suspects += 1
         return items
 
     def vanished(self, key: str) -> None:
@@ -190,14 +198,16 @@ class Backlog:
 
     def finished_producers(self) -> list[str]:
         """Return the producers that have no unfinished batch."""
-        busy = {entry.line for entry in self.entries.values()}
-        return [producer for producer, line in self.lines.items() if line not in busy and not line.pages]
+        busy = {entry.progress for entry in self.entries.values()}
+        return [
+            producer for producer, progress in self.producers.items() if progress not in busy and not progress.pages
+        ]
 
     def forget(self, producer: str) -> None:
         """Delete the offsets of one of the `finished_producers` with the next commit."""
-        line = self.lines.pop(producer, None)
-        if line is not None:
-            self._changed.pop(line, None)
+        progress = self.producers.pop(producer, None)
+        if progress is not None:
+            self._changed.pop(progress, None)
             self._forgotten.append(producer)
 
     @property
@@ -208,15 +218,15 @@ class Backlog:
     @property
     def ready(self) -> int:
         """How many messages are due and not in flight."""
-        return self.left.count - len(self.in_hand) - self._queue.delayed
+        return self.left.count - len(self.in_flight) - self._queue.delayed
 
     # ---------------------------------------------------------------- paging
 
-    def _page_out(self, line: Line, record: LogRecord, now: float, *, cache: bool) -> None:
+    def _page_out(self, progress: ProducerProgress, record: BatchRecord, now: float, *, cache: bool) -> None:
         """Queue pages for a batch. With `cache` there is memory for it, and only its bundle is missing."""
         # Each producer may have a page in memory, so pages shrink when there are many producers.
-        span = 0 if cache else max(MIN_SPAN, min(MAX_SPAN, self.limits.resident // len(self.lines)))
-        for page, count, size in index_batch(line, record, span, not self.is_loaded):
+        span = 0 if cache else max(MIN_SPAN, min(MAX_SPAN, self.limits.resident // len(self.producers)))
+        for page, count, size in index_batch(progress, record, span, not self.is_loaded):
             self.left.count += count
             self.left.size += size
             self._paged_out += count
@@ -228,46 +238,46 @@ class Backlog:
                 page.cached, page.blocks_others = [record], False
                 self._want(page)
 
-    def _add_page(self, page: Page, now: float) -> None:
+    def _add_page(self, page: BacklogPage, now: float) -> None:
         self.pages[page] = None
-        page.line.pages += 1
-        page.line.suspects += page.has_suspects
+        page.progress.pages += 1
+        page.progress.suspects += page.has_suspects
         if page.due > now:
             self._queue.postpone(page, page.due)
         else:
             self._queue.put_back(page)
 
-    def _want(self, page: Page) -> None:
+    def _want(self, page: BacklogPage) -> None:
         if not page.is_wanted:
             page.is_wanted = True
             self._paged_out -= page.count
             self.on_page_wanted(page)
 
-    def loaded(self, page: Page, records: Iterable[LogRecord], now: float) -> None:
+    def loaded(self, page: BacklogPage, records: Iterable[BatchRecord], now: float) -> None:
         """Supply the batches of a page. Messages that were deleted from the store in the meantime count as finished."""
-        line = page.line
-        items = page.items = [item for one in records for item in self._items_of(line, one, page.inherited, page)]
+        progress = page.progress
+        items = page.items = [item for one in records for item in self._items_of(progress, one, page.inherited, page)]
         page.cached, page.blocks_others = None, False
         del self.pages[page]
-        line.pages -= 1
-        line.suspects -= page.has_suspects
+        progress.pages -= 1
+        progress.suspects -= page.has_suspects
         if missing := page.count - len(items):
             size = page.size - sum(item.size for item in items)
             self.left.count -= missing
             self.left.size -= size
-            for total in (self.freed, line.offsets):
+            for total in (self.freed, progress.offsets):
                 total.count += missing
                 total.size += size
-            self._changed[line] = None
+            self._changed[progress] = None
         if page.is_held:
             self._expand(page, now)
-            self._queue.go_on(page)
+            self._queue.resume(page)
 
-    def _next(self, now: float) -> Item | None:
+    def _next(self, now: float) -> UnackedMessage | None:
         """Take the next message from the queue, loading pages on the way."""
         while self._awaited is None or not self._awaited.blocks_others:
             page = self._queue.take()
-            if not isinstance(page, Page):
+            if not isinstance(page, BacklogPage):
                 return page
             self.has_skipped = True
             self._queue.refund_turn(page)
@@ -279,54 +289,54 @@ class Backlog:
                 page.is_held, self._awaited = True, page
             else:
                 self._expand(page, now)
-                self._queue.go_on(page)
+                self._queue.resume(page)
         return None
 
-    def _expand(self, page: Page, now: float) -> None:
+    def _expand(self, page: BacklogPage, now: float) -> None:
         items, page.items = page.items or [], []
-        if page.due or page.line.offsets.due:
+        if page.due or page.progress.offsets.due:
             for item in items:
                 if due_time(item) > now:
                     self._postpone(item, page, now)
             items = [item for item in items if due_time(item) <= now]
         self._queue.put_front(page, items)
 
-    def _postpone(self, item: Item, page: Page, now: float) -> None:
+    def _postpone(self, item: UnackedMessage, page: BacklogPage, now: float) -> None:
         """Queue a message that was loaded before it is due. If memory is short, only a placeholder is kept."""
         due, first = due_time(item), item.entry.first
         if not page.due or item.is_suspect or self.left.count - self._paged_out < 2 * self.limits.resident:
             self._queue.postpone(item, due)
             return
-        single = Page(page.line, page.priority, due, item.entry.at, page.inherited, item.number, first)
+        single = BacklogPage(page.progress, page.priority, due, item.entry.at, page.inherited, item.number, first)
         single.end, single.last_batch, single.count, single.size = item.number + 1, first, 1, item.size
         self._paged_out += 1
         self._add_page(single, now)
 
     # ---------------------------------------------------------------- handing over
 
-    def take(self, now: float) -> Item | None:
+    def take(self, now: float) -> UnackedMessage | None:
         """The next message, in hand from now on; None if there is none, or none may be handed over now."""
-        if self._unmarked or len(self.in_hand) >= self.limits.window:
+        if self._unmarked or len(self.in_flight) >= self.limits.window:
             self.is_blocked = True
             return None  # whose turn it is waits for its mark: if others went on, weights would not hold
         if self._next_trial is not None:
             trial, self._next_trial = self._next_trial, None
-            if self._may_go(trial, now):
-                return self._hand_over(trial, now)
+            if self._is_deliverable(trial, now):
+                return self._deliver(trial, now)
         while (item := self._next(now)) is not None:
-            if self._may_go(item, now):
-                return self._hand_over(item, now)
+            if self._is_deliverable(item, now):
+                return self._deliver(item, now)
             self.has_skipped = True
         self.is_blocked = self._trial is not None
         return None
 
-    def _hand_over(self, item: Item, now: float) -> Item:
-        item.hand += 1
+    def _deliver(self, item: UnackedMessage, now: float) -> UnackedMessage:
+        item.attempt += 1
         item.deadline = now + self.limits.ack_within
-        self.in_hand[item] = None
+        self.in_flight[item] = None
         return item
 
-    def _may_go(self, item: Item, now: float) -> bool:
+    def _is_deliverable(self, item: UnackedMessage, now: float) -> bool:
         """Whether a message may be handed over. If not, it is done, or waits."""
         if item.entry.is_gone:
             self._done(item)
@@ -342,16 +352,16 @@ class Backlog:
         if item.is_suspect:
             self._try(item)
             return False
-        line = item.entry.line
-        if item.number >= line.reached:
-            line.reached = item.number + 1
-        if item.number >= line.marked:
+        progress = item.entry.progress
+        if item.number >= progress.reached:
+            progress.reached = item.number + 1
+        if item.number >= progress.marked:
             self._unmarked += 1
             self._hold(item, self._held)
             return False
         return True
 
-    def _has_failed(self, item: Item) -> bool:
+    def _has_failed(self, item: UnackedMessage) -> bool:
         """Whether it has failed so often that it is a dead letter, which it is then."""
         if item.failures < self.limits.max_deliveries:
             return False
@@ -361,19 +371,19 @@ class Backlog:
 
     # ---------------------------------------------------------------- settling
 
-    def is_in_hand(self, item: Item, hand: int) -> bool:
+    def is_in_hand(self, item: UnackedMessage, attempt: int) -> bool:
         """Whether this delivery of a message is the one that counts."""
-        return item.hand == hand and item in self.in_hand
+        return item.attempt == attempt and item in self.in_flight
 
-    def ack(self, item: Item) -> None:
+    def ack(self, item: UnackedMessage) -> None:
         """A message in hand is done."""
-        del self.in_hand[item]
+        del self.in_flight[item]
         self.acked += 1
         self._done(item)
 
-    def nack(self, item: Item, now: float, delay: float = 0.0) -> None:
+    def nack(self, item: UnackedMessage, now: float, delay: float = 0.0) -> None:
         """The delivery of a message in hand has failed. It comes again, in `delay` seconds at the earliest."""
-        del self.in_hand[item]
+        del self.in_flight[item]
         self._fail(item)
         if item.entry.is_gone:
             self._done(item)
@@ -383,13 +393,15 @@ class Backlog:
             else:
                 self._put_back(item)
 
-    def _retry_at(self, item: Item, due: float) -> None:
-        line = item.entry.line
-        if self.sub == DEAD or (len(line.offsets.due) < MAX_RETRIES_IN_PLACE and len(line.done) < MAX_DONE_IN_PLACE):
-            line.offsets.due[item.number] = due
+    def _retry_at(self, item: UnackedMessage, due: float) -> None:
+        progress = item.entry.progress
+        if self.sub == DEAD or (
+            len(progress.offsets.due) < MAX_RETRIES_IN_PLACE and len(progress.done) < MAX_DONE_IN_PLACE
+        ):
+            progress.offsets.due[item.number] = due
             self._queue.postpone(item, due)
         else:
-            item.traits = replace(item.traits or Traits(), due=due)
+            item.traits = replace(item.traits or DeliveryOptions(), due=due)
             self._move(item, self.sub)
 
     def give_away(self, count: int, target: str, now: float) -> None:
@@ -407,64 +419,64 @@ class Backlog:
             else:
                 self._move(item, target)
 
-    def _move(self, item: Item, target: str) -> None:
+    def _move(self, item: UnackedMessage, target: str) -> None:
         item.origin = Origin(item.id_in(self.sub), item.put_at, item.failures, item.returns, item.is_suspect)
         item.move_to = target
         self._done(item)
 
-    def untake(self, item: Item) -> None:
+    def requeue(self, item: UnackedMessage) -> None:
         """A message in hand was not handed over after all: it comes again, and nothing has failed."""
-        del self.in_hand[item]
+        del self.in_flight[item]
         self._put_back(item)
 
-    def condemn(self, item: Item, reason: str) -> None:
+    def dead_letter(self, item: UnackedMessage, reason: str) -> None:
         """A message in hand can never be delivered: it is a dead letter."""
-        del self.in_hand[item]
+        del self.in_flight[item]
         item.reason = reason
         self._done(item)
 
-    def extend(self, item: Item, now: float) -> None:
+    def extend(self, item: UnackedMessage, now: float) -> None:
         """A message in hand has its whole time again."""
-        del self.in_hand[item]
+        del self.in_flight[item]
         item.deadline = now + self.limits.ack_within
-        self.in_hand[item] = None
+        self.in_flight[item] = None
 
-    def restate(self, *, is_working: bool = False) -> None:
+    def report_progress(self, *, is_working: bool = False) -> None:
         """Write the in-flight count if it has changed. Write it anyway if handlers are working or all messages are
         delayed, so that other consumers do not take this one for stalled."""
         is_alive = is_working or 0 < self.left.count == self._queue.delayed
-        if (is_alive or len(self.in_hand) != self.freed.in_hand) and self.lines:
-            self._changed[next(iter(self.lines.values()))] = None
+        if (is_alive or len(self.in_flight) != self.freed.in_hand) and self.producers:
+            self._changed[next(iter(self.producers.values()))] = None
 
     def close(self, *, failed: bool = False) -> None:
         """Return the messages in flight and clear the high-water marks, so that the next owner suspects nothing.
 
         The deliveries count toward `max_deliveries` only if the consumer has `failed`.
         """
-        for item in self.in_hand:
+        for item in self.in_flight:
             if failed:
                 self._fail(item)
             else:
-                returns = item.entry.line.offsets.returns
+                returns = item.entry.progress.offsets.returns
                 returns[item.number] = returns.get(item.number, 0) + 1
-                self._changed[item.entry.line] = None
-        self.in_hand.clear()
+                self._changed[item.entry.progress] = None
+        self.in_flight.clear()
         self._cancel_trial()
-        for line in self.lines.values():
-            line.is_closed = True
-            if line.offsets.handed:
-                self._changed[line] = None
+        for progress in self.producers.values():
+            progress.is_closed = True
+            if progress.offsets.handed:
+                self._changed[progress] = None
 
     # ---------------------------------------------------------------- time
 
     def next_time(self) -> float:
         """When `advance` has something to do next."""
-        return min(self._queue.next_time(), next(iter(self.in_hand)).deadline if self.in_hand else inf)
+        return min(self._queue.next_time(), next(iter(self.in_flight)).deadline if self.in_flight else inf)
 
     def advance(self, now: float) -> bool:
         """What is due may be handed over, and what was in hand for too long comes again. Whether anything has moved."""
         moved = self._queue.advance(now)
-        while self.in_hand and (item := next(iter(self.in_hand))).deadline <= now:
+        while self.in_flight and (item := next(iter(self.in_flight))).deadline <= now:
             self.nack(item, now)
             moved = True
         return moved
@@ -481,27 +493,27 @@ class Backlog:
         """How many settlements there have been. They are all written when `stored` reaches this number."""
         return self._planned + len(self._settled)
 
-    def unplanned(self) -> list[Item]:
+    def unplanned(self) -> list[UnackedMessage]:
         """Return the settled messages that are not part of a transaction in flight and have not been written."""
         failed = [] if self._failed_changes is None else self._failed_changes.items
-        return [*failed, *(item for item in self._settled if isinstance(item, Item))]
+        return [*failed, *(item for item in self._settled if isinstance(item, UnackedMessage))]
 
     @property
-    def is_held_up(self) -> bool:
+    def awaits_commit(self) -> bool:
         """Whether messages wait for it."""
         return bool(self._held or (self._failed_changes is not None and self._failed_changes.held))
 
-    def changes(self, most: int, max_bytes: float = inf) -> Changes:
+    def changes(self, max_keys: int, max_bytes: float = inf) -> OffsetCommit:
         """What is to be written next, in about so many keys. `written` or `not_written` is called before the next."""
-        changes, self._failed_changes = self._failed_changes or Changes(), None
+        changes, self._failed_changes = self._failed_changes or OffsetCommit(), None
         settled = self._settled
-        while self._forgotten and changes.keys < most:  # first, in case the producer has come back since
+        while self._forgotten and changes.keys < max_keys:  # first, in case the producer has come back since
             changes.forgotten.append(self._forgotten.pop())
-        is_full = changes.keys >= most
+        is_full = changes.keys >= max_keys
         while settled and not is_full and changes.size < max_bytes:
             item, size = settled[0], changes.size
-            if isinstance(item, Line):
-                changes.add_line(item)
+            if isinstance(item, ProducerProgress):
+                changes.add_producer(item)
             elif (item.reason or item.move_to) and size and size + rewritten_size(item) > max_bytes:
                 break
             else:
@@ -514,53 +526,53 @@ class Backlog:
                     changes.size += len(item.entry.key)
             settled.popleft()
             self._planned += 1
-            is_full = changes.size != size and changes.keys >= most  # each new key adds to the size
+            is_full = changes.size != size and changes.keys >= max_keys  # each new key adds to the size
         changes.position = self._planned
-        while self._changed and changes.keys < most and changes.size < max_bytes:
-            line = next(iter(self._changed))
-            del self._changed[line]
-            changes.add_line(line)
+        while self._changed and changes.keys < max_keys and changes.size < max_bytes:
+            progress = next(iter(self._changed))
+            del self._changed[progress]
+            changes.add_producer(progress)
         if self._held:
-            self._let_go(changes)
-        changes.lines = [(line, line.to_write(AHEAD)) for line in changes.changed]
+            self._assign_held(changes)
+        changes.producers = [(progress, progress.to_write(MARK_AHEAD)) for progress in changes.changed]
         return changes
 
-    def written(self, changes: Changes) -> None:
+    def written(self, changes: OffsetCommit) -> None:
         """It is stored."""
-        for line, offsets in changes.lines:
-            line.marked = offsets.handed
+        for progress, offsets in changes.producers:
+            progress.marked = offsets.handed
         for entry in changes.entries:
             self.entries.pop(entry.key, None)
         self.stored = changes.position
         self._unmarked = len(self._held)
         self._release(changes.held)
 
-    def not_written(self, changes: Changes) -> None:
+    def not_written(self, changes: OffsetCommit) -> None:
         """It is not, and is to be written again."""
         self._failed_changes = changes
 
-    def _let_go(self, changes: Changes) -> None:
+    def _assign_held(self, changes: OffsetCommit) -> None:
         """Find out which messages need not wait once these changes are written."""
         held, self._held = self._held, []
         for item in held:
-            line = item.entry.line
+            progress = item.entry.progress
             # Nobody is to be suspected of the end of a trial who was settled before it: that is written first.
-            if line in changes.changed and not (item.is_suspect and self._settled):
+            if progress in changes.changed and not (item.is_suspect and self._settled):
                 changes.held.append(item)
             else:
                 self._held.append(item)
-                self._changed[line] = None
+                self._changed[progress] = None
 
     # ---------------------------------------------------------------- suspects
 
-    def _try(self, item: Item) -> None:
+    def _try(self, item: UnackedMessage) -> None:
         """Count the delivery of a suspect before it happens: nobody could do it afterwards."""
         if self._trial is not None:
             self._hold(item, self._suspects)
             return
         self._trial = item
-        line = item.entry.line
-        line.count_trial(item.number, 1)
+        progress = item.entry.progress
+        progress.count_trial(item.number, 1)
         item.recount()
         item.failures -= 1  # this trial has not failed yet
         self._hold(item, self._held)
@@ -569,14 +581,14 @@ class Backlog:
         """Take back the count of a trial that did not crash this consumer. The message stays a suspect."""
         trial, self._trial, self._next_trial = self._trial, None, None
         if trial is not None:
-            trial.entry.line.count_trial(trial.number, -1)
+            trial.entry.progress.count_trial(trial.number, -1)
             trial.recount()
-            self._changed[trial.entry.line] = None
+            self._changed[trial.entry.progress] = None
 
-    def _clear(self, item: Item) -> None:
+    def _clear(self, item: UnackedMessage) -> None:
         """A suspect was settled by a consumer that has survived it."""
         item.is_suspect = False
-        item.entry.line.suspects -= 1
+        item.entry.progress.suspects -= 1
         if self._trial is item:
             self._trial = None
             suspects, self._suspects = self._suspects, []
@@ -584,35 +596,35 @@ class Backlog:
 
     # ---------------------------------------------------------------- inside
 
-    def _put_back(self, item: Item) -> None:
+    def _put_back(self, item: UnackedMessage) -> None:
         """It comes again: in its place, or, if its trial has begun, next of all, since others wait for it."""
         if item is self._trial:
             self._next_trial = item
         else:
             self._queue.put_back(item)
 
-    def _hold(self, item: Item, where: list[Item]) -> None:
-        """It waits until its line is written, or the suspect before it is settled."""
+    def _hold(self, item: UnackedMessage, where: list[UnackedMessage]) -> None:
+        """It waits until its progress is written, or the suspect before it is settled."""
         self._queue.hold(item)
-        self._changed[item.entry.line] = None
+        self._changed[item.entry.progress] = None
         where.append(item)
 
-    def _release(self, items: list[Item]) -> None:
+    def _release(self, items: list[UnackedMessage]) -> None:
         for item in items:
             self._put_back(item)
-            self._queue.go_on(item)
+            self._queue.resume(item)
 
-    def _fail(self, item: Item) -> None:
+    def _fail(self, item: UnackedMessage) -> None:
         self.failed += 1
-        line, number = item.entry.line, item.number
-        line.failures[number] = line.failures.get(number, 0) + 1
-        self._settled.append(line)
+        progress, number = item.entry.progress, item.number
+        progress.failures[number] = progress.failures.get(number, 0) + 1
+        self._settled.append(progress)
         if item.is_suspect:
-            line.count_trial(number, -1)
+            progress.count_trial(number, -1)
             self._clear(item)
         item.recount()
 
-    def _done(self, item: Item) -> None:
+    def _done(self, item: UnackedMessage) -> None:
         entry = item.entry
         entry.left -= 1
         if not entry.left:

@@ -9,7 +9,7 @@ import trio
 
 from actors._core._current import current_cell
 from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL
-from actors.mq._channel._endpoint import Endpoint
+from actors.mq._channel._endpoint import ChannelEndpoint
 from actors.mq._errors import ChannelClosed, NoMessage
 from lifecycle import leaves
 
@@ -18,21 +18,21 @@ if TYPE_CHECKING:
     from actors.mq._actors import GetMessage
     from actors.mq._stats._local import ConsumerSnapshot
 
-    from ._engine import Subscriber
+    from ._engine import ConsumerEngine
     from ._message import Message
 
 
 @final
-class Consumer(Endpoint):
+class Consumer(ChannelEndpoint):
     """Gets messages out of a channel: `async for message in consumer`. Made by `KvClient.consumer`.
 
     Every message is to be settled (`message.ack()`). What is not when the consumer ends, comes again, to another one.
     Any number of tasks may get at the same time: each message goes to one of them.
     """
 
-    def __init__(self, subscriber: Subscriber) -> None:
+    def __init__(self, subscriber: ConsumerEngine) -> None:
         super().__init__(subscriber)
-        self._subscriber: Subscriber = subscriber
+        self._subscriber: ConsumerEngine = subscriber
 
     @property
     def ref(self) -> Ref[GetMessage]:
@@ -57,7 +57,7 @@ class Consumer(Endpoint):
         at-most-once delivery, which has to wait for the store."""
         message = self._subscriber.receiver.take_nowait()
         if message is None:
-            raise NoMessage(self._subscriber.attachment.name)
+            raise NoMessage(self._subscriber.membership.name)
         self._subscriber.traffic.handled += 1
         return message
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from actors.mq._channel._keys import DEAD, PAGE
-from actors.mq._channel._records import Batch, Stored, Total, encode_packed, read
+from actors.mq._channel._keys import DEAD, PAGE_SIZE
+from actors.mq._channel._records import Batch, PayloadRef, Total, encode_packed, read
 from leases import (
     Compare,
     CompareFailed,
@@ -20,38 +20,38 @@ from leases import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.mq._channel._client_context import Stores
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._client_context import ClientContext
+    from actors.mq._channel._membership import ChannelMembership
 
-AT_ONCE: Final = 50
+MAX_DROPS: Final = 50
 """Dead letters that one transaction drops."""
 
-KNOWN: Final = 1000
+MAX_CANDIDATES: Final = 1000
 """The oldest ones are looked for when so many are gone."""
 
 
 class DeadLetterLimit:
     """For a consumer that has written some: drops what is too many, by the channel's policy. Each is counted."""
 
-    def __init__(self, stores: Stores, attachment: Attachment) -> None:
+    def __init__(self, stores: ClientContext, membership: ChannelMembership) -> None:
         self.written: list[str] = []  # keys of the dead letters added since the limit was last enforced
-        self._stores: Stores = stores
-        self._attachment: Attachment = attachment
-        self._prefix: str = attachment.keys.log(DEAD)
-        self._oldest: list[str] = []  # as they were at the last look, the first of them last
+        self._stores: ClientContext = stores
+        self._membership: ChannelMembership = membership
+        self._prefix: str = membership.keys.log(DEAD)
+        self._oldest: list[str] = []  # as they were at the last find_oldest, the first of them last
 
     async def enforce(self) -> None:
         """Drop the surplus, if dead letters were `written`. After a store error the next call tries again."""
-        attachment, control = self._attachment, self._stores.control
+        membership, control = self._membership, self._stores.control
         newest, self.written = self.written, []
         try:
-            while newest and (surplus := await control.count(self._prefix) - attachment.meta.max_dead_letters) > 0:
-                count = min(surplus, AT_ONCE, self._stores.limits.keys)
+            while newest and (surplus := await control.count(self._prefix) - membership.meta.max_dead_letters) > 0:
+                count = min(surplus, MAX_DROPS, self._stores.limits.keys)
                 candidates = newest
-                if attachment.meta.dead_letter_policy == "drop_oldest":
-                    candidates = self._oldest = self._oldest or await self._look()
+                if membership.meta.dead_letter_policy == "drop_oldest":
+                    candidates = self._oldest = self._oldest or await self._find_oldest()
                 try:
-                    attachment.add_orphans(await self._drop(candidates[-count:]))
+                    membership.add_orphans(await self._drop(candidates[-count:]))
                     del candidates[-count:]
                 except CompareFailed:  # some are gone, or another consumer is dropping too
                     self._oldest = []
@@ -59,22 +59,24 @@ class DeadLetterLimit:
                         newest = [key for key in newest if await control.get(key) is not None]
             newest = []
         except LeasesError as error:
-            attachment.retry("drop surplus dead letters").warn(error)
+            membership.retry("drop surplus dead letters").warn(error)
         finally:
-            self.written[:0] = newest[-KNOWN:]
+            self.written[:0] = newest[-MAX_CANDIDATES:]
 
-    async def _look(self) -> list[str]:
+    async def _find_oldest(self) -> list[str]:
         control, found, more = self._stores.control, list[KeyValue](), True
         while more:
-            page = await control.range(self._prefix, limit=PAGE, after=found[-1].key if found else "", keys_only=True)
+            page = await control.range(
+                self._prefix, limit=PAGE_SIZE, after=found[-1].key if found else "", keys_only=True
+            )
             found += page.items
             more = page.more
         found.sort(key=lambda item: item.create_revision)
-        return [item.key for item in reversed(found[:KNOWN])]
+        return [item.key for item in reversed(found[:MAX_CANDIDATES])]
 
     async def _drop(self, dropped: Sequence[str]) -> list[str]:
         """Raises CompareFailed if one of them is gone, or somebody else has counted meanwhile."""
-        control, counter = self._stores.control, self._attachment.keys.dropped
+        control, counter = self._stores.control, self._membership.keys.dropped
         item = await control.get(counter)
         revision = 0 if item is None else item.mod_revision
         total = Total(count=len(dropped) + (0 if item is None else count_in(control.uid, item)))
@@ -83,7 +85,7 @@ class DeadLetterLimit:
             [
                 *map(Get, dropped),
                 *map(Delete, dropped),
-                Put(counter, encode_packed(total), lease=self._attachment.meta.shared_lease),
+                Put(counter, encode_packed(total), lease=self._membership.meta.shared_lease),
             ],
         )
         letters = [answer for answer in result.answers if isinstance(answer, KeyValue)]
@@ -101,6 +103,6 @@ def count_in(store: str, item: KeyValue) -> int:
 def payloads_of(store: str, item: KeyValue) -> list[str]:
     """What a dead letter has in the payload store; nothing is known of one that is damaged."""
     try:
-        return [body.name for body in read(Batch, store, item).bodies if isinstance(body, Stored)]
+        return [body.name for body in read(Batch, store, item).bodies if isinstance(body, PayloadRef)]
     except StoreError:
         return []

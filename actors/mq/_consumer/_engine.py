@@ -7,22 +7,22 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from actors.mq._channel._engine import Engine
-from actors.mq._channel._members import Roster
+from actors.mq._channel._engine import EndpointEngine
+from actors.mq._channel._members import ChannelMembers
 from actors.mq._errors import ChannelClosed
 from actors.mq._stats._local import consumer_snapshot
 from lifecycle._util._background import running
 
-from ._maintenance import Upkeep
+from ._maintenance import ChannelMaintenance
 from ._offsets import TAKEN_OVER
-from ._rebalance import Claims
-from ._receiver import Receiver
+from ._rebalance import Rebalancer
+from ._receiver import MessageReceiver
 from ._work_sharing import WorkSharing
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors.mq._channel._client_context import Stores
+    from actors.mq._channel._client_context import ClientContext
     from actors.mq._channel._membership import RoleName
     from actors.mq._channel._settings import ChannelSettings
     from actors.mq._stats._local import ConsumerSnapshot
@@ -34,12 +34,12 @@ FINISH_WITHIN: Final = 2.0
 """Seconds for writing what was settled, when the consumer ends."""
 
 
-class Subscriber(Engine):
-    """Gets messages, by its `receiver`. See `Engine` for how it begins and ends."""
+class ConsumerEngine(EndpointEngine):
+    """Gets messages, by its `receiver`. See `EndpointEngine` for how it begins and ends."""
 
     def __init__(
         self,
-        stores: Stores,
+        stores: ClientContext,
         target: str | int | None,
         settings: ChannelSettings,
         options: ConsumerOptions,
@@ -49,7 +49,7 @@ class Subscriber(Engine):
     ) -> None:
         super().__init__(stores, target, role, settings, keep_shared_leases)
         self._options: ConsumerOptions = options
-        self.receiver: Receiver = Receiver(stores, options)
+        self.receiver: MessageReceiver = MessageReceiver(stores, options)
         self.is_draining: bool = False
         """Whether delivery was stopped on request, so that `async for` ends without an error."""
         self.has_failed: bool = False
@@ -59,7 +59,7 @@ class Subscriber(Engine):
 
     def snapshot(self) -> ConsumerSnapshot:
         """Its numbers."""
-        return consumer_snapshot(self.attachment, self.receiver, self.set_aside, self._stores.clock.now())
+        return consumer_snapshot(self.membership, self.receiver, self.set_aside, self._stores.clock.now())
 
     @property
     def has_deliveries(self) -> bool:
@@ -68,9 +68,9 @@ class Subscriber(Engine):
 
     def drain(self, reason: str) -> None:
         """Stop delivering. Messages in flight can be settled until `close`."""
-        if self.receiver.closed is None and self._attachment is not None:
+        if self.receiver.closed is None and self._membership is not None:
             self.is_draining = True
-            self.receiver.close(ChannelClosed(self.attachment.name, "consumer", reason))
+            self.receiver.close(ChannelClosed(self.membership.name, "consumer", reason))
 
     def shut(self, reason: str) -> None:
         super().shut(reason)
@@ -78,25 +78,28 @@ class Subscriber(Engine):
             self.receiver.close(self.closed)
 
     async def _serve(self) -> None:
-        stores, attachment, receiver = self._stores, self.attachment, self.receiver
+        stores, membership, receiver = self._stores, self.membership, self.receiver
         # Delivery must stop before the store gives the sub-channels to other consumers.
-        attachment.handles["member"].on_lost(partial(self.interrupt, "its member lease was not renewed in time"))
-        async with stores.hub.view(attachment.keys.roster) as view:
-            roster = Roster(stores.control.uid, attachment.keys.roster, view)
-            claims = Claims(stores, attachment, roster, receiver)
+        membership.handles["member"].on_lost(partial(self.interrupt, "its member lease was not renewed in time"))
+        async with stores.hub.view(membership.keys.roster) as view:
+            roster = ChannelMembers(stores.control.uid, membership.keys.roster, view)
+            claims = Rebalancer(stores, membership, roster, receiver)
             self.set_aside = claims.set_aside
 
             def changed() -> None:
                 claims.wake()
-                receiver.look(roster, view.revision)
+                receiver.update_members(roster, view.revision)
                 if problem := self._membership_problem(roster, view.revision):
                     self.interrupt(problem)
 
             roster.on_change = changed
             changed()
-            tasks = [receiver.run, Upkeep(stores, attachment, roster, receiver, self._options.stall_after).run]
-            if attachment.only_sub is None:
-                tasks.append(WorkSharing(attachment, roster, receiver).run)
+            tasks = [
+                receiver.run,
+                ChannelMaintenance(stores, membership, roster, receiver, self._options.stall_after).run,
+            ]
+            if membership.only_sub is None:
+                tasks.append(WorkSharing(membership, roster, receiver).run)
             async with running(*tasks):
                 self._started.set()
                 await claims.run(view)
@@ -121,7 +124,7 @@ class Subscriber(Engine):
                 if self.closed is None:  # the snapshot of a closed consumer shows its last sub-channels
                     self.receiver.drop_feed(feed)
 
-    async def _wind_up(self) -> None:
+    async def _finish_last_session(self) -> None:
         if self.is_closed:  # abandoned, so nothing is written
             self._suspend("its consumer was garbage collected")
         else:

@@ -18,36 +18,38 @@ from actors.mq._channel._records import Batch, read
 from leases import Changed, Compacted, Get, InstantStore, KeyValue, LeasesError, RevisionNotReached, StoreError
 
 from ._prefetch import fetch_payloads
-from ._progress import LogRecord
+from ._progress import BatchRecord
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     import leases
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._membership import ChannelMembership
 
     from ._backlog import Backlog
-    from ._progress import Page
+    from ._progress import BacklogPage
 
-PAGE_PATIENCE: Final = 0.25
+PAGE_TIMEOUT: Final = 0.25
 """Seconds that delivery waits for a page whose turn it is. After that, other producers' messages go first."""
 
 _log = logging.getLogger("tenure.mq")
 
 
-class LogReader:
+class BatchReader:
     """Reports each batch of a sub-channel to the backlog exactly once. Calls `on_change` when the backlog changed."""
 
-    def __init__(self, attachment: Attachment, sub: str, backlog: Backlog, on_change: Callable[[], None]) -> None:
-        self._attachment = attachment
-        self._stores = attachment.stores
-        self._store = attachment.stores.control
+    def __init__(
+        self, membership: ChannelMembership, sub: str, backlog: Backlog, on_change: Callable[[], None]
+    ) -> None:
+        self._membership = membership
+        self._stores = membership.stores
+        self._store = membership.stores.control
         self._instant = self._store if isinstance(self._store, InstantStore) else None
         self._sub = sub
-        self._prefix = attachment.keys.log(sub)
+        self._prefix = membership.keys.log(sub)
         self._backlog = backlog
         self._on_change = on_change
-        self._retry = attachment.retry("read messages")
+        self._retry = membership.retry("read messages")
         self._revision = 0  # all batches created up to here were reported
         self._partial_scans: list[PrefixScan] = []  # and those that scans cut short by a compaction had reached
 
@@ -130,80 +132,80 @@ class LogReader:
         self._on_change()
 
     def _report(self, item: KeyValue) -> None:
-        if item.create_revision > self._revision and (record := decode(self._attachment, self._prefix, item)):
+        if item.create_revision > self._revision and (record := decode(self._membership, self._prefix, item)):
             self._backlog.arrived(*record, self._stores.clock.now())
 
     # ---------------------------------------------------------------- pages
 
-    def _page_wanted(self, nursery: trio.Nursery, page: Page) -> None:
+    def _page_wanted(self, nursery: trio.Nursery, page: BacklogPage) -> None:
         records = page.cached or self._read_now(page)
         if records is not None and not any(record.batch.bundle for record in records):
             self._backlog.loaded(page, records, self._stores.clock.now())
         else:
             nursery.start_soon(self._load, page, records)
 
-    async def _load(self, page: Page, records: list[LogRecord] | None) -> None:
+    async def _load(self, page: BacklogPage, records: list[BatchRecord] | None) -> None:
         if records is not None:
             records = await self._with_bundles(records)
         else:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._stop_waiting_for, page)
-                retry = self._attachment.retry("read messages")
+                retry = self._membership.retry("read messages")
                 records = await self._with_bundles(await retry.call(partial(self._read, page)))
                 nursery.cancel_scope.cancel()
         assert records is not None
         self._backlog.loaded(page, records, self._stores.clock.now())
         self._on_change()
 
-    async def _stop_waiting_for(self, page: Page) -> None:
-        await trio.sleep(PAGE_PATIENCE)
+    async def _stop_waiting_for(self, page: BacklogPage) -> None:
+        await trio.sleep(PAGE_TIMEOUT)
         page.blocks_others = False
         self._on_change()
 
-    async def _with_bundles(self, records: list[LogRecord]) -> list[LogRecord]:
+    async def _with_bundles(self, records: list[BatchRecord]) -> list[BatchRecord]:
         names = [record.batch.bundle for record in records if record.batch.bundle]
-        found = await fetch_payloads(self._attachment, names) if names else {}
+        found = await fetch_payloads(self._membership, names) if names else {}
         return [
             one._replace(batch=unbundled(one.batch, found.get(one.batch.bundle))) if one.batch.bundle else one
             for one in records
         ]
 
-    async def _read(self, page: Page) -> list[LogRecord]:
-        key_of = partial(self._attachment.keys.batch, self._sub, page.line.producer)
+    async def _read(self, page: BacklogPage) -> list[BatchRecord]:
+        key_of = partial(self._membership.keys.batch, self._sub, page.progress.producer)
         last = key_of(page.last_batch)
         # etcd counts the whole prefix of a range, so the prefix is as narrow as possible.
         prefix = commonprefix([key_of(page.first_batch), last])  # noqa: RUF071 (keys, not paths)
         after = key_of(page.first_batch - 1) if page.first_batch else ""
         found = await self._store.range(prefix, after=after, limit=page.batches)
-        records = (decode(self._attachment, self._prefix, item) for item in found.items if item.key <= last)
+        records = (decode(self._membership, self._prefix, item) for item in found.items if item.key <= last)
         return [record for record in records if record is not None]
 
-    def _read_now(self, page: Page) -> list[LogRecord] | None:
+    def _read_now(self, page: BacklogPage) -> list[BatchRecord] | None:
         """Read a page from an embedded store without a checkpoint, so that `get_nowait` sees the whole backlog."""
         if self._instant is None:
             return None
-        records, number = list[LogRecord](), page.first_batch
+        records, number = list[BatchRecord](), page.first_batch
         while number <= page.last_batch:
             try:
-                key = self._attachment.keys.batch(self._sub, page.line.producer, number)
+                key = self._membership.keys.batch(self._sub, page.progress.producer, number)
                 result = self._instant.commit_now((), [Get(key)])
             except LeasesError:
                 result = None  # the asynchronous read reports it
             if result is None:
                 return None
             (item,) = result.answers
-            record = decode(self._attachment, self._prefix, item) if isinstance(item, KeyValue) else None
+            record = decode(self._membership, self._prefix, item) if isinstance(item, KeyValue) else None
             if record is not None:
                 records.append(record)
             number += 1 if record is None else len(record.batch.bodies)
         return records
 
 
-def decode(attachment: Attachment, prefix: str, item: KeyValue) -> LogRecord | None:
+def decode(membership: ChannelMembership, prefix: str, item: KeyValue) -> BatchRecord | None:
     """Decode a key of the log at `prefix`. A corrupt one is logged, left in the store, and returned as None."""
     producer, _, first = item.key.removeprefix(prefix).rpartition("/")
     try:
-        return LogRecord(item.key, producer, int(first, 16), read(Batch, attachment.stores.control.uid, item))
+        return BatchRecord(item.key, producer, int(first, 16), read(Batch, membership.stores.control.uid, item))
     except (StoreError, ValueError) as error:
         _log.error("Skipping unreadable batch %r: %s", item.key, error, extra={"key": item.key})
         return None

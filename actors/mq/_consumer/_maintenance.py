@@ -10,18 +10,18 @@ import trio
 
 from actors.mq._channel._keys import DEAD, producer_of
 from actors.mq._channel._limits import PrefixScan
-from actors.mq._channel._records import Batch, Stored, Sub, encode_json, read
+from actors.mq._channel._records import Batch, PayloadRef, SubChannelRecord, encode_json, read
 from actors.mq._channel._retention import revoke_retired_lease
 from leases import Compare, CompareFailed, Delete, DeletePrefix, LeasesError, Put
 
 if TYPE_CHECKING:
-    from actors.mq._channel._client_context import Stores
-    from actors.mq._channel._members import Roster
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._client_context import ClientContext
+    from actors.mq._channel._members import ChannelMembers
+    from actors.mq._channel._membership import ChannelMembership
     from leases import Action
 
-    from ._receiver import Receiver
-    from ._subchannel_reader import Feed
+    from ._receiver import MessageReceiver
+    from ._subchannel_reader import SubChannelReader
 
 IDLE_FOR: Final = 30.0
 """Seconds for which a sub-channel that nobody needs has been empty before it is closed."""
@@ -29,18 +29,23 @@ IDLE_FOR: Final = 30.0
 _log = logging.getLogger("tenure.mq")
 
 
-class Upkeep:
+class ChannelMaintenance:
     """Runs beside a consumer's feeds. Nothing of it is urgent: what fails is tried again the next time."""
 
     def __init__(
-        self, stores: Stores, attachment: Attachment, roster: Roster, receiver: Receiver, stall_after: float
+        self,
+        stores: ClientContext,
+        membership: ChannelMembership,
+        roster: ChannelMembers,
+        receiver: MessageReceiver,
+        stall_after: float,
     ) -> None:
-        self._stores: Stores = stores
-        self._attachment: Attachment = attachment
-        self._roster: Roster = roster
-        self._receiver: Receiver = receiver
+        self._stores: ClientContext = stores
+        self._membership: ChannelMembership = membership
+        self._roster: ChannelMembers = roster
+        self._receiver: MessageReceiver = receiver
         self._stall_after: float = stall_after
-        self._every: float = min(IDLE_FOR, stall_after, attachment.meta.ttl) / 3
+        self._every: float = min(IDLE_FOR, stall_after, membership.meta.ttl) / 3
         self._idle: dict[str, float] = {}
         self._seen: dict[
             str, tuple[int, float]
@@ -50,10 +55,10 @@ class Upkeep:
 
     async def run(self) -> None:
         """Look after the channel, until cancelled."""
-        retry = self._attachment.retry("do maintenance")
+        retry = self._membership.retry("do maintenance")
         while True:
             await trio.sleep(self._every)
-            for step in (self._maintain_feeds, self._replace_the_stuck, self._delete_payloads_of_the_departed):
+            for step in (self._maintain_feeds, self._evict_stalled, self._delete_departed_payloads):
                 try:
                     await step()
                 except LeasesError as error:
@@ -62,17 +67,17 @@ class Upkeep:
     async def _maintain_feeds(self) -> None:
         for feed in list(self._receiver.feeds.values()):
             if feed.backlog.is_loaded and not feed.is_leaving and not feed.is_over:
-                feed.backlog.restate(is_working=feed.delivered > 0)
+                feed.backlog.report_progress(is_working=feed.delivered > 0)
                 feed.settled()
                 await feed.clean_up()
-                await self._forget_the_departed(feed)
+                await self._forget_departed(feed)
                 await self._close_if_idle(feed)
 
     # ---------------------------------------------------------------- producers that have gone
 
-    async def _forget_the_departed(self, feed: Feed) -> None:
+    async def _forget_departed(self, feed: SubChannelReader) -> None:
         """Delete the offsets of finished producers that have left, and of finished moves."""
-        keys, control = self._attachment.keys, self._stores.control
+        keys, control = self._membership.keys, self._stores.control
         absent = [one for one in feed.backlog.finished_producers() if one not in self._roster.producers]
         # The member list may lag, and a live producer needs its offsets to resolve a lost reply.
         departed = {one for one in absent if one != producer_of(one) or await control.get(keys.producer(one)) is None}
@@ -82,12 +87,12 @@ class Upkeep:
                 self._departed.add(producer_of(producer))
         feed.settled()
 
-    async def _delete_payloads_of_the_departed(self) -> None:
-        await self._attachment.delete_orphans()
+    async def _delete_departed_payloads(self) -> None:
+        await self._membership.delete_orphans()
         present = set(self._roster.producers)
         if self._present is None:  # some may have left when nobody was here to see it
-            await revoke_retired_lease(self._stores, self._attachment.meta)
-            names = await self._stores.payloads.names(self._attachment.meta.payload_lease)
+            await revoke_retired_lease(self._stores, self._membership.meta)
+            names = await self._stores.payloads.names(self._membership.meta.payload_lease)
             self._present = {name.partition("/")[0] for name in names}
         self._departed |= self._present - present
         self._present = present
@@ -97,7 +102,7 @@ class Upkeep:
 
     async def _delete_payloads_of(self, producer: str) -> None:
         """Payloads that a producer stored, and never put since it died, or that could not be deleted."""
-        keys, control, payloads = self._attachment.keys, self._stores.control, self._stores.payloads
+        keys, control, payloads = self._membership.keys, self._stores.control, self._stores.payloads
         if await control.get(keys.producer(producer)) is not None:
             return  # the roster does not show it yet
         # All logs are read at one revision, because messages move between them.
@@ -108,17 +113,17 @@ class Upkeep:
             log = keys.log(sub.key.removeprefix(keys.sub("")), producer)
             if (await control.range(log, limit=1, keys_only=True, revision=subs.revision)).items:
                 return
-        lease = self._attachment.meta.payload_lease
+        lease = self._membership.meta.payload_lease
         names = set(await payloads.names(lease, f"{producer}/"))
         while names and dead_letters.has_more:
             for item in await dead_letters.next():
-                names -= {body.name for body in read(Batch, control.uid, item).bodies if isinstance(body, Stored)}
+                names -= {body.name for body in read(Batch, control.uid, item).bodies if isinstance(body, PayloadRef)}
         if names:
             await payloads.delete(lease, sorted(names))
 
     # ---------------------------------------------------------------- sub-channels that nobody needs
 
-    async def _close_if_idle(self, feed: Feed) -> None:
+    async def _close_if_idle(self, feed: SubChannelReader) -> None:
         """There are more sub-channels than consumers once some have left. An empty one is closed to producers first;
         when it is empty then, it goes."""
         sub, now = self._roster.subs.get(feed.sub), trio.current_time()
@@ -127,10 +132,10 @@ class Upkeep:
             return
         if now - self._idle.setdefault(feed.sub, now) < IDLE_FOR:
             return
-        keys, meta = self._attachment.keys, self._attachment.meta
+        keys, meta = self._membership.keys, self._membership.meta
         same = Compare.unmodified(keys.sub(feed.sub), sub.revision)
         if sub.is_open:
-            closing = encode_json(Sub(closing=True))
+            closing = encode_json(SubChannelRecord(closing=True))
             await feed.commit([same], [Put(keys.sub(feed.sub), closing, lease=meta.shared_lease)])
         elif not await self._stores.control.count(keys.log(feed.sub)):
             gone: list[Action] = [
@@ -142,7 +147,7 @@ class Upkeep:
             if await feed.commit([same], gone):
                 feed.end()
 
-    def _is_surplus(self, feed: Feed) -> bool:
+    def _is_surplus(self, feed: SubChannelReader) -> bool:
         """Whether the channel has enough others. The first is never closed, so that there always is one."""
         sub = self._roster.subs[feed.sub]
         open_subs = [one for one in self._roster.subs.values() if one.is_open]
@@ -154,29 +159,29 @@ class Upkeep:
 
     # ---------------------------------------------------------------- consumers that are stuck
 
-    async def _replace_the_stuck(self) -> None:
+    async def _evict_stalled(self) -> None:
         """If this consumer has nothing to do, and another has had messages for long and done none of them, take its
         place: it is closed, and learns of it."""
-        if self._attachment.only_sub is not None or any(
+        if self._membership.only_sub is not None or any(
             feed.backlog.left.count for feed in self._receiver.feeds.values()
         ):
             self._seen.clear()
             return
-        keys, control, now = self._attachment.keys, self._stores.control, trio.current_time()
+        keys, control, now = self._membership.keys, self._stores.control, trio.current_time()
         for sub, owner in list(self._roster.owners.items()):
-            if sub not in self._roster.subs or owner == self._attachment.member:
+            if sub not in self._roster.subs or owner == self._membership.member:
                 continue
             freed = await control.get(keys.freed(sub))
             progress = 0 if freed is None else freed.mod_revision
             if self._seen.get(sub, (-1, 0.0))[0] != progress or not await control.count(keys.log(sub)):
                 self._seen[sub] = (progress, now)
-            elif now - self._seen[sub][1] >= max(self._stall_after, min(IDLE_FOR, self._attachment.meta.ttl)):
+            elif now - self._seen[sub][1] >= max(self._stall_after, min(IDLE_FOR, self._membership.meta.ttl)):
                 # The lower bound is three of the intervals at which a working consumer reports progress.
                 del self._seen[sub]
                 await self._replace(sub, owner, progress)
 
     async def _replace(self, sub: str, stuck: str, progress: int) -> None:
-        keys = self._attachment.keys
+        keys = self._membership.keys
         try:
             await self._stores.control.commit(
                 [Compare.value_is(keys.owner(sub), stuck.encode()), Compare.unmodified(keys.freed(sub), progress)],
@@ -187,7 +192,7 @@ class Upkeep:
         _log.warning(
             "consumer %s of channel %s has done nothing for %g s, and was replaced",
             stuck,
-            self._attachment.name,
+            self._membership.name,
             self._stall_after,
-            extra={"channel": self._attachment.channel, "sub": sub, "member": stuck},
+            extra={"channel": self._membership.channel, "sub": sub, "member": stuck},
         )

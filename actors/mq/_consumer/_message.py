@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from actors.mq._channel._records import Fate
     from actors.mq._payload._codec import Content, Scalar, Unpacked
 
-    from ._progress import Item
-    from ._subchannel_reader import Feed
+    from ._progress import UnackedMessage
+    from ._subchannel_reader import SubChannelReader
 
 
 class Message:
@@ -24,12 +24,12 @@ class Message:
     methods raise DeliveryOver if this delivery is not the one that counts any more.
     """
 
-    __slots__ = ("_feed", "_hand", "_item", "deliveries", "headers", "payload")
+    __slots__ = ("_attempt", "_feed", "_item", "deliveries", "headers", "payload")
 
-    def __init__(self, feed: Feed, item: Item, content: Unpacked) -> None:
+    def __init__(self, feed: SubChannelReader, item: UnackedMessage, content: Unpacked) -> None:
         self._feed = feed
         self._item = item
-        self._hand = item.hand
+        self._attempt = item.attempt
         self.deliveries: int = item.deliveries
         """How often it was delivered, this time included, as far as is known: more than 1 means that it may have been
         handled before, wholly or in part."""
@@ -42,7 +42,7 @@ class Message:
         return f"<Message {self.id}, delivery {self.deliveries}>"
 
     @property
-    def feed(self) -> Feed:
+    def feed(self) -> SubChannelReader:
         """Where it comes from."""
         return self._feed
 
@@ -50,7 +50,7 @@ class Message:
     def is_in_hand(self) -> bool:
         """Whether this delivery is the one that counts: it was not settled, and its time is not over."""
         item, feed = self._item, self._feed
-        return item.hand == self._hand and item in feed.backlog.in_hand and not feed.is_over
+        return item.attempt == self._attempt and item in feed.backlog.in_flight and not feed.is_over
 
     @property
     def id(self) -> str:
@@ -60,7 +60,7 @@ class Message:
     @property
     def producer(self) -> str:
         """The member that has put it. Messages of one producer, in one sub-channel, come in their order."""
-        return producer_of(self._item.entry.line.producer)
+        return producer_of(self._item.entry.progress.producer)
 
     @property
     def put_at(self) -> float:
@@ -96,7 +96,7 @@ class Message:
         feed, item = self._in_hand()
         feed.extend(item)
 
-    def _in_hand(self) -> tuple[Feed, Item]:
+    def _in_hand(self) -> tuple[SubChannelReader, UnackedMessage]:
         if not self.is_in_hand:
             raise DeliveryOver(self.id)
         return self._feed, self._item

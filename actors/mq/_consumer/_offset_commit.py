@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from actors.mq._channel._limits import MESSAGE_OVERHEAD
-from actors.mq._channel._records import Stored
+from actors.mq._channel._records import PayloadRef
 
 if TYPE_CHECKING:
     from actors.mq._channel._records import Offsets
 
-    from ._progress import Entry, Item, Line
+    from ._progress import ProducerProgress, StoredBatch, UnackedMessage
 
 
-class Changes:
+class OffsetCommit:
     """Offsets, batches that are done, messages that are dead letters.
 
     `payloads` are to be deleted after that. `held` are messages that may be handed over then.
@@ -26,24 +26,26 @@ class Changes:
         "forgotten",
         "held",
         "items",
-        "lines",
         "moved",
         "payloads",
         "position",
+        "producers",
         "routes",
         "size",
     )
 
     def __init__(self) -> None:
-        self.changed: dict[Line, None] = {}
-        self.lines: list[tuple[Line, Offsets]] = []  # what is to be stored of those
-        self.entries: list[Entry] = []
-        self.dead: list[Item] = []
+        self.changed: dict[ProducerProgress, None] = {}
+        self.producers: list[tuple[ProducerProgress, Offsets]] = []  # what is to be stored of those
+        self.entries: list[StoredBatch] = []
+        self.dead: list[UnackedMessage] = []
         self.payloads: list[str] = []
-        self.held: list[Item] = []
-        self.items: list[Item] = []  # all that it settles
-        self.moved: list[Item] = []
-        self.routes: set[tuple[str, Line]] = set()  # each needs a batch, and may need a counter and a delete
+        self.held: list[UnackedMessage] = []
+        self.items: list[UnackedMessage] = []  # all that it settles
+        self.moved: list[UnackedMessage] = []
+        self.routes: set[tuple[str, ProducerProgress]] = (
+            set()
+        )  # each needs a batch, and may need a counter and a delete
         self.forgotten: list[str] = []  # producers whose offsets are deleted
         self.size: int = 0  # approximate bytes of its values
         self.position: int = 0  # `Backlog.stored` once it is written
@@ -53,19 +55,19 @@ class Changes:
         """How many keys are written or deleted."""
         return len(self.changed) + len(self.entries) + len(self.dead) + len(self.forgotten) + 3 * len(self.routes)
 
-    def add_line(self, line: Line) -> None:
+    def add_producer(self, progress: ProducerProgress) -> None:
         """Include a producer's offsets."""
-        if line not in self.changed:
-            self.changed[line] = None
-            self.size += MESSAGE_OVERHEAD + 5 * len(line.done) + 20 * len(line.failures)
+        if progress not in self.changed:
+            self.changed[progress] = None
+            self.size += MESSAGE_OVERHEAD + 5 * len(progress.done) + 20 * len(progress.failures)
 
-    def add(self, item: Item) -> None:
+    def add(self, item: UnackedMessage) -> None:
         """A message is done, or a dead letter."""
         entry = item.entry
-        entry.line.finish(item)
+        entry.progress.finish(item)
         self.items.append(item)
-        if entry.line not in self.changed:
-            self.add_line(entry.line)
+        if entry.progress not in self.changed:
+            self.add_producer(entry.progress)
         if item.is_last:
             self.entries.append(entry)
             if entry.bundle:
@@ -75,12 +77,12 @@ class Changes:
             self.size += rewritten_size(item)
         elif item.move_to:
             self.moved.append(item)
-            self.routes.add((item.move_to, entry.line))
+            self.routes.add((item.move_to, entry.progress))
             self.size += rewritten_size(item)
-        elif isinstance(item.body, Stored):
+        elif isinstance(item.body, PayloadRef):
             self.payloads.append(item.body.name)
 
 
-def rewritten_size(item: Item) -> int:
+def rewritten_size(item: UnackedMessage) -> int:
     """Return the approximate bytes that a message needs in a new batch, with its history."""
     return 3 * MESSAGE_OVERHEAD + (len(item.body) if isinstance(item.body, bytes) else 0)

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from actors.mq._channel._engine import CHANNEL_ENDED
-from actors.mq._channel._keys import DEAD, PAGE, producer_of
+from actors.mq._channel._keys import DEAD, PAGE_SIZE, producer_of
 from actors.mq._channel._records import FORMAT, Batch, Fate, Offsets, Total, encode_packed, read
 from leases import (
     Compare,
@@ -27,15 +27,15 @@ from ._moves import MovePlan, MovePlanner
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.mq._channel._client_context import Stores
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._client_context import ClientContext
+    from actors.mq._channel._membership import ChannelMembership
     from leases import Action, Answer
 
     from ._backlog import Backlog
-    from ._offset_commit import Changes
-    from ._progress import Item
+    from ._offset_commit import OffsetCommit
+    from ._progress import UnackedMessage
 
-MOST_WRITES: Final = 100
+MAX_WRITES: Final = 100
 """Keys that one transaction writes, about."""
 
 
@@ -43,14 +43,14 @@ TAKEN_OVER: Final = "its sub-channel has a new owner, or its lease has ended"
 
 
 class _Transaction(NamedTuple):
-    changes: Changes
+    changes: OffsetCommit
     moves: MovePlan | None
     freed: bytes
     compares: list[Compare]
     actions: list[Action]
 
 
-class Ledger:
+class OffsetWriter:
     """Writes what a `Backlog` has to say. Each transaction compares the owner's key, and what the one before has
     written: so nothing is moved by a consumer that has lost the sub-channel, nor by a transaction that comes late.
 
@@ -58,24 +58,24 @@ class Ledger:
     letters or moved messages, which a rebuilt transaction would create a second time.
     """
 
-    def __init__(self, stores: Stores, attachment: Attachment, sub: str, token: int) -> None:
+    def __init__(self, stores: ClientContext, membership: ChannelMembership, sub: str, token: int) -> None:
         self.lost: str = ""
         """Why the sub-channel is lost; empty while it is not."""
-        self._stores: Stores = stores
-        self._attachment: Attachment = attachment
+        self._stores: ClientContext = stores
+        self._membership: ChannelMembership = membership
         self._sub: str = sub
-        self._owner: str = attachment.keys.owner(sub)
+        self._owner: str = membership.keys.owner(sub)
         self._token: int = token
-        self._freed: str = attachment.keys.freed(sub)
+        self._freed: str = membership.keys.freed(sub)
         self._revision: int = 0  # when what is freed was last written
-        self._dead: dict[Item, int] = {}  # the numbers of those that are on their way to the dead letters
-        self._dead_limit: DeadLetterLimit = DeadLetterLimit(stores, attachment)
-        self._moves: MovePlanner = MovePlanner(attachment, sub)
+        self._dead: dict[UnackedMessage, int] = {}  # the numbers of those that are on their way to the dead letters
+        self._dead_limit: DeadLetterLimit = DeadLetterLimit(stores, membership)
+        self._moves: MovePlanner = MovePlanner(membership, sub)
         self._unneeded: list[str] = []  # payloads of finished messages
-        self._retry = attachment.retry("write acknowledgments")
-        self._planning: Changes | None = None  # taken from the backlog, but not yet in `_pending`
+        self._retry = membership.retry("write acknowledgments")
+        self._planning: OffsetCommit | None = None  # taken from the backlog, but not yet in `_pending`
         self._pending: _Transaction | None = None
-        self._max_keys: int = min(MOST_WRITES, 2 * stores.limits.keys)
+        self._max_keys: int = min(MAX_WRITES, 2 * stores.limits.keys)
         self._instant: InstantStore | None = stores.control if isinstance(stores.control, InstantStore) else None
 
     @property
@@ -83,20 +83,20 @@ class Ledger:
         """Whether a transaction is in flight, or its outcome is unknown."""
         return self._pending is not None
 
-    def unwritten(self, backlog: Backlog) -> list[Item]:
+    def unwritten(self, backlog: Backlog) -> list[UnackedMessage]:
         """Return the settled messages that are not known to be written."""
         changes = self._planning if self._pending is None else self._pending.changes
         return [*(() if changes is None else changes.items), *backlog.unplanned()]
 
     async def load(self, backlog: Backlog) -> None:
         """Read the previous owner's offsets, retrying store errors. Raises RecordDamaged or NewerFormat."""
-        store, retry = self._stores.control, self._attachment.retry("read offsets")
+        store, retry = self._stores.control, self._membership.retry("read offsets")
         freed = await retry.call(partial(store.get, self._freed))
         if freed is not None:
             backlog.freed, self._revision = read(Total, store.uid, freed), freed.mod_revision
-        prefix, after, more = self._attachment.keys.offsets(self._sub), "", True
+        prefix, after, more = self._membership.keys.offsets(self._sub), "", True
         while more:
-            page = await retry.call(partial(store.range, prefix, limit=PAGE, after=after))
+            page = await retry.call(partial(store.range, prefix, limit=PAGE_SIZE, after=after))
             for item in page.items:
                 backlog.load(item.key.removeprefix(prefix), read(Offsets, store.uid, item))
                 after = item.key
@@ -144,12 +144,12 @@ class Ledger:
     async def clean_up(self) -> None:
         """Enforce the dead-letter limit and delete the payloads of finished messages."""
         # While the payload store is failing, maintenance does the retrying, so that acknowledgments do not wait for it.
-        is_failing = bool(self._attachment.orphans)
-        self._attachment.add_orphans(self._unneeded)
+        is_failing = bool(self._membership.orphans)
+        self._membership.add_orphans(self._unneeded)
         self._unneeded = []
         await self._dead_limit.enforce()
         if not is_failing:
-            await self._attachment.delete_orphans()
+            await self._membership.delete_orphans()
 
     async def give_up(self) -> None:
         """Let others have the sub-channel. Everything must be written."""
@@ -184,14 +184,16 @@ class Ledger:
             self._planning = None
         return self._transaction(backlog, changes, moves)
 
-    def _transaction(self, backlog: Backlog, changes: Changes, moves: MovePlan | None) -> _Transaction:
-        keys, lease = self._attachment.keys, self._attachment.meta.shared_lease
+    def _transaction(self, backlog: Backlog, changes: OffsetCommit, moves: MovePlan | None) -> _Transaction:
+        keys, lease = self._membership.keys, self._membership.meta.shared_lease
         compares = [Compare.unmodified(self._owner, self._token), Compare.unmodified(self._freed, self._revision)]
         total = backlog.freed
-        total.in_hand = len(backlog.in_hand)
+        total.in_hand = len(backlog.in_flight)
         offsets: dict[str, Action] = {one: Delete(keys.offsets(self._sub, one)) for one in changes.forgotten}
-        for line, record in changes.lines:
-            offsets[line.producer] = Put(keys.offsets(self._sub, line.producer), encode_packed(record), lease=lease)
+        for progress, record in changes.producers:
+            offsets[progress.producer] = Put(
+                keys.offsets(self._sub, progress.producer), encode_packed(record), lease=lease
+            )
         actions = [*offsets.values(), *(Delete(entry.key) for entry in changes.entries)]
         actions += [self._dead_letter(item) for item in changes.dead]
         if moves is not None:
@@ -201,23 +203,23 @@ class Ledger:
         freed = encode_packed(total)
         return _Transaction(changes, moves, freed, compares, [Put(self._freed, freed, lease=lease), *actions])
 
-    def _dead_letter(self, item: Item) -> Put:
+    def _dead_letter(self, item: UnackedMessage) -> Put:
         """The message moves, and its payload stays where it is."""
-        keys, member = self._attachment.keys, self._attachment.member
+        keys, member = self._membership.keys, self._membership.member
         if item not in self._dead:
-            self._dead[item] = self._attachment.dead_letters
-            self._attachment.dead_letters += 1
+            self._dead[item] = self._membership.dead_letters
+            self._membership.dead_letters += 1
         number = int(item.id_in(self._sub).rpartition("/")[2])  # its number before any move
-        fate = item.entry.fate or Fate(item.reason, item.failures, producer_of(item.entry.line.producer), number)
+        fate = item.entry.fate or Fate(item.reason, item.failures, producer_of(item.entry.progress.producer), number)
         batch = Batch(FORMAT, item.put_at, 1, [item.body], None, fate)
         key = keys.batch(DEAD, member, self._dead[item])
-        return Put(key, encode_packed(batch), lease=self._attachment.meta.shared_lease)
+        return Put(key, encode_packed(batch), lease=self._membership.meta.shared_lease)
 
     def _written(self, backlog: Backlog, transaction: _Transaction, revision: int) -> None:
         changes, moves = transaction.changes, transaction.moves
         self._revision = revision
         self._unneeded += changes.payloads
-        keys, member = self._attachment.keys, self._attachment.member
+        keys, member = self._membership.keys, self._membership.member
         self._dead_limit.written += [keys.batch(DEAD, member, self._dead.pop(item)) for item in changes.dead]
         if moves is not None:
             self._moves.committed(moves)

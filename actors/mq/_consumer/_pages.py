@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from ._progress import Page, size_of
+from ._progress import BacklogPage, size_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from actors.mq._channel._records import Batch
 
-    from ._progress import Line, LogRecord
+    from ._progress import BatchRecord, ProducerProgress
 
 MAX_SPAN: Final = 256
 MIN_SPAN: Final = 16
@@ -24,38 +24,42 @@ def category(batch: Batch, index: int) -> tuple[int, bool]:
     return (0, False) if traits is None else (traits.priority, traits.due > 0)
 
 
-def index_batch(line: Line, record: LogRecord, span: int, inherited: bool) -> Iterator[tuple[Page, int, int]]:
+def index_batch(
+    progress: ProducerProgress, record: BatchRecord, span: int, inherited: bool
+) -> Iterator[tuple[BacklogPage, int, int]]:
     """Add the unfinished messages of a batch to pages. Yield each page with the messages and bytes that it gained.
 
     A page whose `count` equals its gain is new. Only consecutive batches share a page, so one range read loads it.
     """
     first, batch = record.first, record.batch
-    line.open_pages = {
+    progress.open_pages = {
         key: page
-        for key, page in line.open_pages.items()
-        if first == line.next_batch
+        for key, page in progress.open_pages.items()
+        if first == progress.next_batch
         and first - page.number < span
         and page.inherited == inherited
         and not page.is_wanted
     }
-    line.next_batch = first + len(batch.bodies)
-    line.indexed += 1
-    for key, indexes in _by_category(line, record).items():
+    progress.next_batch = first + len(batch.bodies)
+    progress.indexed += 1
+    for key, indexes in _by_category(progress, record).items():
         priority, is_delayed = key
         due = min(batch.traits[index].due for index in indexes) if is_delayed and batch.traits else 0.0
-        page = line.open_pages.get(key)
+        page = progress.open_pages.get(key)
         if page is None or due < page.due:  # the due time of a queued page cannot change
-            page = Page(line, priority, due, batch.at, inherited, first + indexes[0], first, ordinal=line.indexed)
-            line.open_pages[key] = page
+            page = BacklogPage(
+                progress, priority, due, batch.at, inherited, first + indexes[0], first, ordinal=progress.indexed
+            )
+            progress.open_pages[key] = page
         size = sum(size_of(batch.bodies[index]) for index in indexes)
-        page.end, page.last_batch, page.batches = line.next_batch, first, line.indexed - page.ordinal + 1
+        page.end, page.last_batch, page.batches = progress.next_batch, first, progress.indexed - page.ordinal + 1
         page.count += len(indexes)
         page.size += size
         yield page, len(indexes), size
 
 
-def _by_category(line: Line, record: LogRecord) -> dict[tuple[int, bool], list[int]]:
-    indexes = [index for index in range(len(record.batch.bodies)) if record.first + index not in line.done]
+def _by_category(progress: ProducerProgress, record: BatchRecord) -> dict[tuple[int, bool], list[int]]:
+    indexes = [index for index in range(len(record.batch.bodies)) if record.first + index not in progress.done]
     if record.batch.traits is None:
         return {(0, False): indexes} if indexes else {}
     groups: dict[tuple[int, bool], list[int]] = {}

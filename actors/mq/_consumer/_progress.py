@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from actors.mq._channel._records import Offsets, Stored
+from actors.mq._channel._records import Offsets, PayloadRef
 from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
     import trio
 
-    from actors.mq._channel._records import Batch, Fate, Origin, Traits
+    from actors.mq._channel._records import Batch, DeliveryOptions, Fate, Origin
 
-    from ._ready_queue import Lane
+    from ._ready_queue import ProducerQueue
 
 
-class LogRecord(NamedTuple):
+class BatchRecord(NamedTuple):
     """A decoded key of a sub-channel's log. `first` is the number of the batch's first message."""
 
     key: str
@@ -24,7 +24,7 @@ class LogRecord(NamedTuple):
     batch: Batch
 
 
-class Line:
+class ProducerProgress:
     """The messages of one producer, and how far they are done."""
 
     __slots__ = (
@@ -42,17 +42,17 @@ class Line:
         self.suspects: int = 0  # messages below it that nobody has tried since
         self.marked: int = self.offsets.handed  # what is stored of `handed`
         self.reached: int = self.offsets.next  # no higher number was ever to be handed over
-        self.lanes: dict[int, Lane] = {}  # by priority
+        self.lanes: dict[int, ProducerQueue] = {}  # by priority
         self.weight: int = 1
         self.is_closed: bool = False
         self.stream: str = producer  # the sessions of one producer have the same stream, and share their lanes
         self.rank: int = 0  # added to a message's number to order it within those lanes
         self.pages: int = 0  # that are not loaded yet
-        self.open_pages: dict[tuple[int, bool], Page] = {}  # those that may take the next batch, by category
+        self.open_pages: dict[tuple[int, bool], BacklogPage] = {}  # those that may take the next batch, by category
         self.next_batch: int = 0  # the number that follows the last indexed batch
         self.indexed: int = 0  # how many batches were indexed
 
-    def came(self, count: int, size: int) -> None:
+    def record_put(self, count: int, size: int) -> None:
         """So many messages and bytes have been put in all."""
         offsets = self.offsets
         if count > offsets.put:
@@ -74,7 +74,7 @@ class Line:
         else:
             del self.trials[number]
 
-    def finish(self, item: Item) -> None:
+    def finish(self, item: UnackedMessage) -> None:
         """A message is done, and the offsets are to say so. If it is the last of its batch, the batch goes with it."""
         offsets, number = self.offsets, item.number
         if number >= offsets.next:
@@ -107,11 +107,11 @@ class Line:
         return offsets
 
 
-class Entry(Struct, eq=False):
+class StoredBatch(Struct, eq=False):
     """A batch that is in the store. `left` messages of it are not settled."""
 
     key: str
-    line: Line
+    progress: ProducerProgress
     first: int
     count: int
     left: int
@@ -121,18 +121,18 @@ class Entry(Struct, eq=False):
     is_gone: bool = False  # whether somebody else has deleted it
 
 
-class Item(Struct, eq=False):
+class UnackedMessage(Struct, eq=False):
     """One message that is not done. `hand` counts how often it was handed over by this consumer."""
 
-    entry: Entry
+    entry: StoredBatch
     number: int
-    body: bytes | Stored
+    body: bytes | PayloadRef
     size: int  # its bytes, as they count for the capacity
-    traits: Traits | None = None
+    traits: DeliveryOptions | None = None
     failures: int = 0  # deliveries that have failed, as far as is known
     is_suspect: bool = False  # whether a consumer has ended that may have had it in hand
     is_last: bool = False  # whether all others of its batch were settled before
-    hand: int = 0
+    attempt: int = 0
     deadline: float = 0.0
     reason: str = ""  # why it is a dead letter
     returns: int = 0  # deliveries that an orderly close cut short
@@ -146,9 +146,9 @@ class Item(Struct, eq=False):
         return self.failures + self.returns + 1
 
     @property
-    def line(self) -> Line:
+    def progress(self) -> ProducerProgress:
         """The progress record of its producer."""
-        return self.entry.line
+        return self.entry.progress
 
     @property
     def priority(self) -> int:
@@ -162,23 +162,23 @@ class Item(Struct, eq=False):
 
     def id_in(self, sub: str) -> str:
         """Return its id, given the sub-channel that it is in now. A move does not change the id."""
-        return f"{sub}/{self.entry.line.producer}/{self.number}" if self.origin is None else self.origin.id
+        return f"{sub}/{self.entry.progress.producer}/{self.number}" if self.origin is None else self.origin.id
 
     def recount(self) -> None:
         """Set `failures` and `returns` from the offsets and the history that moved with the message."""
-        line, origin = self.entry.line, self.origin
-        self.failures = line.failures_of(self.number) + (0 if origin is None else origin.failures)
-        self.returns = line.offsets.returns.get(self.number, 0) + (0 if origin is None else origin.returns)
+        progress, origin = self.entry.progress, self.origin
+        self.failures = progress.failures_of(self.number) + (0 if origin is None else origin.failures)
+        self.returns = progress.offsets.returns.get(self.number, 0) + (0 if origin is None else origin.returns)
 
 
-class Page(Struct, eq=False):
+class BacklogPage(Struct, eq=False):
     """A placeholder in the ready queue for `count` messages of `size` bytes that are not in memory.
 
     They are the unfinished messages of one producer and category with numbers in `range(number, end)`. A page takes its
     turn like a message and is then replaced by its messages, so paging does not change the delivery order.
     """
 
-    line: Line
+    progress: ProducerProgress
     priority: int
     due: float  # of its earliest message; 0 if its messages have no delay
     at: float  # when its first batch was put
@@ -188,22 +188,22 @@ class Page(Struct, eq=False):
     end: int = 0
     last_batch: int = 0
     batches: int = 1  # from the first to the last
-    ordinal: int = 0  # `Line.indexed` at its first batch
+    ordinal: int = 0  # `ProducerProgress.indexed` at its first batch
     count: int = 0
     size: int = 0
-    cached: list[LogRecord] | None = None  # its batches, if only their bundles have to be fetched
-    items: list[Item] | None = None  # set once it is loaded
+    cached: list[BatchRecord] | None = None  # its batches, if only their bundles have to be fetched
+    items: list[UnackedMessage] | None = None  # set once it is loaded
     is_wanted: bool = False  # whether loading has begun
     is_postponed: bool = False  # whether it waits for `due`
-    is_held: bool = False  # whether its turn came before it was loaded
+    is_held: bool = False  # whether its turn record_put before it was loaded
     blocks_others: bool = True  # whether other producers then wait too, to keep weights and priorities exact
 
     @property
     def has_suspects(self) -> bool:
         """Whether the previous owner may have delivered some of its messages."""
-        return self.inherited and self.number < self.line.suspect_below
+        return self.inherited and self.number < self.progress.suspect_below
 
 
-def size_of(body: bytes | Stored) -> int:
+def size_of(body: bytes | PayloadRef) -> int:
     """The bytes of a message, as they count for the capacity."""
     return len(body) if isinstance(body, bytes) else body.size

@@ -8,41 +8,43 @@ from heapq import heappop, heappush
 from math import inf
 from typing import TYPE_CHECKING
 
-from ._progress import Page
-from ._stride_scheduler import Rotation
+from ._progress import BacklogPage
+from ._stride_scheduler import StrideScheduler
 
 if TYPE_CHECKING:
-    from ._progress import Item, Line
+    from ._progress import ProducerProgress, UnackedMessage
 
 
-class Queue:
+class ReadyQueue:
     """Of one producer, messages of one priority come in order; producers take turns by their weights; higher priorities
     come first. What has a delay is in none of that until it is due."""
 
     __slots__ = ("_last", "_later", "_order", "_turns", "delayed")
 
     def __init__(self) -> None:
-        self._turns: dict[int, Rotation[Lane]] = {0: Rotation()}  # by priority, the highest first
-        self._last: Lane | None = None  # whose turn it was
-        self._later: list[tuple[float, int, Item | Page]] = []  # by when they are due
+        self._turns: dict[int, StrideScheduler[ProducerQueue]] = {
+            0: StrideScheduler()
+        }  # by priority, the highest first
+        self._last: ProducerQueue | None = None  # whose turn it was
+        self._later: list[tuple[float, int, UnackedMessage | BacklogPage]] = []  # by when they are due
         self._order: int = 0
         self.delayed: int = 0
         """How many messages are not due yet."""
 
-    def add(self, item: Item, now: float) -> None:
+    def add(self, item: UnackedMessage, now: float) -> None:
         """A message has arrived, after all others of its producer."""
-        traits, line = item.traits, item.entry.line
+        traits, progress = item.traits, item.entry.progress
         if traits is not None or item.failures:
             due = due_time(item)
             if due > now:
                 self.postpone(item, due)
                 return
-        lane = (line.lanes.get(0) if traits is None else None) or self._lane(item)
+        lane = (progress.lanes.get(0) if traits is None else None) or self._lane(item)
         lane.ready.append(item)
         if not lane.is_queued:
             lane.queue()
 
-    def take(self) -> Item | Page | None:
+    def take(self) -> UnackedMessage | BacklogPage | None:
         """Take the next message out."""
         if self._last is not None and self._last.ready:
             self._last.queue()  # only now: its producer may have to wait for what was taken
@@ -54,17 +56,17 @@ class Queue:
                 return lane.ready.popleft()
         return None
 
-    def refund_turn(self, page: Page) -> None:
+    def refund_turn(self, page: BacklogPage) -> None:
         """Give back the turn that `page` has just used: only messages count toward a producer's weight."""
         lane = self._lane(page)
         lane.turn -= 1.0 / lane.weight
 
-    def page_after(self, page: Page) -> Page | None:
+    def page_after(self, page: BacklogPage) -> BacklogPage | None:
         """Return the page that directly follows one that was just taken, if there is one."""
         ready = self._lane(page).ready
-        return ready[0] if ready and isinstance(ready[0], Page) else None
+        return ready[0] if ready and isinstance(ready[0], BacklogPage) else None
 
-    def put_front(self, page: Page, items: list[Item]) -> None:
+    def put_front(self, page: BacklogPage, items: list[UnackedMessage]) -> None:
         """Replace a page that was taken with its messages."""
         lane = self._lane(page)
         if items and lane.ready and _position(lane.ready[0]) < _position(items[-1]):
@@ -74,7 +76,7 @@ class Queue:
             lane.ready.extendleft(reversed(items))
             lane.queue()
 
-    def put_back(self, item: Item | Page) -> None:
+    def put_back(self, item: UnackedMessage | BacklogPage) -> None:
         """It comes again, in its place: before all that its producer has put later."""
         lane = self._lane(item)
         ready, position = lane.ready, _position(item)
@@ -84,11 +86,11 @@ class Queue:
             ready.insert(bisect_left(ready, position, key=_position), item)
         lane.queue()
 
-    def hold(self, item: Item | Page) -> None:
-        """A message that was taken out has to wait for something, and the later ones with it, until `go_on`."""
+    def hold(self, item: UnackedMessage | BacklogPage) -> None:
+        """A message that was taken out has to wait for something, and the later ones with it, until `resume`."""
         self._lane(item).waits += 1
 
-    def go_on(self, item: Item | Page) -> None:
+    def resume(self, item: UnackedMessage | BacklogPage) -> None:
         """The later ones need not wait for it any more."""
         lane = self._lane(item)
         lane.waits -= 1
@@ -96,7 +98,7 @@ class Queue:
 
     # ---------------------------------------------------------------- time
 
-    def postpone(self, item: Item | Page, due: float) -> None:
+    def postpone(self, item: UnackedMessage | BacklogPage, due: float) -> None:
         """It does not come before it is due."""
         self._order += 1
         heappush(self._later, (due, self._order, item))
@@ -118,39 +120,41 @@ class Queue:
 
     # ---------------------------------------------------------------- inside
 
-    def _count_delayed(self, item: Item | Page, sign: int) -> None:
-        if isinstance(item, Page):
+    def _count_delayed(self, item: UnackedMessage | BacklogPage, sign: int) -> None:
+        if isinstance(item, BacklogPage):
             item.is_postponed = sign > 0
             sign *= item.count
         self.delayed += sign
 
-    def _lane(self, item: Item | Page) -> Lane:
-        line, priority = item.line, item.priority
-        lane = line.lanes.get(priority)
+    def _lane(self, item: UnackedMessage | BacklogPage) -> ProducerQueue:
+        progress, priority = item.progress, item.priority
+        lane = progress.lanes.get(priority)
         if lane is None:
             if priority not in self._turns:
-                self._turns = dict(sorted([*self._turns.items(), (priority, Rotation[Lane]())], reverse=True))
-            lane = line.lanes[priority] = Lane(line, self._turns[priority])
+                self._turns = dict(
+                    sorted([*self._turns.items(), (priority, StrideScheduler[ProducerQueue]())], reverse=True)
+                )
+            lane = progress.lanes[priority] = ProducerQueue(progress, self._turns[priority])
         return lane
 
 
-class Lane:
+class ProducerQueue:
     """The messages of one producer that have the same priority, in their order. They take turns with other lanes."""
 
-    __slots__ = ("is_queued", "line", "ready", "turn", "turns", "waits")
+    __slots__ = ("is_queued", "progress", "ready", "turn", "turns", "waits")
 
-    def __init__(self, line: Line, turns: Rotation[Lane]) -> None:
-        self.line: Line = line
-        self.turns: Rotation[Lane] = turns
+    def __init__(self, progress: ProducerProgress, turns: StrideScheduler[ProducerQueue]) -> None:
+        self.progress: ProducerProgress = progress
+        self.turns: StrideScheduler[ProducerQueue] = turns
         self.turn: float = 0.0
-        self.ready: deque[Item | Page] = deque()
+        self.ready: deque[UnackedMessage | BacklogPage] = deque()
         self.is_queued: bool = False  # whether it is in the rotation
         self.waits: int = 0  # for how many of its messages the later ones have to wait
 
     @property
     def weight(self) -> int:
         """The producer's."""
-        return self.line.weight
+        return self.progress.weight
 
     def queue(self) -> None:
         """Have a turn, if there is something to give."""
@@ -159,10 +163,10 @@ class Lane:
             self.turns.put(self)
 
 
-def due_time(item: Item) -> float:
+def due_time(item: UnackedMessage) -> float:
     """Return when a message's put delay and nack delay are both over, in seconds since the epoch."""
-    return max(0.0 if item.traits is None else item.traits.due, item.entry.line.offsets.due.get(item.number, 0.0))
+    return max(0.0 if item.traits is None else item.traits.due, item.entry.progress.offsets.due.get(item.number, 0.0))
 
 
-def _position(item: Item | Page) -> int:
-    return item.line.rank + item.number
+def _position(item: UnackedMessage | BacklogPage) -> int:
+    return item.progress.rank + item.number

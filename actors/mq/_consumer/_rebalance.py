@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from actors.mq._channel._members import sub_order
-from actors.mq._channel._records import Sub, encode_json
+from actors.mq._channel._records import SubChannelRecord, encode_json
 from leases import (
     Compare,
     CompareFailed,
@@ -22,18 +22,18 @@ from leases import (
     StoreError,
 )
 
-from ._assignment import share_of
+from ._assignment import assign
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.mq._channel._client_context import Stores
-    from actors.mq._channel._members import Roster
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._client_context import ClientContext
+    from actors.mq._channel._members import ChannelMembers
+    from actors.mq._channel._membership import ChannelMembership
     from leases import Action, PrefixView
 
-    from ._receiver import Receiver
-    from ._subchannel_reader import Feed
+    from ._receiver import MessageReceiver
+    from ._subchannel_reader import SubChannelReader
 
 HANDOVER_WITHIN: Final = 1.0
 """Seconds that a consumer without a sub-channel waits for another to release one, before it creates its own."""
@@ -44,67 +44,69 @@ RETRY_UNREADABLE_AFTER: Final = 60.0
 _log = logging.getLogger("tenure.mq")
 
 
-class Claims:
+class Rebalancer:
     """Keeps a consumer's share of a channel's sub-channels, and runs a feed for each. `run` until cancelled."""
 
-    def __init__(self, stores: Stores, attachment: Attachment, roster: Roster, receiver: Receiver) -> None:
+    def __init__(
+        self, stores: ClientContext, membership: ChannelMembership, roster: ChannelMembers, receiver: MessageReceiver
+    ) -> None:
         self.set_aside: dict[str, LeasesError] = {}
         """Sub-channels that could not be read, and why. They trouble nobody else."""
-        self._stores: Stores = stores
-        self._attachment: Attachment = attachment
-        self._roster: Roster = roster
-        self._receiver: Receiver = receiver
-        self._news: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
-        self._has_news: bool = True
+        self._stores: ClientContext = stores
+        self._membership: ChannelMembership = membership
+        self._roster: ChannelMembers = roster
+        self._receiver: MessageReceiver = receiver
+        self._wakeup: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
+        self._needs_check: bool = True
         self._create_at: float = inf
 
     def wake(self) -> None:
         """The roster has changed."""
-        self._has_news = True
-        self._news.unpark_all()
+        self._needs_check = True
+        self._wakeup.unpark_all()
 
     async def run(self, view: PrefixView) -> None:
         """Keep the share, as the roster's `view` tells it. Returns only if an exclusive sub-channel is lost."""
-        if self._attachment.only_sub is not None:
-            await self._read_only(self._attachment.only_sub)
+        if self._membership.only_sub is not None:
+            await self._read_only(self._membership.only_sub)
             return
-        retry = self._attachment.retry("claim a sub-channel")
+        retry = self._membership.retry("claim a sub-channel")
         async with trio.open_nursery() as nursery:
             while True:
-                if not self._has_news:
+                if not self._needs_check:
                     with trio.move_on_at(self._create_at):
-                        await self._news.park()
-                self._has_news = False
+                        await self._wakeup.park()
+                self._needs_check = False
                 try:
                     revision = await self._step(nursery)
                 except LeasesError as error:
-                    self._has_news = True
+                    self._needs_check = True
                     await retry.wait(error)
                     continue
                 retry.reset()
                 if revision:
-                    self._has_news = True
+                    self._needs_check = True
                     await view.until(partial(_has_reached, revision=revision))
 
     # ---------------------------------------------------------------- inside
 
     async def _read_only(self, sub: str) -> None:
         """Read a sub-channel that was claimed when the channel was joined: without it there is nothing to do."""
-        await self._read(self._receiver.open_feed(self._attachment, sub, self._attachment.created))
+        await self._read(self._receiver.open_feed(self._membership, sub, self._membership.created))
 
     async def _step(self, nursery: trio.Nursery) -> int:
         """Do one thing that is due. The revision at which it was done, or 0 if nothing is due."""
-        me, roster = self._attachment.member, self._roster
+        member, roster = self._membership.member, self._roster
         subs = sorted((sub for sub in roster.subs if sub not in self.set_aside), key=sub_order)
-        share = share_of(
-            me,
+        share = assign(
+            member,
             [one.member for one in sorted(roster.consumers.values(), key=lambda one: one.since)],
             {sub: self._owner_of(sub) for sub in subs},
             max((int(sub) for sub in (*roster.subs, *roster.owners, *roster.damaged_subs) if sub.isdigit()), default=0),
         )
         now, create_at, self._create_at = trio.current_time(), self._create_at, inf
         # A claim whose reply was lost is this consumer's, whether or not it is part of its share.
-        unread = [sub for sub in subs if roster.owners.get(sub) == me]
+        unread = [sub for sub in subs if roster.owners.get(sub) == member]
         for sub in (sub for sub in (*unread, *share.claim) if sub not in self._receiver.feeds):
             return await self._claim(nursery, sub, is_new=False)
         for sub in share.create:
@@ -125,18 +127,18 @@ class Claims:
         """Who reads a sub-channel. What this consumer has itself, it knows better than the roster, which may show one
         that it has just given up, or one whose claim was done and never answered: that is claimed again."""
         owner = self._roster.owners.get(sub)
-        return None if owner == self._attachment.member and sub not in self._receiver.feeds else owner
+        return None if owner == self._membership.member and sub not in self._receiver.feeds else owner
 
     async def _claim(self, nursery: trio.Nursery, sub: str, *, is_new: bool) -> int:
         """Become the owner of a sub-channel that has none. The store decides between several who try."""
-        attachment = self._attachment
-        keys, meta = attachment.keys, attachment.meta
+        membership = self._membership
+        keys, meta = membership.keys, membership.meta
         owner = keys.owner(sub)
-        compares = [Compare.absent(owner), Compare.created_at(attachment.key, attachment.created)]
-        actions: list[Action] = [Put(owner, attachment.member.encode(), lease=attachment.lease)]
+        compares = [Compare.absent(owner), Compare.created_at(membership.key, membership.created)]
+        actions: list[Action] = [Put(owner, membership.member.encode(), lease=membership.lease)]
         if is_new:
             compares.append(Compare.absent(keys.sub(sub)))
-            actions.append(Put(keys.sub(sub), encode_json(Sub()), lease=meta.shared_lease))
+            actions.append(Put(keys.sub(sub), encode_json(SubChannelRecord()), lease=meta.shared_lease))
         else:
             compares.append(Compare.present(keys.sub(sub)))
         try:
@@ -145,25 +147,25 @@ class Claims:
             revision = self._claimed_before(error.answers)
             if not revision:
                 await trio.sleep(0.02)  # the roster is about to say who was faster
-                self._has_news = True
+                self._needs_check = True
                 return 0
-        nursery.start_soon(self._own, self._receiver.open_feed(attachment, sub, revision))
+        nursery.start_soon(self._own, self._receiver.open_feed(membership, sub, revision))
         return revision
 
     def _claimed_before(self, answers: Sequence[object]) -> int:
         """Whether the owner is this consumer, by a transaction whose answer was lost."""
         item = answers[0]
-        mine = self._attachment.member.encode()
+        mine = self._membership.member.encode()
         return item.mod_revision if isinstance(item, KeyValue) and item.value == mine else 0
 
-    async def _own(self, feed: Feed) -> None:
+    async def _own(self, feed: SubChannelReader) -> None:
         await self._read(feed)
         if feed.sub in self.set_aside:
             await trio.sleep(RETRY_UNREADABLE_AFTER)
             del self.set_aside[feed.sub]
             self.wake()
 
-    async def _read(self, feed: Feed) -> None:
+    async def _read(self, feed: SubChannelReader) -> None:
         """Read a sub-channel to the end of owning it. Cancelled, the feed stays: its consumer finishes it."""
         try:
             await feed.run()
@@ -172,9 +174,9 @@ class Claims:
             _log.error(
                 "Cannot read sub-channel %s of channel %s: %s",
                 feed.sub,
-                self._attachment.name,
+                self._membership.name,
                 error,
-                extra={"channel": self._attachment.channel, "sub": feed.sub},
+                extra={"channel": self._membership.channel, "sub": feed.sub},
             )
             feed.end(str(error))
             await feed.give_up()

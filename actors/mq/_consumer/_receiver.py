@@ -9,27 +9,27 @@ import attrs
 import trio
 
 from actors._supervision._backoff import is_number
-from actors.mq._channel._records import Stored
-from actors.mq._channel._settings import check_whole
+from actors.mq._channel._records import PayloadRef
+from actors.mq._channel._settings import check_integer
 from actors.mq._errors import ChannelClosed, DeliveryOver, SettingRefused
 from actors.mq._stats._local import Tally
 from leases import InstantPayloads, InstantStore, LeasesError
 
 from ._backlog import BacklogLimits
 from ._message import Message
-from ._prefetch import Fetcher, content_of
-from ._subchannel_reader import Feed
+from ._prefetch import Prefetcher, content_of
+from ._subchannel_reader import SubChannelReader
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.mq._channel._client_context import Stores
-    from actors.mq._channel._members import Roster
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._client_context import ClientContext
+    from actors.mq._channel._members import ChannelMembers
+    from actors.mq._channel._membership import ChannelMembership
 
     from ._prefetch import Taken
 
-AT_ONCE: Final = 16
+YIELD_EVERY: Final = 16
 """Messages that are handed over without giving other tasks a turn."""
 
 Delivery = Literal["at-least-once", "at-most-once"]
@@ -47,7 +47,7 @@ class ConsumerOptions:
 
     def __attrs_post_init__(self) -> None:
         for setting, least in (("prefetch", 0), ("window", 1)):
-            check_whole(getattr(self, setting), setting, least)
+            check_integer(getattr(self, setting), setting, least)
         for setting in ("ack_within", "stall_after"):
             if not is_number(getattr(self, setting)) or getattr(self, setting) <= 0:
                 raise SettingRefused(setting, getattr(self, setting), "it is a number of seconds, more than 0")
@@ -55,11 +55,11 @@ class ConsumerOptions:
             raise SettingRefused("delivery", self.delivery, "it is 'at-least-once' or 'at-most-once'")
 
 
-class Receiver:
+class MessageReceiver:
     """Takes messages from any number of feeds, in turn. `run` is needed where payloads are not at hand."""
 
-    def __init__(self, stores: Stores, options: ConsumerOptions) -> None:
-        self.feeds: dict[str, Feed] = {}
+    def __init__(self, stores: ClientContext, options: ConsumerOptions) -> None:
+        self.feeds: dict[str, SubChannelReader] = {}
         self.closed: ChannelClosed | None = None
         self.activity: trio.Event = trio.Event()
         """Set when the consumer may have become idle or busy; work sharing replaces it after each check."""
@@ -67,50 +67,52 @@ class Receiver:
         """Set when the application asked for a message in vain although its window had space."""
         self.got: int = 0
         self.past: Tally = Tally()  # of feeds that have ended
-        self._stores: Stores = stores
+        self._stores: ClientContext = stores
         self._lost_ack: str = ""  # the id of a message whose ack was lost, until a flush has reported it
         self._lost_acks: WeakKeyDictionary[trio.lowlevel.Task, str] = WeakKeyDictionary()  # the same, by acking task
         self._options: ConsumerOptions = options
-        self._order: list[Feed] = []
+        self._order: list[SubChannelReader] = []
         self._turn: int = 0
-        self._at_once: int = 0
+        self._calls: int = 0
         self._ready: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._settled: set[Message] = set()  # and not handed over
         self._kept: list[Message] = []  # those of them that come again, since whoever waited was cancelled
         payloads, control = stores.payloads, stores.control
         self._control: InstantStore | None = control if isinstance(control, InstantStore) else None
         self._instant: InstantPayloads | None = payloads if isinstance(payloads, InstantPayloads) else None
-        self._fetcher: Fetcher = Fetcher(options.prefetch, options.ack_within, self._next_item, self.wake)
+        self._prefetcher: Prefetcher = Prefetcher(options.prefetch, options.ack_within, self._next_item, self.wake)
 
     # ---------------------------------------------------------------- feeds
 
-    def open_feed(self, attachment: Attachment, sub: str, token: int) -> Feed:
+    def open_feed(self, membership: ChannelMembership, sub: str, token: int) -> SubChannelReader:
         """A feed for a sub-channel that is owned since the revision `token`. Whoever opens it runs it."""
         options = self._options
         resident = max(BacklogLimits().resident, 2 * (options.window + options.prefetch))
-        limits = BacklogLimits(options.window, options.ack_within, attachment.meta.max_deliveries, resident)
-        feed = self.feeds[sub] = Feed(self._stores, attachment, sub, token, limits, self._fetcher, self.wake)
+        limits = BacklogLimits(options.window, options.ack_within, membership.meta.max_deliveries, resident)
+        feed = self.feeds[sub] = SubChannelReader(
+            self._stores, membership, sub, token, limits, self._prefetcher, self.wake
+        )
         feed.on_end = self._note_lost_acks
         self._order = list(self.feeds.values())
         return feed
 
-    def drop_feed(self, feed: Feed) -> None:
+    def drop_feed(self, feed: SubChannelReader) -> None:
         """It has ended."""
         if self.feeds.get(feed.sub) is feed:
             del self.feeds[feed.sub]
             self.past.add(feed.backlog)
             self._order = list(self.feeds.values())
 
-    def look(self, roster: Roster, revision: int) -> None:
+    def update_members(self, roster: ChannelMembers, revision: int) -> None:
         """The roster has changed: sub-channels may have other owners, and producers other weights."""
         self.activity.set()
         for feed in self._order:
-            if feed.token <= revision and roster.owners.get(feed.sub) != feed.attachment.member:
+            if feed.token <= revision and roster.owners.get(feed.sub) != feed.membership.member:
                 feed.end("another consumer has taken it over")
-            for producer, line in feed.backlog.lines.items():
+            for producer, progress in feed.backlog.producers.items():
                 present = roster.producers.get(producer)
                 if present is not None:
-                    line.weight = present.role.weight
+                    progress.weight = present.role.weight
 
     def wake(self) -> None:
         """There may be something to get."""
@@ -128,12 +130,12 @@ class Receiver:
 
     async def run(self) -> None:
         """Fetch payloads until cancelled."""
-        await self._fetcher.run()
+        await self._prefetcher.run()
 
     def close(self, error: ChannelClosed) -> None:
         """Stop delivering and return prefetched messages. Messages in flight can still be settled."""
         self.closed = error
-        self._fetcher.close()
+        self._prefetcher.close()
         self._ready.unpark_all()
 
     async def flush(self) -> None:
@@ -148,14 +150,14 @@ class Receiver:
         if lost:
             raise DeliveryOver(lost)
 
-    def _note_lost_acks(self, feed: Feed) -> None:
+    def _note_lost_acks(self, feed: SubChannelReader) -> None:
         items = feed.unwritten_acks()
         if not items or self._options.delivery == "at-most-once":  # there, such messages were never delivered
             return
         for item in items:
             assert item.acked_by is not None
             self._lost_ack = self._lost_acks[item.acked_by] = item.id_in(feed.sub)
-        name = feed.attachment.name
+        name = feed.membership.name
         message = "Channel %s: %d acknowledgments were not written, so their messages may be redelivered. Cause: %s"
         self._stores.warnings.warning(f"{name} acks lost", message, name, len(items), feed.lost)
 
@@ -164,8 +166,8 @@ class Receiver:
     async def get(self, *, settle: bool = True) -> Message:
         """The next message. Waits for one; cancelled, it has taken none. Raises ChannelClosed. Without `settle`, the
         caller calls that."""
-        self._at_once += 1
-        if self._at_once % AT_ONCE:
+        self._calls += 1
+        if self._calls % YIELD_EVERY:
             await trio.lowlevel.checkpoint_if_cancelled()
         else:
             await trio.lowlevel.checkpoint()
@@ -247,12 +249,12 @@ class Receiver:
         while (taken := self._next_item()) is not None:
             feed, item = taken
             body = item.body
-            if isinstance(body, Stored):
+            if isinstance(body, PayloadRef):
                 try:
-                    parts = self._instant.get_now(feed.attachment.meta.payload_lease, (body.name,)).get(body.name)
+                    parts = self._instant.get_now(feed.membership.meta.payload_lease, (body.name,)).get(body.name)
                 except LeasesError:
                     feed.put_back(item)
-                    self._instant = None  # the fetcher logs and retries
+                    self._instant = None  # the prefetcher logs and retries
                     return self._take_fetched()
             else:
                 parts = (body,)
@@ -262,5 +264,5 @@ class Receiver:
         return None
 
     def _take_fetched(self) -> Message | None:
-        slot = self._fetcher.take(len(self._ready) + 1)
+        slot = self._prefetcher.take(len(self._ready) + 1)
         return None if slot is None or slot.content is None else Message(slot.feed, slot.item, slot.content)

@@ -6,7 +6,7 @@ from heapq import heappop, heappush
 from typing import Generic, Protocol, TypeVar
 
 
-class Taker(Protocol):
+class Schedulable(Protocol):
     """Something that takes turns. `turn` belongs to the rotation that it is in."""
 
     turn: float
@@ -17,10 +17,10 @@ class Taker(Protocol):
         ...
 
 
-T = TypeVar("T", bound=Taker)
+T = TypeVar("T", bound=Schedulable)
 
 
-class Rotation(Generic[T]):
+class StrideScheduler(Generic[T]):
     """Gives turns in proportion to weights, spread evenly (stride scheduling, Waldspurger and Weihl, 1995).
 
     Who has had a turn, or has nothing to give, is not in it: put it back when it has. Nobody saves up turns meanwhile.
@@ -34,17 +34,17 @@ class Rotation(Generic[T]):
         self._now = 0.0
         self._added = 0
 
-    def put(self, taker: T) -> None:
+    def put(self, source: T) -> None:
         """It has something to give. It must not be in the rotation already."""
         self._added += 1
-        turn = taker.turn if taker.turn > self._now else self._now
-        heappush(self._heap, (turn, self._added, taker))
+        turn = source.turn if source.turn > self._now else self._now
+        heappush(self._heap, (turn, self._added, source))
 
     def take(self) -> T | None:
         """Whose turn it is; it is out of the rotation then. None if nobody is in it."""
         if not self._heap:
             return None
-        turn, _, taker = heappop(self._heap)
+        turn, _, source = heappop(self._heap)
         self._now = turn
-        taker.turn = turn + 1.0 / taker.weight
-        return taker
+        source.turn = turn + 1.0 / source.weight
+        return source

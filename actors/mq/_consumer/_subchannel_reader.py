@@ -10,19 +10,19 @@ import trio
 from lifecycle._util._background import running
 
 from ._backlog import Backlog
-from ._log_reader import LogReader
-from ._offsets import Ledger
+from ._log_reader import BatchReader
+from ._offsets import OffsetWriter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from actors.mq._channel._client_context import Stores
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._client_context import ClientContext
+    from actors.mq._channel._membership import ChannelMembership
     from leases import Action, Compare
 
     from ._backlog import BacklogLimits
-    from ._prefetch import Fetcher
-    from ._progress import Item
+    from ._prefetch import Prefetcher
+    from ._progress import UnackedMessage
 
 WRITE_WITHIN: Final = 0.005
 """Seconds after which it is written that messages are done, at the latest: so many share one transaction."""
@@ -31,7 +31,7 @@ WRITE_AT: Final = 64
 """So many batches that are done are written at once."""
 
 
-class Feed:
+class SubChannelReader:
     """Reads one sub-channel while it is owned. `run` it; then `take` messages, and settle them in the `backlog`.
 
     `on_ready` is called when there may be something to take, or the feed has ended.
@@ -39,30 +39,30 @@ class Feed:
 
     def __init__(
         self,
-        stores: Stores,
-        attachment: Attachment,
+        stores: ClientContext,
+        membership: ChannelMembership,
         sub: str,
         token: int,
         limits: BacklogLimits,
-        fetcher: Fetcher,
+        prefetcher: Prefetcher,
         on_ready: Callable[[], None],
     ) -> None:
         self.sub: str = sub
         self.token: int = token
         """The revision since which it is owned."""
         self.backlog: Backlog = Backlog(limits, sub)
-        self.attachment: Attachment = attachment
+        self.membership: ChannelMembership = membership
         self.is_over: bool = False
         """Whether messages can no longer be taken or settled. `lost` says why."""
         self.lost: str = ""
         self.is_leaving: bool = False
         """Whether the sub-channel is being released to another consumer."""
-        self.on_end: Callable[[Feed], None] = lambda _: None
-        self._stores: Stores = stores
-        self._ledger: Ledger = Ledger(stores, attachment, sub, token)
-        self._fetcher: Fetcher = fetcher
+        self.on_end: Callable[[SubChannelReader], None] = lambda _: None
+        self._stores: ClientContext = stores
+        self._writer: OffsetWriter = OffsetWriter(stores, membership, sub, token)
+        self._prefetcher: Prefetcher = prefetcher
         self._on_ready: Callable[[], None] = on_ready
-        self._reader: LogReader = LogReader(attachment, sub, self.backlog, self._changed)
+        self._reader: BatchReader = BatchReader(membership, sub, self.backlog, self._changed)
         self._work: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._written: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._is_writing: bool = False
@@ -73,30 +73,30 @@ class Feed:
     @property
     def delivered(self) -> int:
         """How many unsettled messages the application holds."""
-        return len(self.backlog.in_hand) - self._fetcher.count(self)
+        return len(self.backlog.in_flight) - self._prefetcher.count(self)
 
     @property
     def undelivered(self) -> int:
         """How many messages are due and could go to another consumer."""
-        return self.backlog.ready + self._fetcher.count(self) if self._is_active else 0
+        return self.backlog.ready + self._prefetcher.count(self) if self._is_active else 0
 
     @property
     def _is_active(self) -> bool:
         return self.backlog.is_loaded and not self.is_leaving and not self.is_over
 
-    def unwritten_acks(self) -> list[Item]:
+    def unwritten_acks(self) -> list[UnackedMessage]:
         """Return the acknowledged messages that are not known to be written."""
-        return [item for item in self._ledger.unwritten(self.backlog) if item.acked_by is not None]
+        return [item for item in self._writer.unwritten(self.backlog) if item.acked_by is not None]
 
     # ---------------------------------------------------------------- the consumer's side
 
-    def take(self, now: float) -> Item | None:
+    def take(self, now: float) -> UnackedMessage | None:
         """Return the next message, which is in flight from now on."""
         backlog = self.backlog
         if self.is_over or self.is_leaving or not backlog.is_loaded:
             return None
         item = backlog.take(now)
-        if item is None and backlog.is_held_up and not self._is_writing and self._ledger.write_now(backlog):
+        if item is None and backlog.awaits_commit and not self._is_writing and self._writer.write_now(backlog):
             self._written.unpark_all()
             item = backlog.take(now)
         if item is None or backlog.has_skipped:
@@ -114,32 +114,32 @@ class Feed:
             backlog.is_blocked = False
             self._on_ready()
 
-    def nack(self, item: Item, delay: float) -> None:
+    def nack(self, item: UnackedMessage, delay: float) -> None:
         """Record a failed delivery. The message is redelivered after `delay` seconds."""
         if delay <= 0:
-            self._fetcher.recall(self, item)
+            self._prefetcher.recall(self, item)
         self.backlog.nack(item, self._stores.clock.now(), delay)
         self._work.unpark_all()
         self._on_ready()
 
-    def put_back(self, item: Item) -> None:
+    def put_back(self, item: UnackedMessage) -> None:
         """Requeue a message in flight without counting its delivery."""
-        self._fetcher.recall(self, item)
-        self.backlog.untake(item)
+        self._prefetcher.recall(self, item)
+        self.backlog.requeue(item)
         self._on_ready()
 
     def give_away(self, count: int, target: str) -> None:
         """Move up to `count` undelivered messages to the sub-channel `target`."""
-        self._fetcher.recall(self)
+        self._prefetcher.recall(self)
         self.backlog.give_away(count, target, self._stores.clock.now())
         self._changed()
 
-    def condemn(self, item: Item, reason: str) -> None:
+    def dead_letter(self, item: UnackedMessage, reason: str) -> None:
         """A message in hand can never be delivered."""
-        self.backlog.condemn(item, reason)
+        self.backlog.dead_letter(item, reason)
         self.settled()
 
-    def extend(self, item: Item) -> None:
+    def extend(self, item: UnackedMessage) -> None:
         """A message in hand has its whole time again."""
         self.backlog.extend(item, self._stores.clock.now())
 
@@ -155,33 +155,33 @@ class Feed:
 
     async def clean_up(self) -> None:
         """Retry the cleanup that store errors have interrupted."""
-        await self._ledger.clean_up()
+        await self._writer.clean_up()
 
     async def give_up(self) -> None:
         """Let others have a sub-channel that cannot be read here. Nothing is written about its messages."""
-        await self._ledger.give_up()
+        await self._writer.give_up()
 
     async def commit(self, compares: Sequence[Compare], actions: Sequence[Action]) -> bool:
-        """Do something that only the owner of the sub-channel may do; see `Ledger.commit`."""
-        return not self.is_over and await self._ledger.commit(compares, actions)
+        """Do something that only the owner of the sub-channel may do; see `OffsetWriter.commit`."""
+        return not self.is_over and await self._writer.commit(compares, actions)
 
     def leave(self) -> None:
         """Release the sub-channel to another consumer. The application must not hold any of its messages."""
         self.is_leaving = True
-        self._fetcher.recall(self)
+        self._prefetcher.recall(self)
         self._work.unpark_all()
 
     # ---------------------------------------------------------------- the loop
 
     async def run(self) -> None:
         """Read and write until the sub-channel is lost or released. If cancelled, `finish` does the rest."""
-        await self._ledger.load(self.backlog)
+        await self._writer.load(self.backlog)
         async with running(self._read):
             await self._follow()
         if not self.is_over:
             await self.finish()
-            await self._ledger.give_up()
-        self.end(self._ledger.lost)
+            await self._writer.give_up()
+        self.end(self._writer.lost)
 
     async def finish(self, *, failed: bool = False) -> None:
         """Write all settlements and return the messages in flight; see `Backlog.close`.
@@ -190,13 +190,13 @@ class Feed:
         """
         if self.backlog.is_loaded:
             self.backlog.close(failed=failed)
-            while self._has_unwritten and not self._ledger.lost:
+            while self._has_unwritten and not self._writer.lost:
                 await self._write()
 
     def end(self, reason: str = "its consumer has closed") -> None:
         """Stop accepting settlements, and wake all waiters."""
         if not self.is_over:
-            self._fetcher.recall(self)
+            self._prefetcher.recall(self)
             self.is_over, self.lost = True, reason
             self.on_end(self)
         self._work.unpark_all()
@@ -210,7 +210,7 @@ class Feed:
     async def _follow(self) -> None:
         """Write settlements and run timers until the feed ends."""
         backlog, clock, write_by = self.backlog, self._stores.clock, inf
-        while not self.is_over and not self.is_leaving and not self._ledger.lost:
+        while not self.is_over and not self.is_leaving and not self._writer.lost:
             if backlog.advance(clock.now()):
                 self._on_ready()
             now = trio.current_time()
@@ -230,16 +230,16 @@ class Feed:
 
     @property
     def _has_unwritten(self) -> bool:
-        return self.backlog.has_changes or self._ledger.is_pending
+        return self.backlog.has_changes or self._writer.is_pending
 
     def _is_urgent(self) -> bool:
         backlog = self.backlog
-        return backlog.is_held_up or backlog.unwritten >= WRITE_AT or self._wanted > backlog.stored
+        return backlog.awaits_commit or backlog.unwritten >= WRITE_AT or self._wanted > backlog.stored
 
     async def _write(self) -> None:
         self._is_writing = True
         try:
-            await self._ledger.write(self.backlog)
+            await self._writer.write(self.backlog)
         finally:
             self._is_writing = False
         if self.backlog.ready:
@@ -253,6 +253,6 @@ class Feed:
     def _schedule(self) -> None:
         """Wake the loop if it has something to do before its timer fires."""
         backlog = self.backlog
-        if backlog.is_held_up or (self._is_idle and backlog.has_changes) or backlog.next_time() < self._wake_by:
+        if backlog.awaits_commit or (self._is_idle and backlog.has_changes) or backlog.next_time() < self._wake_by:
             self._is_idle = False
             self._work.unpark_all()

@@ -17,10 +17,10 @@ from actors.mq._channel._members import sub_order
 from leases import Delete, LeasesError, Put
 
 if TYPE_CHECKING:
-    from actors.mq._channel._members import Roster
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._members import ChannelMembers
+    from actors.mq._channel._membership import ChannelMembership
 
-    from ._receiver import Receiver
+    from ._receiver import MessageReceiver
 
 INTERVAL: Final = 0.1
 """A consumer counts as busy if it has not run out of messages for this many seconds."""
@@ -32,14 +32,14 @@ MAX_MOVED: Final = 256
 class WorkSharing:
     """Asks for backlog while its consumer is idle, and gives backlog away while it is busy."""
 
-    def __init__(self, attachment: Attachment, roster: Roster, receiver: Receiver) -> None:
-        self._attachment = attachment
+    def __init__(self, membership: ChannelMembership, roster: ChannelMembers, receiver: MessageReceiver) -> None:
+        self._membership = membership
         self._roster = roster
         self._receiver = receiver
 
     async def run(self) -> None:
         """Run until cancelled."""
-        receiver, retry = self._receiver, self._attachment.retry("share the backlog")
+        receiver, retry = self._receiver, self._membership.retry("share the backlog")
         while True:
             await receiver.activity.wait()
             await trio.sleep(INTERVAL)
@@ -71,22 +71,22 @@ class WorkSharing:
         }
 
     async def _ask(self) -> None:
-        attachment, subs = self._attachment, self._roster.subs
+        membership, subs = self._membership, self._roster.subs
         own = [sub for sub in self._receiver.feeds if sub in subs and subs[sub].is_open]
-        if own and attachment.member not in self._requests().values():
+        if own and membership.member not in self._requests().values():
             request = Put(
-                attachment.keys.idle(min(own, key=sub_order)), attachment.member.encode(), lease=attachment.lease
+                membership.keys.idle(min(own, key=sub_order)), membership.member.encode(), lease=membership.lease
             )
-            await attachment.stores.control.commit((), [request])
+            await membership.stores.control.commit((), [request])
 
     async def _give(self) -> None:
-        attachment = self._attachment
-        idle = [sub for sub, member in self._requests().items() if member != attachment.member]
+        membership = self._membership
+        idle = [sub for sub, member in self._requests().items() if member != membership.member]
         feed = max(self._receiver.feeds.values(), key=lambda feed: feed.undelivered)
         share = min(MAX_MOVED, ceil(feed.undelivered / (len(idle) + 1)))
         for sub in idle:
             feed.give_away(share, sub)
         await feed.flush()
-        own = [sub for sub, member in self._roster.idle.items() if member == attachment.member]
+        own = [sub for sub, member in self._roster.idle.items() if member == membership.member]
         if own:
-            await attachment.stores.control.commit((), [Delete(attachment.keys.idle(sub)) for sub in own])
+            await membership.stores.control.commit((), [Delete(membership.keys.idle(sub)) for sub in own])

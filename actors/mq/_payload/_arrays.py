@@ -31,7 +31,7 @@ class Tensor(Protocol):
     def __dlpack__(self) -> object: ...
 
 
-class Unfit(Exception):
+class UnsupportedValue(Exception):
     """A value cannot be sent: `problem` says why, and what to do."""
 
     def __init__(self, problem: str) -> None:
@@ -39,7 +39,7 @@ class Unfit(Exception):
         self.problem = problem
 
 
-class Torn(Exception):
+class CorruptPayload(Exception):
     """What was stored does not fit together."""
 
 
@@ -66,9 +66,11 @@ def flatten(value: object) -> tuple[Layout, memoryview]:
         return _flatten_numpy(numpy, _borrow(numpy, value))
     element = view.format.removeprefix("@")
     if element not in PLAIN:
-        raise Unfit(f"it is a buffer of format {view.format!r}; send one of plain numbers, or an array of numpy")
+        raise UnsupportedValue(
+            f"it is a buffer of format {view.format!r}; send one of plain numbers, or an array of numpy"
+        )
     if not view.c_contiguous:
-        raise Unfit("its elements do not lie one after the other; send a copy that is contiguous")
+        raise UnsupportedValue("its elements do not lie one after the other; send a copy that is contiguous")
     # An empty view of several dimensions cannot be cast.
     return Layout(ORDER, element, view.shape or (), numpy=False), view.cast("B") if view.nbytes else memoryview(b"")
 
@@ -77,9 +79,9 @@ def restore(layout: Layout, data: bytes | memoryview) -> Buffer:
     """The array again: read-only, and on the memory of `data`. Raises Torn."""
     element, added = INSTEAD.get(layout.element, (layout.element, ()))
     if layout.order != ORDER or element not in PLAIN:
-        raise Torn(f"this machine has no array elements {layout.order + layout.element!r}")
+        raise CorruptPayload(f"this machine has no array elements {layout.order + layout.element!r}")
     if math.prod(layout.shape + added) * struct.calcsize(element) != len(data):
-        raise Torn(f"{len(data)} bytes are no array of shape {layout.shape}")
+        raise CorruptPayload(f"{len(data)} bytes are no array of shape {layout.shape}")
     numpy = _numpy() if layout.numpy else None
     view: Any = memoryview(data).toreadonly()
     try:
@@ -88,19 +90,21 @@ def restore(layout: Layout, data: bytes | memoryview) -> Buffer:
         else:
             view = view.cast(element, layout.shape + added) if data else view.cast(element)
     except (TypeError, ValueError) as error:  # a negative length, or one that is too long beside a 0
-        raise Torn(f"no array can have the shape {layout.shape}") from error
+        raise CorruptPayload(f"no array can have the shape {layout.shape}") from error
     restored: Buffer = view
     return restored
 
 
 def _flatten_numpy(numpy: Any, value: Any) -> tuple[Layout, memoryview]:
     if type(value) not in (numpy.ndarray, numpy.memmap):  # a mask, for one, would be lost
-        raise Unfit(f"it is a {type(value).__name__} of numpy; send its item() or numpy.asarray(...) of it")
+        raise UnsupportedValue(f"it is a {type(value).__name__} of numpy; send its item() or numpy.asarray(...) of it")
     element = value.dtype.char
     if (element not in PLAIN and element not in INSTEAD) or numpy.dtype(element) != value.dtype:
-        raise Unfit(f"its elements are {value.dtype}; convert them by astype(...), or send a view(...) of integers")
+        raise UnsupportedValue(
+            f"its elements are {value.dtype}; convert them by astype(...), or send a view(...) of integers"
+        )
     if not value.flags.c_contiguous:
-        raise Unfit("its elements do not lie one after the other; send numpy.ascontiguousarray(...) of it")
+        raise UnsupportedValue("its elements do not lie one after the other; send numpy.ascontiguousarray(...) of it")
     return Layout(ORDER, element, value.shape, numpy=True), memoryview(value.reshape(-1).view("B"))
 
 
@@ -108,13 +112,15 @@ def _borrow(numpy: Any, value: object) -> Any:
     """A tensor as an array of numpy, on the same memory if it is the processor's."""
     name = type(value).__name__
     if not hasattr(value, "__dlpack__"):
-        raise Unfit(f"it is a {name}; {SENDABLE}")
+        raise UnsupportedValue(f"it is a {name}; {SENDABLE}")
     if numpy is None:
-        raise Unfit(f"it is a {name}, which takes numpy to send; import numpy first")
+        raise UnsupportedValue(f"it is a {name}, which takes numpy to send; import numpy first")
     try:
         return numpy.asarray(value)
     except Exception as error:  # whatever the tensor's library raises
-        raise Unfit(f"it is a {name} that numpy cannot read ({error}); convert it to an array of numpy") from error
+        raise UnsupportedValue(
+            f"it is a {name} that numpy cannot read ({error}); convert it to an array of numpy"
+        ) from error
 
 
 def _numpy() -> Any:

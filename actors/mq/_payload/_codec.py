@@ -10,13 +10,14 @@ import msgspec
 from actors.mq._errors import PayloadDamaged, PayloadRefused
 from lifecycle._util._struct import Struct, field
 
-from ._arrays import Tensor, Torn, Unfit, flatten
-from ._entries import OUT_OF_BAND as OUT_OF_BAND
+from ._arrays import CorruptPayload, Tensor, UnsupportedValue, flatten
 from ._entries import (
+    OUT_OF_BAND as OUT_OF_BAND,
     PLAIN_HEAD,
     ArrayEntry,
     Buffers,
     Entry,
+    Scalar as Scalar,
     ScalarEntry,
     encoded,
     put_aside,
@@ -25,7 +26,6 @@ from ._entries import (
     take,
     write,
 )
-from ._entries import Scalar as Scalar
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -131,7 +131,7 @@ def unpack(head: bytes | memoryview, buffers: Sequence[bytes | memoryview] = ())
         else:
             payload = bytes(take(body, rest))
         headers = {key: read_scalar(entry, rest) for key, entry in known.headers.items()}
-    except Torn as error:
+    except CorruptPayload as error:
         raise PayloadDamaged(str(error)) from error
     if rest:
         raise PayloadDamaged(f"it has {len(rest)} buffers too many")
@@ -143,7 +143,7 @@ def _write_bytes(payload: object, buffers: Buffers) -> bytes | int:
         return put_aside(payload, buffers)
     try:
         layout, data = flatten(payload)
-    except Unfit as unfit:
+    except UnsupportedValue as unfit:
         raise PayloadRefused(None, unfit.problem) from unfit
     if layout.element != "B" or len(layout.shape) != 1:
         raise PayloadRefused(None, 'it is an array, and no plain bytes; send it in a mapping, such as {"array": ...}')
@@ -157,12 +157,12 @@ def _write_all(
     for key, value in values.items():
         try:
             if type(key) is not str:
-                raise Unfit(f"its key is a {type(key).__name__}; keys are str")
+                raise UnsupportedValue(f"its key is a {type(key).__name__}; keys are str")
             encoded(key)
             entries[key] = entry = write(value, buffers)
             if place == "headers" and isinstance(entry, ArrayEntry):
-                raise Unfit("it is an array; send it in the payload")
-        except Unfit as unfit:
+                raise UnsupportedValue("it is an array; send it in the payload")
+        except UnsupportedValue as unfit:
             raise PayloadRefused(key, unfit.problem, place) from unfit
     return entries
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import msgspec
 
-from ._arrays import Layout, Torn, Unfit, flatten, restore
+from ._arrays import CorruptPayload, Layout, UnsupportedValue, flatten, restore
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer as Buffer
@@ -53,7 +53,7 @@ def write(value: object, buffers: Buffers) -> Entry:
         return value
     if type(value) is int:
         if not -(1 << 63) <= value < 1 << 64:
-            raise Unfit("it is an int of more than 64 bits; send it as text")
+            raise UnsupportedValue("it is an int of more than 64 bits; send it as text")
         return value
     if type(value) is bytes:
         return BytesEntry(put_aside(value, buffers))
@@ -76,7 +76,7 @@ def read_scalar(entry: ScalarEntry, buffers: Buffers) -> Scalar:
         try:
             return str(take(entry.data, buffers), "utf-8")
         except UnicodeDecodeError as error:
-            raise Torn("a text is not UTF-8") from error
+            raise CorruptPayload("a text is not UTF-8") from error
     return entry
 
 
@@ -93,10 +93,10 @@ def take(data: bytes | int, buffers: Buffers) -> bytes | memoryview:
     if not isinstance(data, int):
         return data
     if not buffers:
-        raise Torn("a buffer is missing")
+        raise CorruptPayload("a buffer is missing")
     buffer = buffers.pop()
     if len(buffer) != data:
-        raise Torn(f"a buffer has {len(buffer)} bytes, and not {data}")
+        raise CorruptPayload(f"a buffer has {len(buffer)} bytes, and not {data}")
     return buffer
 
 
@@ -105,7 +105,9 @@ def encoded(text: str) -> bytes:
     try:
         return text.encode()
     except UnicodeEncodeError:
-        raise Unfit("it is text with half a surrogate pair, which UTF-8 does not have; send it as bytes") from None
+        raise UnsupportedValue(
+            "it is text with half a surrogate pair, which UTF-8 does not have; send it as bytes"
+        ) from None
 
 
 def _write_text(text: str, buffers: Buffers) -> str | TextEntry:

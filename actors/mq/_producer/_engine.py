@@ -8,26 +8,26 @@ import attrs
 import trio
 
 from actors._supervision._backoff import is_number
-from actors.mq._channel._engine import CHANNEL_ENDED, Engine
-from actors.mq._channel._members import Roster
-from actors.mq._channel._records import Stored, Traits
+from actors.mq._channel._engine import CHANNEL_ENDED, EndpointEngine
+from actors.mq._channel._members import ChannelMembers
+from actors.mq._channel._records import DeliveryOptions, PayloadRef
 from actors.mq._channel._retry import REFUSALS
-from actors.mq._channel._settings import check_whole
+from actors.mq._channel._settings import check_integer
 from actors.mq._errors import ChannelClosed, PayloadTooLarge, PutInterrupted, SettingRefused
 from actors.mq._payload._codec import pack
 from actors.mq._stats._local import ProducerSnapshot
 from leases import InstantPayloads, InstantStore, LeaseNotFound, LeasesError, ValueTooLarge
 from lifecycle._util._background import running
 
-from ._group_commit import Convoy
-from ._send_buffer import Outbox, Parcel
-from ._sender import Sender
+from ._group_commit import GroupCommitter
+from ._send_buffer import PendingMessage, SendBuffer
+from ._sender import MessageSender
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from actors.mq._channel._client_context import Stores
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._client_context import ClientContext
+    from actors.mq._channel._membership import ChannelMembership
     from actors.mq._channel._settings import ChannelSettings
     from actors.mq._payload._codec import Headers, Packed, Payload
     from leases.payload import Parts
@@ -46,12 +46,12 @@ class Outgoing:
     delay: float = 0.0
     priority: int = 0
 
-    def traits(self, now: float) -> Traits | None:
+    def traits(self, now: float) -> DeliveryOptions | None:
         """What the consumer must know before it reads the message; None for most. Raises SettingRefused."""
-        return traits_of(self.ttl, self.delay, self.priority, now)
+        return delivery_options(self.ttl, self.delay, self.priority, now)
 
 
-def traits_of(ttl: float | None, delay: float, priority: int, now: float) -> Traits | None:
+def delivery_options(ttl: float | None, delay: float, priority: int, now: float) -> DeliveryOptions | None:
     """What the consumer must know of a message before it reads it; None for most. Raises SettingRefused."""
     if ttl is None and delay == 0 and priority == 0:
         return None
@@ -59,31 +59,31 @@ def traits_of(ttl: float | None, delay: float, priority: int, now: float) -> Tra
         raise SettingRefused("delay", delay, "it is a number of seconds, 0 or more")
     if ttl is not None and (not is_number(ttl) or ttl <= 0):
         raise SettingRefused("ttl", ttl, "it is a number of seconds, more than 0")
-    check_whole(priority, "priority", -1000)
-    check_whole(-priority, "priority", -1000)
-    return Traits(priority, now + delay if delay else 0.0, 0.0 if ttl is None else now + ttl)
+    check_integer(priority, "priority", -1000)
+    check_integer(-priority, "priority", -1000)
+    return DeliveryOptions(priority, now + delay if delay else 0.0, 0.0 if ttl is None else now + ttl)
 
 
-class Publisher(Engine):
+class ProducerEngine(EndpointEngine):
     """The engine of a producer. A put that a session could not write continues in the next one."""
 
     def __init__(
         self,
-        stores: Stores,
+        stores: ClientContext,
         target: str | int | None,
         settings: ChannelSettings,
         *,
         weight: int,
         keep_shared_leases: bool,
     ) -> None:
-        check_whole(weight, "weight")
+        check_integer(weight, "weight")
         super().__init__(stores, target, "producer", settings, keep_shared_leases)
         self.weight = weight
         self._small: int = 0  # bytes up to which a message is inline and cannot exceed the capacity
         self._instant = stores.payloads if isinstance(stores.payloads, InstantPayloads) else None
-        self._tickets: int = 0
+        self._payload_count: int = 0
         self._storing: set[trio.CancelScope] = set()
-        self._sender: Sender | None = None
+        self._sender: MessageSender | None = None
         self._awaiting_session: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._stream: str = ""  # the member id of the first session
         self._past_put: int = 0  # totals of earlier sessions
@@ -91,24 +91,24 @@ class Publisher(Engine):
 
     def snapshot(self) -> ProducerSnapshot:
         """Return the producer's counters."""
-        sender, attachment = self._sender, self.attachment
+        sender, membership = self._sender, self.membership
         assert sender is not None, "the first session has started"
         sender.catch_up()
         return ProducerSnapshot(
-            channel=attachment.channel,
-            name=attachment.meta.name,
+            channel=membership.channel,
+            name=membership.meta.name,
             put=self._past_put + sender.put,
             size=self._past_bytes + sender.put_bytes,
             waiting=sender.waiting + len(self._awaiting_session),
             closed=None if self.closed is None else self.closed.reason,
         )
 
-    async def weigh(self, weight: int) -> None:
+    async def set_weight(self, weight: int) -> None:
         """Change the weight, also for messages that were put earlier. A checkpoint."""
-        check_whole(weight, "weight")
+        check_integer(weight, "weight")
         sender = await self._current_sender()
         self.weight = weight
-        await sender.weigh(weight)
+        await sender.set_weight(weight)
 
     # ---------------------------------------------------------------- putting
 
@@ -131,23 +131,23 @@ class Publisher(Engine):
         """Put one message, by a shorter path if it is small."""
         content = pack(payload, headers)
         is_plain = ttl is None and delay == 0 and priority == 0
-        traits = None if is_plain else traits_of(ttl, delay, priority, self._stores.clock.now())
+        traits = None if is_plain else delivery_options(ttl, delay, priority, self._stores.clock.now())
         if self._sender is not None and not content.buffers and len(content.head) <= self._small:
-            parcel = Parcel(content.head, traits)
+            message = PendingMessage(content.head, traits)
             try:
-                await self._sender.ship((parcel,))
+                await self._sender.send((message,))
                 return
             except ChannelClosed:
-                if not parcel.is_unsent:
+                if not message.is_unsent:
                     raise
         await self._put([(content, traits)], False)
 
-    async def _put(self, messages: Sequence[tuple[Packed, Traits | None]], persist: bool) -> None:
+    async def _put(self, messages: Sequence[tuple[Packed, DeliveryOptions | None]], persist: bool) -> None:
         retry, total = None, len(messages)
-        parcels: list[Parcel] = []
+        pending: list[PendingMessage] = []
 
         def outcome() -> PutInterrupted:
-            is_unsent = len(messages) == total and all(parcel.is_unsent for parcel in parcels)
+            is_unsent = len(messages) == total and all(message.is_unsent for message in pending)
             return PutInterrupted("not put" if is_unsent else "unknown")
 
         while True:
@@ -155,15 +155,15 @@ class Publisher(Engine):
                 sender = await self._current_sender()
             except (trio.Cancelled, ChannelClosed) as error:
                 raise error from outcome()
-            if parcels:  # of the last attempt, whose outcome is final by now
-                for parcel in parcels:
-                    if parcel.state == "sent" and parcel.error is not None and not persist:
-                        raise parcel.error
-                messages = [one for one, parcel in zip(messages, parcels, strict=True) if parcel.state != "put"]
+            if pending:  # of the last attempt, whose outcome is final by now
+                for message in pending:
+                    if message.state == "sent" and message.error is not None and not persist:
+                        raise message.error
+                messages = [one for one, message in zip(messages, pending, strict=True) if message.state != "put"]
             stored: dict[str, Packed] = {}
-            parcels = [Parcel(self._body(content, stored), traits) for content, traits in messages]
+            pending = [PendingMessage(self._body(content, stored), traits) for content, traits in messages]
             try:
-                await self._send(sender, parcels, stored)
+                await self._send(sender, pending, stored)
                 return
             except trio.Cancelled as cancelled:
                 raise cancelled from outcome()
@@ -172,10 +172,10 @@ class Publisher(Engine):
             except LeasesError as error:
                 if not persist:
                     raise
-                retry = retry or self.attachment.retry("put messages")
+                retry = retry or self.membership.retry("put messages")
                 await retry.wait(error)
 
-    async def _current_sender(self) -> Sender:
+    async def _current_sender(self) -> MessageSender:
         """Return the sender of the running session, waiting for a rejoin if needed. Raises ChannelClosed."""
         while self.closed is None:
             if self._sender is not None and self._sender.closed is None:
@@ -183,76 +183,78 @@ class Publisher(Engine):
             await self._awaiting_session.park()
         raise attrs.evolve(self.closed)
 
-    async def _send(self, sender: Sender, parcels: Sequence[Parcel], stored: dict[str, Packed]) -> None:
-        attachment = self.attachment
+    async def _send(self, sender: MessageSender, pending: Sequence[PendingMessage], stored: dict[str, Packed]) -> None:
+        membership = self.membership
         try:
-            if stored and not self._store_now(attachment, stored):
-                with trio.CancelScope() as scope:  # cancelled when the session ends; ship() then raises
+            if stored and not self._store_now(membership, stored):
+                with trio.CancelScope() as scope:  # cancelled when the session ends; send() then raises
                     self._storing.add(scope)
                     try:
-                        await self._store(attachment, stored)
+                        await self._store(membership, stored)
                     finally:
                         self._storing.remove(scope)
-            await sender.ship(parcels)
+            await sender.send(pending)
         except BaseException:
-            attachment.add_orphans(one.body.name for one in parcels if one.is_unsent and isinstance(one.body, Stored))
+            membership.add_orphans(
+                one.body.name for one in pending if one.is_unsent and isinstance(one.body, PayloadRef)
+            )
             raise
 
-    def _body(self, content: Packed, stored: dict[str, Packed]) -> bytes | Stored:
+    def _body(self, content: Packed, stored: dict[str, Packed]) -> bytes | PayloadRef:
         size = content.size
-        limit = self.attachment.meta.capacity_bytes
+        limit = self.membership.meta.capacity_bytes
         if limit is not None and size > limit:
-            raise PayloadTooLarge(self.attachment.name, size, limit)
+            raise PayloadTooLarge(self.membership.name, size, limit)
         if not content.buffers and size <= self._stores.inline:
             return content.head
-        self._tickets += 1
-        name = f"{self.attachment.member}/{self._tickets}"
+        self._payload_count += 1
+        name = f"{self.membership.member}/{self._payload_count}"
         stored[name] = content
-        return Stored(name, size)
+        return PayloadRef(name, size)
 
-    def _store_now(self, attachment: Attachment, stored: dict[str, Packed]) -> bool:
+    def _store_now(self, membership: ChannelMembership, stored: dict[str, Packed]) -> bool:
         """Store payloads synchronously if the store is embedded. Return whether that worked."""
-        if self._instant is None or attachment.orphans:
+        if self._instant is None or membership.orphans:
             return False
         try:
-            self._instant.put_now(attachment.meta.payload_lease, _values(stored))
+            self._instant.put_now(membership.meta.payload_lease, _values(stored))
         except LeasesError:  # `_store` handles it
             return False
         return True
 
-    async def _store(self, attachment: Attachment, stored: dict[str, Packed]) -> None:
+    async def _store(self, membership: ChannelMembership, stored: dict[str, Packed]) -> None:
         """Store payloads, retrying while the payload store is full or failing."""
         retry, is_lease_lost = None, False
         values = _values(stored)
         while True:
             try:
-                if is_lease_lost and not await attachment.restore_payloads():
+                if is_lease_lost and not await membership.restore_payloads():
                     self.interrupt(CHANNEL_ENDED)
-                if attachment.orphans:
-                    await attachment.delete_orphans()
-                await self._stores.payloads.put(attachment.meta.payload_lease, values)
+                if membership.orphans:
+                    await membership.delete_orphans()
+                await self._stores.payloads.put(membership.meta.payload_lease, values)
                 return
             except ValueTooLarge as error:
-                raise PayloadTooLarge(attachment.name, error.size, error.limit) from error
+                raise PayloadTooLarge(membership.name, error.size, error.limit) from error
             except REFUSALS:
                 raise
             except LeasesError as error:
                 is_lease_lost = isinstance(error, LeaseNotFound)
-                retry = retry or attachment.retry("store payloads")
+                retry = retry or membership.retry("store payloads")
                 await retry.wait(error)
 
     # ---------------------------------------------------------------- sessions
 
     async def _serve(self) -> None:
-        attachment, stores = self.attachment, self._stores
+        membership, stores = self.membership, self._stores
 
         async def keep_member_lease() -> None:
             # The store fences every put, so the session can outlast an outage for as long as the lease does.
-            await attachment.keep_alive("member")
+            await membership.keep_alive("member")
             self.interrupt("its member lease has expired")
 
-        async with stores.hub.view(attachment.keys.roster) as view, running(keep_member_lease):
-            roster = Roster(stores.control.uid, attachment.keys.roster, view)
+        async with stores.hub.view(membership.keys.roster) as view, running(keep_member_lease):
+            roster = ChannelMembers(stores.control.uid, membership.keys.roster, view)
             sender = self._new_sender(roster)
 
             def changed() -> None:
@@ -270,23 +272,25 @@ class Publisher(Engine):
                 sender.fail_waiting(error)
                 raise
 
-    def _new_sender(self, roster: Roster) -> Sender:
-        attachment, stores = self.attachment, self._stores
-        convoy = Convoy(stores, attachment)
-        shared = stores.convoys.setdefault(attachment.meta.shared_lease, convoy)
+    def _new_sender(self, roster: ChannelMembers) -> MessageSender:
+        membership, stores = self.membership, self._stores
+        committer = GroupCommitter(stores, membership)
+        shared = stores.committers.setdefault(membership.meta.shared_lease, committer)
         if isinstance(stores.control, InstantStore):  # each producer writes synchronously, so there are no groups
-            convoy.room = shared.room
+            committer.capacity = shared.capacity
         else:
-            convoy = shared
-        outbox = Outbox(attachment.keys, attachment.meta, roster, convoy.room, attachment.member, self.weight)
-        outbox.revision, outbox.stream = attachment.created, self._stream
-        self._small = min(stores.inline, attachment.meta.capacity_bytes or stores.inline)
-        self._stream = self._stream or attachment.member
+            committer = shared
+        buffer = SendBuffer(
+            membership.keys, membership.meta, roster, committer.capacity, membership.member, self.weight
+        )
+        buffer.revision, buffer.stream = membership.created, self._stream
+        self._small = min(stores.inline, membership.meta.capacity_bytes or stores.inline)
+        self._stream = self._stream or membership.member
         if self._sender is not None:
-            convoy.room.forget()  # the store may have been restored since
+            committer.capacity.forget()  # the store may have been restored since
             self._past_put += self._sender.put
             self._past_bytes += self._sender.put_bytes
-        self._sender = Sender(stores, attachment, outbox, convoy)
+        self._sender = MessageSender(stores, membership, buffer, committer)
         self._sender.on_closed = self.interrupt
         return self._sender
 
@@ -306,7 +310,7 @@ class Publisher(Engine):
             await self._sender.finish()
             self._sender.abandon()
 
-    async def _wind_up(self) -> None:
+    async def _finish_last_session(self) -> None:
         if self._sender is not None:
             try:
                 with trio.move_on_after(FINISH_WITHIN):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors.mq._channel._endpoint import Endpoint
+from actors.mq._channel._endpoint import ChannelEndpoint
 
 from ._engine import Outgoing
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from actors.mq._payload._codec import Headers, Payload
     from actors.mq._stats._local import ProducerSnapshot
 
-    from ._engine import Publisher
+    from ._engine import ProducerEngine
 
 
 DRAIN_WITHIN: Final = 5.0
@@ -26,15 +26,15 @@ DRAIN_WITHIN: Final = 5.0
 
 
 @final
-class Producer(Endpoint):
+class Producer(ChannelEndpoint):
     """Puts messages into a channel. Made by `KvClient.producer`.
 
     Any number of tasks may put at the same time: what waits together is written together, in one transaction.
     """
 
-    def __init__(self, publisher: Publisher) -> None:
+    def __init__(self, publisher: ProducerEngine) -> None:
         super().__init__(publisher)
-        self._publisher: Publisher = publisher
+        self._publisher: ProducerEngine = publisher
 
     @property
     def ref(self) -> Ref[PutMessages]:
@@ -54,7 +54,7 @@ class Producer(Endpoint):
     async def set_weight(self, weight: int) -> None:
         """Have another weight from now on, also for what waits already. Raises SettingRefused, ChannelClosed, and what
         the store raises. A checkpoint."""
-        await self._publisher.weigh(weight)
+        await self._publisher.set_weight(weight)
 
     async def put(
         self,

@@ -9,151 +9,153 @@ import trio
 from actors.mq._errors import ChannelClosed, PutInterrupted
 from leases import InstantStore
 
-from ._commit_tracker import Courier
+from ._commit_tracker import CommitTracker
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from actors.mq._channel._client_context import Stores
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._client_context import ClientContext
+    from actors.mq._channel._membership import ChannelMembership
     from leases import Change
 
-    from ._group_commit import Convoy
-    from ._send_buffer import Outbox, Parcel
+    from ._group_commit import GroupCommitter
+    from ._send_buffer import PendingMessage, SendBuffer
 
-MOST_WAITING: Final = 65_536
+MAX_WAITING: Final = 65_536
 """Messages of one producer that may wait to be put, over all tasks that put them."""
 
-AT_ONCE: Final = 16
-"""Messages that are put without giving other tasks a turn, where the store is at hand."""
+YIELD_EVERY: Final = 16
+"""Messages that are put without giving other tasks a lock, where the store is at hand."""
 
-MOST_HELD_BACK: Final = 64
+MAX_DEFERRED: Final = 64
 """Messages of one producer that are written together, where the store is at hand."""
 
-MOST_HELD_BYTES: Final = 256 * 1024
+MAX_DEFERRED_BYTES: Final = 256 * 1024
 """The same in bytes, for those that are put at once, where bytes are limited."""
 
-TIGHT_FOR: Final = 5.0
+WATCH_CAPACITY_FOR: Final = 5.0
 """Seconds for which a channel that was full is watched."""
 
 
-class Sender:
-    """Takes messages from those who put them, and has the `Courier` carry out what the `Outbox` plans. `run` is the
+class MessageSender:
+    """Takes messages from those who put them, and has the `CommitTracker` commit out what the `SendBuffer` plans. `run` is the
     producer's loop."""
 
-    def __init__(self, stores: Stores, attachment: Attachment, outbox: Outbox, convoy: Convoy) -> None:
-        self._stores: Stores = stores
-        self._attachment: Attachment = attachment
-        self._outbox: Outbox = outbox
-        self._convoy: Convoy = convoy
+    def __init__(
+        self, stores: ClientContext, membership: ChannelMembership, buffer: SendBuffer, committer: GroupCommitter
+    ) -> None:
+        self._stores: ClientContext = stores
+        self._membership: ChannelMembership = membership
+        self._buffer: SendBuffer = buffer
+        self._committer: GroupCommitter = committer
         self._work: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._queue: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self.closed: ChannelClosed | None = None
         self.on_closed: Callable[[str], None] = lambda _: None
-        self._courier: Courier = Courier(stores, attachment, outbox, convoy.room)
-        self._courier.on_gone = self.close
-        self._courier.on_lost = self._wake_loop
+        self._tracker: CommitTracker = CommitTracker(stores, membership, buffer, committer.capacity)
+        self._tracker.on_gone = self.close
+        self._tracker.on_work = self._wake_loop
         self._instant: InstantStore | None = stores.control if isinstance(stores.control, InstantStore) else None
-        self._holds_back: bool = False  # whether messages wait that are as good as put
-        self._at_once: int = 0  # messages that were put without waiting
+        self._is_deferring: bool = False  # whether messages wait that are as good as put
+        self._calls: int = 0  # messages that were put without waiting
 
     @property
     def put(self) -> int:
         """How many messages were put."""
-        return self._courier.put
+        return self._tracker.put
 
     @property
     def put_bytes(self) -> int:
         """How many bytes they had."""
-        return self._courier.put_bytes
+        return self._tracker.put_bytes
 
     @property
     def waiting(self) -> int:
         """How many messages wait to be put."""
-        return len(self._outbox.waiting)
+        return len(self._buffer.waiting)
 
     # ---------------------------------------------------------------- those who put
 
-    async def ship(self, parcels: Sequence[Parcel]) -> None:
+    async def send(self, pending: Sequence[PendingMessage]) -> None:
         """Put messages, in their order; return when the last is put. Raises ChannelClosed.
 
         Cancelled, those that are not on their way are not put; the cause of the cancellation says which it was.
         """
-        waiting = self._outbox.waiting
-        while len(waiting) >= MOST_WAITING and self.closed is None:
+        waiting = self._buffer.waiting
+        while len(waiting) >= MAX_WAITING and self.closed is None:
             try:
                 await self._queue.park()
             except trio.Cancelled as cancelled:
                 raise cancelled from PutInterrupted("not put")
         if self.closed is not None:
             raise self.closed
-        last = parcels[-1]
-        if self._instant is not None and not self._courier.is_busy:
+        last = pending[-1]
+        if self._instant is not None and not self._tracker.is_busy:
             await trio.lowlevel.checkpoint_if_cancelled()
-            if self._may_hold_back(self._instant, parcels):
-                waiting.extend(parcels)
+            if self._may_defer(self._instant, pending):
+                waiting.extend(pending)
                 last.state = "put"
             elif not waiting:
-                waiting.extend(parcels)
-                self._courier.send_now(self._instant)
+                waiting.extend(pending)
+                self._tracker.send_now(self._instant)
             else:
-                waiting.extend(parcels)
+                waiting.extend(pending)
             if last.state == "put":
-                self._at_once += 1
-                if not self._at_once % AT_ONCE:
+                self._calls += 1
+                if not self._calls % YIELD_EVERY:
                     await trio.lowlevel.cancel_shielded_checkpoint()
                 return
             if last.error is not None:  # closed by what it found
                 raise last.error
         else:
-            waiting.extend(parcels)
-        self._convoy.add(self._courier)
-        self._convoy.retry()
+            waiting.extend(pending)
+        self._committer.add(self._tracker)
+        self._committer.retry()
         self._work.unpark_all()
         last.task = trio.lowlevel.current_task()
 
-        def let_go(_raise_cancel: object) -> trio.lowlevel.Abort:
+        def abort(_raise_cancel: object) -> trio.lowlevel.Abort:
             last.task = None  # at once: before it runs again, the answer may be there
             return trio.lowlevel.Abort.SUCCEEDED
 
         try:
-            await trio.lowlevel.wait_task_rescheduled(let_go)
+            await trio.lowlevel.wait_task_rescheduled(abort)
         except trio.Cancelled as cancelled:
-            raise cancelled from PutInterrupted(self._withdraw(parcels))
+            raise cancelled from PutInterrupted(self._withdraw(pending))
         if last.error is not None:
             raise last.error
 
-    def _may_hold_back(self, store: InstantStore, parcels: Sequence[Parcel]) -> bool:
+    def _may_defer(self, store: InstantStore, pending: Sequence[PendingMessage]) -> bool:
         """Whether messages are as good as put, since they are written, with others, before anybody looks."""
-        if not store.is_at_hand or len(parcels) > MOST_HELD_BACK:
+        if not store.is_at_hand or len(pending) > MAX_DEFERRED:
             return False
-        if self._attachment.meta.capacity_bytes is not None and sum(one.size for one in parcels) > MOST_HELD_BYTES:
+        if self._membership.meta.capacity_bytes is not None and sum(one.size for one in pending) > MAX_DEFERRED_BYTES:
             return False
-        if self._holds_back:
-            return len(self._outbox.waiting) < MOST_HELD_BACK
-        if self._outbox.waiting or not self._outbox.has_target or not self._outbox.has_plenty:
+        if self._is_deferring:
+            return len(self._buffer.waiting) < MAX_DEFERRED
+        if self._buffer.waiting or not self._buffer.has_target or not self._buffer.has_headroom:
             return False
-        if not store.holds_now(self._outbox.conditions()):
+        if not store.holds_now(self._buffer.conditions()):
             return False
-        self._holds_back = True
+        self._is_deferring = True
         store.before_next(self.catch_up)
         self._work.unpark_all()
         return True
 
     def catch_up(self) -> None:
         """Write what is held back."""
-        if self._holds_back and self._instant is not None:
-            self._holds_back = False
-            self._courier.send_now(self._instant)
+        if self._is_deferring and self._instant is not None:
+            self._is_deferring = False
+            self._tracker.send_now(self._instant)
 
-    def _withdraw(self, parcels: Sequence[Parcel]) -> str:
+    def _withdraw(self, pending: Sequence[PendingMessage]) -> str:
         """Nobody waits any more: put what was not sent no more. What is known of them all."""
-        waiting = [parcel for parcel in parcels if parcel.state == "waiting"]
-        for parcel in waiting:
-            self._outbox.waiting.remove(parcel)
-            parcel.state = "withdrawn"
+        waiting = [message for message in pending if message.state == "waiting"]
+        for message in waiting:
+            self._buffer.waiting.remove(message)
+            message.state = "withdrawn"
         self._queue.unpark_all()
-        return "not put" if len(waiting) == len(parcels) else "unknown"
+        return "not put" if len(waiting) == len(pending) else "unknown"
 
     # ---------------------------------------------------------------- the loop
 
@@ -162,8 +164,8 @@ class Sender:
 
     def wake(self) -> None:
         """The roster has changed, or something is to be put."""
-        self._outbox.aim()
-        self._convoy.retry()
+        self._buffer.update_targets()
+        self._committer.retry()
         self._work.unpark_all()
 
     def close(self, reason: str) -> None:
@@ -171,8 +173,8 @@ class Sender:
         if self.closed is not None:
             return
         self.catch_up()
-        self.closed = ChannelClosed(self._attachment.name, "producer", reason)
-        self._courier.refuse_waiting(self.closed)
+        self.closed = ChannelClosed(self._membership.name, "producer", reason)
+        self._tracker.refuse_waiting(self.closed)
         self._queue.unpark_all()
         self._work.unpark_all()
         self.on_closed(reason)
@@ -180,93 +182,93 @@ class Sender:
     async def run(self) -> None:
         """Put what waits, until `close`."""
         while self.closed is None:
-            await self._ship_freely()
+            await self._send_until_full()
             if self.closed is None:
-                await self._ship_tightly()
+                await self._send_watching_capacity()
 
-    async def _ship_freely(self) -> None:
+    async def _send_until_full(self) -> None:
         """Until the channel is full, as far as is known."""
         while self.closed is None:
-            if await self._ship_next():
+            if await self._send_next():
                 continue
-            if self._outbox.waiting and self._outbox.has_target:
+            if self._buffer.waiting and self._buffer.has_target:
                 return
             await self._work.park()
 
-    async def _ship_tightly(self) -> None:
+    async def _send_watching_capacity(self) -> None:
         """Follow what is freed, until nobody has had to wait for it for a while."""
-        room = self._convoy.room
-        async with self._stores.hub.view(self._attachment.keys.room) as view:
+        capacity = self._committer.capacity
+        async with self._stores.hub.view(self._membership.keys.room) as view:
 
             def learn(changes: tuple[Change, ...], resynced: bool | None) -> None:
                 if resynced is None:
-                    room.follow(changes)
+                    capacity.follow(changes)
                 else:
                     if resynced:  # revisions begin anew
-                        room.forget()
-                    room.see(view.items.values(), view.revision)
+                        capacity.forget()
+                    capacity.replace_all(view.items.values(), view.revision)
                 self._work.unpark_all()
 
             leave = view.on_change(learn)
-            self._convoy.followers += 1
+            self._committer.followers += 1
             try:
-                room.see(view.items.values(), view.revision)
-                until = trio.current_time() + TIGHT_FOR
+                capacity.replace_all(view.items.values(), view.revision)
+                until = trio.current_time() + WATCH_CAPACITY_FOR
                 while self.closed is None and trio.current_time() < until:
-                    if not await self._ship_next():
-                        if self._outbox.waiting:
-                            until = trio.current_time() + TIGHT_FOR
+                    if not await self._send_next():
+                        if self._buffer.waiting:
+                            until = trio.current_time() + WATCH_CAPACITY_FOR
                         with trio.move_on_at(until):
                             await self._work.park()
             finally:
-                self._convoy.followers -= 1
+                self._committer.followers -= 1
                 leave()
 
-    async def _ship_next(self) -> bool:
+    async def _send_next(self) -> bool:
         """One transaction, if there is something that can be put."""
-        if self._courier.is_lost:
-            await self._courier.settle()
+        if self._tracker.is_in_doubt:
+            await self._tracker.settle()
             return True
-        if not self._outbox.waiting or self._convoy.is_stuck:
+        if not self._buffer.waiting or self._committer.is_stuck:
             return False
-        self._convoy.add(self._courier)
-        async with self._convoy.turn:
-            if self._courier.is_lost:
+        self._committer.add(self._tracker)
+        async with self._committer.lock:
+            if self._tracker.is_in_doubt:
                 return True
-            if self._holds_back:
+            if self._is_deferring:
                 self.catch_up()
-            elif self._outbox.waiting and not (self._put_now() or await self._convoy.carry()):
+            elif self._buffer.waiting and not (self._put_now() or await self._committer.commit()):
                 return False
         self._queue.unpark_all()
         return True
 
     def _put_now(self) -> bool:
         """Put what waits, if the store is at hand. Whether anything was."""
-        before = self._courier.put
-        if self._instant is not None and self._instant.is_at_hand and not self._courier.is_busy:
-            self._courier.send_now(self._instant)
-        return self._courier.put > before
+        before = self._tracker.put
+        if self._instant is not None and self._instant.is_at_hand and not self._tracker.is_busy:
+            self._tracker.send_now(self._instant)
+        return self._tracker.put > before
 
-    async def weigh(self, weight: int) -> None:
+    async def set_weight(self, weight: int) -> None:
         """Write the producer's record anew, with another weight. Raises ChannelClosed, and what the store raises."""
         if self.closed is not None:
             raise self.closed
-        await self._courier.weigh(weight)
+        await self._tracker.set_weight(weight)
 
     # ---------------------------------------------------------------- the end
 
     async def finish(self) -> None:
         """The loop was ended, perhaps in the middle of a transaction: find out what has become of it."""
-        await self._courier.finish()
+        await self._tracker.finish()
 
     def abandon(self) -> None:
         """Nobody will find out any more: those who wait are told that it is unknown. What was on its way until now, and
         is known not to have been put, is refused."""
-        self._courier.abandon()
+        self._tracker.abandon()
         if self.closed is not None:
-            self._courier.refuse_waiting(self.closed)
+            self._tracker.refuse_waiting(self.closed)
 
     def fail_waiting(self, error: Exception) -> None:
         """Fail all messages that have not been sent."""
         self.catch_up()
-        self._courier.refuse_waiting(error)
+        self._tracker.refuse_waiting(error)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from ._local import ConsumerSnapshot
 
 
-class Engine(Protocol):
+class CountedEndpoint(Protocol):
     """A producer or a consumer, as far as its numbers go. `on_closed` is called when they are final."""
 
     is_closed: bool
@@ -26,7 +26,7 @@ class Engine(Protocol):
 
 
 @attrs.define
-class ChannelFigures:
+class ChannelCounters:
     """Numbers of one channel. The first ones only grow; those from `waiting` on are how it is now. Sizes in bytes, the
     age in seconds."""
 
@@ -73,35 +73,35 @@ class ChannelFigures:
             self.oldest = max(self.oldest, feed.oldest or 0.0)
 
 
-class Figures:
+class ClientCounters:
     """The numbers of a client, by the labels of its channels. What has closed is remembered as sums."""
 
     def __init__(self) -> None:
         self._names = LabelLimiter()
-        self._engines: dict[Engine, None] = {}
-        self._past: dict[str, ChannelFigures] = {}
+        self._engines: dict[CountedEndpoint, None] = {}
+        self._past: dict[str, ChannelCounters] = {}
 
     def label_of(self, channel: int, name: str | None) -> str:
         """What a channel is called, the first ones for good; one that has no name by its id."""
         return self._names.of(str(channel) if name is None else name)
 
-    def follow(self, engine: Engine) -> None:
+    def follow(self, engine: CountedEndpoint) -> None:
         """Count a producer, or a consumer, that has been opened."""
         self._engines[engine] = None
         engine.on_closed = lambda: self._ended(engine)
         if engine.is_closed:  # already: a lease was lost at once
             self._ended(engine)
 
-    def channels(self) -> dict[str, ChannelFigures]:
+    def channels(self) -> dict[str, ChannelCounters]:
         """The numbers as they are now."""
         found = {label: attrs.evolve(past) for label, past in self._past.items()}
         for engine in self._engines:
             seen = engine.snapshot()
-            found.setdefault(self.label_of(seen.channel, seen.name), ChannelFigures()).add_present(seen)
+            found.setdefault(self.label_of(seen.channel, seen.name), ChannelCounters()).add_present(seen)
         return found
 
-    def _ended(self, engine: Engine) -> None:
+    def _ended(self, engine: CountedEndpoint) -> None:
         del self._engines[engine]
         engine.on_closed = lambda: None  # it may be closed again
         seen = engine.snapshot()
-        self._past.setdefault(self.label_of(seen.channel, seen.name), ChannelFigures()).add(seen)
+        self._past.setdefault(self.label_of(seen.channel, seen.name), ChannelCounters()).add(seen)

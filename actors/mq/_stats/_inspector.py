@@ -5,15 +5,15 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Final
 
-from actors.mq._channel._clock import DayClock
+from actors.mq._channel._clock import WallClock
 from actors.mq._channel._keys import DEAD, ChannelKeys, name_key, producer_of
-from actors.mq._channel._records import Meta, Offsets, Role, Sub, Total
+from actors.mq._channel._records import MemberRecord, Meta, Offsets, SubChannelRecord, Total
 from actors.mq._channel._settings import ChannelSettings, settings_of
 from actors.mq._errors import ChannelNotFound, SettingRefused
 from leases import Compacted, LeaseNotFound, open_payloads, open_store
 
 from ._log_range import read_log
-from ._revision_reader import LAST, Moment
+from ._revision_reader import LAST, RevisionReader
 from ._snapshots import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot, OffsetSnapshot, SubChannelSnapshot
 
 if TYPE_CHECKING:
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
     from leases import CoordinationStore, KeyValue, PayloadStore, PayloadUsage
 
-    from ._log_range import Logged
+    from ._log_range import LogRange
 
-_TRIES: Final = 3  # times that the past of a store may be forgotten while it is read
+_MAX_ATTEMPTS: Final = 3  # times that the past of a store may be forgotten while it is read
 
 
 async def channels(
@@ -40,11 +40,11 @@ async def channels(
     """
     async with open_store(control) as store, AsyncExitStack() as stack:
         payloads = None if payload is None else await stack.enter_async_context(open_payloads(payload))
-        surveyor = Surveyor(store, cluster, DayClock.of_run().now, payloads)
-        return tuple([await surveyor.channel(one) for one in wanted] if wanted else await surveyor.channels())
+        inspector = ChannelInspector(store, cluster, WallClock.of_run().now, payloads)
+        return tuple([await inspector.channel(one) for one in wanted] if wanted else await inspector.channels())
 
 
-class Surveyor:
+class ChannelInspector:
     """Looks at the channels of a cluster. `now` gives the time of day; `payloads` is asked too, if it is given."""
 
     def __init__(
@@ -89,29 +89,29 @@ class Surveyor:
 
     async def _channel(self, channel: int) -> ChannelSnapshot | None:
         """None if it has gone."""
-        for _ in range(_TRIES - 1):
+        for _ in range(_MAX_ATTEMPTS - 1):
             try:
                 return await self._read(channel)
-            except Compacted:  # the moment that was looked at is forgotten: look at another one
+            except Compacted:  # the reader that was looked at is forgotten: look at another one
                 continue
         return await self._read(channel)
 
     async def _read(self, channel: int) -> ChannelSnapshot | None:
-        moment, keys, now = Moment(self._store), ChannelKeys.of(self._cluster, channel), self._now()
-        roster = _Roster(moment, keys, await moment.items(keys.roster))
-        item = await moment.get(keys.meta)
-        if item is None and not (roster.subs or moment.damaged):
+        reader, keys, now = RevisionReader(self._store), ChannelKeys.of(self._cluster, channel), self._now()
+        roster = _Roster(reader, keys, await reader.items(keys.roster))
+        item = await reader.get(keys.meta)
+        if item is None and not (roster.subs or reader.damaged):
             return None
-        meta = None if item is None else moment.read(Meta, item)
-        room = _Totals(moment, keys, await moment.items(keys.room))
-        subs = await _subs(moment, keys, roster, room, now)
+        meta = None if item is None else reader.read(Meta, item)
+        room = _Totals(reader, keys, await reader.items(keys.room))
+        subs = await _subs(reader, keys, roster, room, now)
         count, size = room.left()
         return ChannelSnapshot(
             id=channel,
             name=None if meta is None else meta.name,
-            settings=None if meta is None else _settings(moment, keys, meta),
+            settings=None if meta is None else _settings(reader, keys, meta),
             age=max(0.0, now - meta.since) if meta is not None and meta.since else None,
-            revision=moment.revision,
+            revision=reader.revision,
             messages=count,
             size=size,
             in_hand=sum(sub.in_hand for sub in subs),
@@ -119,8 +119,8 @@ class Surveyor:
             producers=tuple(roster.producers),
             consumers=tuple(roster.consumers),
             subs=subs,
-            dead_letters=await _dead_letters(moment, keys, roster.owners.get(DEAD), now),
-            damaged=moment.report(),
+            dead_letters=await _dead_letters(reader, keys, roster.owners.get(DEAD), now),
+            damaged=reader.report(),
             payloads=None if meta is None else await self._stored(meta),
         )
 
@@ -141,7 +141,7 @@ class Surveyor:
 class _Roster:
     """Who takes part, as the roster's keys say."""
 
-    def __init__(self, moment: Moment, keys: ChannelKeys, items: Iterable[KeyValue]) -> None:
+    def __init__(self, reader: RevisionReader, keys: ChannelKeys, items: Iterable[KeyValue]) -> None:
         self.subs: dict[str, bool] = {}
         self.owners: dict[str, str] = {}
         self.producers: list[MemberSnapshot] = []
@@ -151,11 +151,11 @@ class _Roster:
             if kind == "owners":
                 self.owners[name] = item.value.decode(errors="replace")
             elif kind == "subs":
-                sub = moment.read(Sub, item)
+                sub = reader.read(SubChannelRecord, item)
                 if sub is not None:
                     self.subs[name] = not sub.closing
             elif kind in ("producers", "consumers"):
-                role = moment.read(Role, item)
+                role = reader.read(MemberRecord, item)
                 if role is not None:
                     members = self.producers if kind == "producers" else self.consumers
                     members.append(MemberSnapshot(name, role.instance, role.weight, role.since))
@@ -164,12 +164,12 @@ class _Roster:
 class _Totals:
     """What was ever put, and what is done, as the keys of the room say. Where room was taken ahead, nothing is yet."""
 
-    def __init__(self, moment: Moment, keys: ChannelKeys, items: Iterable[KeyValue]) -> None:
+    def __init__(self, reader: RevisionReader, keys: ChannelKeys, items: Iterable[KeyValue]) -> None:
         self.taken: list[Total] = []
         self.spare: list[Total] = []
         self.freed: dict[str, Total] = {}
         for item in items:
-            total = moment.read(Total, item)
+            total = reader.read(Total, item)
             if total is None:
                 continue
             if item.key.startswith(keys.taken("")):
@@ -188,12 +188,12 @@ class _Totals:
 
 
 async def _subs(
-    moment: Moment, keys: ChannelKeys, roster: _Roster, room: _Totals, now: float
+    reader: RevisionReader, keys: ChannelKeys, roster: _Roster, room: _Totals, now: float
 ) -> tuple[SubChannelSnapshot, ...]:
     """The sub-channels, in their order."""
-    offsets, found = await _offsets(moment, f"{keys.root}/offsets/"), list[SubChannelSnapshot]()
+    offsets, found = await _offsets(reader, f"{keys.root}/offsets/"), list[SubChannelSnapshot]()
     for name, is_open in sorted(roster.subs.items(), key=lambda sub: (len(sub[0]), sub[0])):
-        log, owner = await read_log(moment, keys.log(name)), roster.owners.get(name)
+        log, owner = await read_log(reader, keys.log(name)), roster.owners.get(name)
         rows = _by_producer(_rows(log, offsets.get(name, {})))
         sub = SubChannelSnapshot(
             name=name,
@@ -209,18 +209,18 @@ async def _subs(
     return tuple(found)
 
 
-async def _offsets(moment: Moment, prefix: str) -> dict[str, dict[str, Offsets]]:
+async def _offsets(reader: RevisionReader, prefix: str) -> dict[str, dict[str, Offsets]]:
     """What is stored about each producer in each sub-channel."""
     found: dict[str, dict[str, Offsets]] = {}
-    for item in await moment.items(prefix):
+    for item in await reader.items(prefix):
         sub, _, producer = item.key.removeprefix(prefix).partition("/")
-        offsets = moment.read(Offsets, item)
+        offsets = reader.read(Offsets, item)
         if offsets is not None:
             found.setdefault(sub, {})[producer] = offsets
     return found
 
 
-def _rows(log: Mapping[str, Logged], offsets: Mapping[str, Offsets]) -> Iterable[OffsetSnapshot]:
+def _rows(log: Mapping[str, LogRange], offsets: Mapping[str, Offsets]) -> Iterable[OffsetSnapshot]:
     for producer in sorted({*log, *offsets}):
         logged, stored = log.get(producer), offsets.get(producer)
         if stored is None:
@@ -242,23 +242,25 @@ def _by_producer(rows: Iterable[OffsetSnapshot]) -> tuple[OffsetSnapshot, ...]:
     return tuple(totals.values())
 
 
-def _settings(moment: Moment, keys: ChannelKeys, meta: Meta) -> ChannelSettings | None:
+def _settings(reader: RevisionReader, keys: ChannelKeys, meta: Meta) -> ChannelSettings | None:
     try:
         return settings_of(meta)
     except SettingRefused as error:
-        moment.damaged[keys.meta] = str(error)
+        reader.damaged[keys.meta] = str(error)
         return None
 
 
-def _oldest(log: Mapping[str, Logged], now: float) -> float | None:
+def _oldest(log: Mapping[str, LogRange], now: float) -> float | None:
     return max((max(0.0, now - logged.at) for logged in log.values()), default=None)
 
 
-async def _dead_letters(moment: Moment, keys: ChannelKeys, owner: str | None, now: float) -> DeadLettersSnapshot:
+async def _dead_letters(
+    reader: RevisionReader, keys: ChannelKeys, owner: str | None, now: float
+) -> DeadLettersSnapshot:
     """Each is a key of its own."""
-    item = await moment.get(keys.dropped)
-    total = None if item is None else moment.read(Total, item)
+    item = await reader.get(keys.dropped)
+    total = None if item is None else reader.read(Total, item)
     dropped = 0 if total is None else total.count
-    page = await moment.page(keys.log(DEAD), limit=1, keys_only=True)
-    oldest = _oldest(await read_log(moment, keys.log(DEAD)), now) if page.items else None
+    page = await reader.page(keys.log(DEAD), limit=1, keys_only=True)
+    oldest = _oldest(await read_log(reader, keys.log(DEAD)), now) if page.items else None
     return DeadLettersSnapshot(page.count, oldest, owner, dropped)

@@ -9,10 +9,10 @@ import attrs
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors.mq._channel._membership import Attachment
+    from actors.mq._channel._membership import ChannelMembership
     from actors.mq._consumer._backlog import Backlog
-    from actors.mq._consumer._receiver import Receiver
-    from actors.mq._consumer._subchannel_reader import Feed
+    from actors.mq._consumer._receiver import MessageReceiver
+    from actors.mq._consumer._subchannel_reader import SubChannelReader
 
 
 @attrs.frozen
@@ -80,7 +80,7 @@ class Tally:
 
 
 def consumer_snapshot(
-    attachment: Attachment, receiver: Receiver, set_aside: Mapping[str, Exception], now: float
+    membership: ChannelMembership, receiver: MessageReceiver, set_aside: Mapping[str, Exception], now: float
 ) -> ConsumerSnapshot:
     """The numbers of a consumer at this time of day."""
     tally = Tally()
@@ -89,8 +89,8 @@ def consumer_snapshot(
         tally.add(feed.backlog)
     feeds = tuple(_feed_snapshot(feed, now) for feed in receiver.feeds.values())
     return ConsumerSnapshot(
-        channel=attachment.channel,
-        name=attachment.meta.name,
+        channel=membership.channel,
+        name=membership.meta.name,
         got=receiver.got,
         acked=tally.acked,
         failed=tally.failed,
@@ -103,9 +103,9 @@ def consumer_snapshot(
     )
 
 
-def _feed_snapshot(feed: Feed, now: float) -> FeedSnapshot:
+def _feed_snapshot(feed: SubChannelReader, now: float) -> FeedSnapshot:
     backlog = feed.backlog
     messages, size = backlog.left.count, backlog.left.size
     times = [*(entry.at for entry in backlog.entries.values() if entry.left), *(page.at for page in backlog.pages)]
     oldest = max(0.0, now - min(times)) if times else None
-    return FeedSnapshot(feed.sub, messages, size, len(backlog.in_hand), oldest)
+    return FeedSnapshot(feed.sub, messages, size, len(backlog.in_flight), oldest)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, final
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._metric import NAMES, Metric
 
-from ._counters import ChannelFigures
+from ._counters import ChannelCounters
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ._snapshots import ChannelSnapshot
 
 EVENTS: Final = ("put", "got", "done", "failed", "expired", "dead")
-"""What can become of a message: values of the label `event`, and fields of `ChannelFigures`."""
+"""What can become of a message: values of the label `event`, and fields of `ChannelCounters`."""
 
 _CHANNEL: Final = {"channel": NAMES}
 _VIEW: Final = {**_CHANNEL, "view": ("client", "store")}
@@ -57,13 +57,13 @@ class ChannelMetrics(Collector):
     def __init__(self, client: KvClient) -> None:
         super().__init__(METRICS)
         self._figures = client.figures
-        self._shown: dict[str, ChannelFigures] = {}
+        self._shown: dict[str, ChannelCounters] = {}
 
     def show(self, channels: Iterable[ChannelSnapshot]) -> None:
         """Tell what a survey has found, in place of the one before."""
-        shown: dict[str, ChannelFigures] = {}
+        shown: dict[str, ChannelCounters] = {}
         for channel in channels:
-            sums = shown.setdefault(self._figures.label_of(channel.id, channel.name), ChannelFigures())
+            sums = shown.setdefault(self._figures.label_of(channel.id, channel.name), ChannelCounters())
             sums.messages += channel.messages
             sums.size += channel.size
             sums.in_hand += channel.in_hand
@@ -87,7 +87,7 @@ class ChannelMetrics(Collector):
             yield from _present(sums, label, "store")
 
 
-def _present(sums: ChannelFigures, label: str, view: str) -> Iterator[Sample]:
+def _present(sums: ChannelCounters, label: str, view: str) -> Iterator[Sample]:
     yield "tenure_channels_backlog", (label, view), sums.messages
     yield "tenure_channels_backlog_bytes", (label, view), sums.size
     yield "tenure_channels_oldest_seconds", (label, view), sums.oldest

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from actors.mq._channel._keys import PAGE
-from actors.mq._channel._records import Batch, Meta, Offsets, Role, Sub, Total, read
+from actors.mq._channel._keys import PAGE_SIZE
+from actors.mq._channel._records import Batch, MemberRecord, Meta, Offsets, SubChannelRecord, Total, read
 from leases import StoreError
 
 from ._snapshots import DamagedRecord
@@ -16,10 +16,10 @@ if TYPE_CHECKING:
 LAST: Final = "\U0010ffff"
 """Behind a prefix: comes after all keys that begin with that prefix."""
 
-R = TypeVar("R", Meta, Role, Sub, Batch, Offsets, Total)
+R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, Total)
 
 
-class Moment:
+class RevisionReader:
     """Reads from a store at the revision of its first read, and notes what cannot be read. It writes nothing."""
 
     def __init__(self, store: CoordinationStore) -> None:
@@ -27,7 +27,7 @@ class Moment:
         self.damaged: dict[str, str] = {}
         self._store: CoordinationStore = store
 
-    async def page(self, prefix: str, *, limit: int = PAGE, after: str = "", keys_only: bool = False) -> Page:
+    async def page(self, prefix: str, *, limit: int = PAGE_SIZE, after: str = "", keys_only: bool = False) -> Page:
         """Some of what a prefix holds; see `CoordinationStore.range`."""
         page = await self._store.range(prefix, limit=limit, after=after, keys_only=keys_only, revision=self.revision)
         self.revision = self.revision or page.revision

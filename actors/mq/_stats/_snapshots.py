@@ -70,7 +70,7 @@ class DamagedRecord:
 
 @attrs.frozen
 class ChannelSnapshot:
-    """A channel as it was at one moment, the store's `revision`.
+    """A channel as it was at one reader, the store's `revision`.
 
     `messages` of `size` bytes are not done, `in_hand` of them in the hands of consumers; `oldest` is for how many
     seconds the first of them has been there, `age` for how many the channel has. None is what is not known, or what

@@ -137,7 +137,7 @@ def keys_of(endpoint: Producer | Consumer) -> ChannelKeys:
 
 
 def lease_of_payloads(endpoint: Producer | Consumer) -> int:
-    return endpoint._engine.attachment.meta.payload_lease
+    return endpoint._engine.membership.meta.payload_lease
 
 
 def own_lease(endpoint: Producer | Consumer) -> int:

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 from msgspec import msgpack
 
-from actors.mq._channel._records import FORMAT, Batch, Offsets, Stored, Total, Traits, encode_packed
+from actors.mq._channel._records import FORMAT, Batch, DeliveryOptions, Offsets, PayloadRef, Total, encode_packed
 from actors.mq._consumer._backlog import Backlog, BacklogLimits
 from actors.mq._consumer._progress import size_of
 
 if TYPE_CHECKING:
-    from actors.mq._consumer._offset_commit import Changes
-    from actors.mq._consumer._progress import Item
+    from actors.mq._consumer._offset_commit import OffsetCommit
+    from actors.mq._consumer._progress import UnackedMessage
 
 Name = tuple[str, int]
 """A message: its producer and its number."""
@@ -21,10 +21,10 @@ Name = tuple[str, int]
 class Written:
     """What one transaction writes, as it was when the transaction was made."""
 
-    def __init__(self, backlog: Backlog, changes: Changes) -> None:
+    def __init__(self, backlog: Backlog, changes: OffsetCommit) -> None:
         self.changes = changes
         self.freed = encode_packed(backlog.freed)
-        self.offsets = {line.producer: encode_packed(offsets) for line, offsets in changes.lines}
+        self.offsets = {line.producer: encode_packed(offsets) for line, offsets in changes.producers}
         self.gone = [entry.key for entry in changes.entries]
         self.dead = {name_of(item): item.reason for item in changes.dead}
 
@@ -41,7 +41,11 @@ class Shelf:
         self.sizes: dict[str, int] = {}
 
     def put(
-        self, producer: str, bodies: list[bytes | Stored], traits: dict[int, Traits] | None = None, weight: int = 1
+        self,
+        producer: str,
+        bodies: list[bytes | PayloadRef],
+        traits: dict[int, DeliveryOptions] | None = None,
+        weight: int = 1,
     ) -> str:
         """The key of a new batch."""
         first, before = self.next.get(producer, 0), self.sizes.get(producer, 0)
@@ -92,9 +96,9 @@ class Shelf:
         while backlog.has_changes:
             self.write_some(backlog, most)
 
-    def take(self, backlog: Backlog, now: float = 0.0) -> Item | None:
+    def take(self, backlog: Backlog, now: float = 0.0) -> UnackedMessage | None:
         """The next message. Whatever must be written before is written."""
-        while (item := backlog.take(now)) is None and backlog.is_held_up:
+        while (item := backlog.take(now)) is None and backlog.awaits_commit:
             self.write_all(backlog)
         return item
 
@@ -112,6 +116,6 @@ class Shelf:
         }
 
 
-def name_of(item: Item) -> Name:
+def name_of(item: UnackedMessage) -> Name:
     """The name of a message."""
-    return item.entry.line.producer, item.number
+    return item.entry.progress.producer, item.number

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 @pytest.mark.row("channels:A1")
 async def test_a_new_channel_has_its_leases_and_all_its_keys_are_bound(shared: Shared, a: Process) -> None:
     async with a.kv.producer("frames", ttl=60) as producer:
-        attachment = producer._engine.attachment
+        attachment = producer._engine.membership
         leases = {attachment.meta.shared_lease, own_lease(producer)}
         assert set(shared.store.state().leases) == leases
         assert (await shared.memory.time_to_live(attachment.meta.payload_lease)).ttl == 60
@@ -143,7 +143,7 @@ async def test_a_channel_is_not_what_somebody_else_asks_for_later(shared: Shared
             assert (error.setting, error.asked, error.found) == (setting, value, there[setting])
         assert shared.store.state() == before
         async with b.kv.producer("frames", **found), b.kv.producer("frames") as same:
-            assert same._engine.attachment.meta == producer._engine.attachment.meta
+            assert same._engine.membership.meta == producer._engine.membership.meta
 
 
 @pytest.mark.row("channels:A109")
@@ -228,7 +228,7 @@ async def test_a_store_that_cannot_be_used_is_refused(shared: Shared, a: Process
         async with open_kv_client(shared.store.client("b"), payload=MemoryPayloads()) as kv:
             with pytest.raises(ChannelBroken) as caught:  # another payload store than the channel's
                 await kv.open_consumer("frames")
-            assert producer._engine.attachment.meta.payload_store in caught.value.problem
+            assert producer._engine.membership.meta.payload_store in caught.value.problem
 
 
 # ---------------------------------------------------------------- gone
@@ -312,7 +312,7 @@ async def test_messages_that_end_before_the_payloads_are_an_error_and_no_wait(
 ) -> None:
     producer, frames = await a.kv.open_producer("frames"), await a.kv.open_consumer("frames")
     await producer.put_many(numbers(3))
-    await shared.store.revoke(producer._engine.attachment.meta.shared_lease)
+    await shared.store.revoke(producer._engine.membership.meta.shared_lease)
     with trio.fail_after(60):
         with pytest.raises(ChannelClosed):
             await producer.put(b"3")

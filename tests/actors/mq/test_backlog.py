@@ -6,11 +6,10 @@ from collections import Counter
 from math import inf
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
-from actors.mq._channel._records import Stored, Traits
-from actors.mq._consumer._backlog import AHEAD, Backlog, BacklogLimits
+from actors.mq._channel._records import DeliveryOptions, PayloadRef
+from actors.mq._consumer._backlog import MARK_AHEAD, Backlog, BacklogLimits
 
 from ._shelf import Name, Shelf, name_of
 
@@ -41,7 +40,7 @@ def test_messages_of_one_producer_come_in_order_and_what_failed_comes_before_the
     assert second is not None
     assert third is not None
     backlog.nack(third, 0.0)
-    backlog.untake(second)
+    backlog.requeue(second)
     backlog.nack(first, 0.0)
     assert numbers(shelf, backlog) == [0, 1, 2, 3, 4, 5]
     assert (first.deliveries, second.deliveries, third.deliveries) == (2, 1, 2)
@@ -50,11 +49,11 @@ def test_messages_of_one_producer_come_in_order_and_what_failed_comes_before_the
 def test_a_higher_priority_comes_first_and_a_delay_or_an_end_is_kept() -> None:
     shelf = Shelf()
     traits = {
-        1: Traits(priority=5),
-        2: Traits(priority=-5),
-        3: Traits(due=10.0),
-        4: Traits(expires=5.0),
-        5: Traits(priority=5),
+        1: DeliveryOptions(priority=5),
+        2: DeliveryOptions(priority=-5),
+        3: DeliveryOptions(due=10.0),
+        4: DeliveryOptions(expires=5.0),
+        5: DeliveryOptions(priority=5),
     }
     shelf.put("a", [b"x"] * 7, traits)
     backlog = shelf.new_owner()
@@ -72,7 +71,12 @@ def test_producers_take_turns_by_their_weights_at_every_priority() -> None:
     for priority in (0, 3):
         shelf = Shelf()
         for producer, weight in (("a", 1), ("b", 3)):
-            shelf.put(producer, [b"x"] * 400, dict.fromkeys(range(400), Traits(priority)) if priority else None, weight)
+            shelf.put(
+                producer,
+                [b"x"] * 400,
+                dict.fromkeys(range(400), DeliveryOptions(priority)) if priority else None,
+                weight,
+            )
         backlog = shelf.new_owner()
         taken = Counter[str]()
         for turn in range(400):
@@ -88,7 +92,7 @@ def test_producers_take_turns_by_their_weights_at_every_priority() -> None:
 def test_no_more_than_the_window_is_in_hand() -> None:
     shelf, backlog = started(9, limits=BacklogLimits(window=4))
     assert numbers(shelf, backlog) == [0, 1, 2, 3]
-    backlog.ack(next(iter(backlog.in_hand)))
+    backlog.ack(next(iter(backlog.in_flight)))
     assert numbers(shelf, backlog) == [4]
 
 
@@ -98,12 +102,12 @@ def test_what_is_not_settled_in_time_comes_again() -> None:
     assert one is not None
     assert other is not None
     backlog.extend(one, 20.0)
-    hand = other.hand
+    hand = other.attempt
     assert backlog.next_time() == 30.0
     assert backlog.advance(30.0)
     assert shelf.take(backlog, 30.0) is other
     assert not backlog.is_in_hand(other, hand)
-    assert backlog.is_in_hand(one, one.hand)
+    assert backlog.is_in_hand(one, one.attempt)
     assert backlog.next_time() == 50.0
 
 
@@ -112,7 +116,7 @@ def test_an_empty_backlog_has_nothing_to_do() -> None:
     assert backlog.take(0.0) is None
     assert backlog.next_time() == inf
     assert not backlog.has_changes
-    assert not backlog.is_held_up
+    assert not backlog.awaits_commit
 
 
 # ---------------------------------------------------------------- what somebody else has deleted
@@ -151,9 +155,9 @@ def test_what_is_stored_is_a_state_that_was_however_little_fits_in_a_transaction
     """Twenty batches are done, and two keys are written at a time: after each the sum is right."""
     shelf, backlog = started(*[1] * 20)
     for number in numbers(shelf, backlog):
-        item = next(iter(backlog.in_hand))
+        item = next(iter(backlog.in_flight))
         assert item.number == number
-        backlog.condemn(item, "damaged") if number % 5 == 0 else backlog.ack(item)
+        backlog.dead_letter(item, "damaged") if number % 5 == 0 else backlog.ack(item)
     assert backlog.unwritten == 20
     shelf.write_all(backlog, most=2)
     assert (backlog.unwritten, shelf.batches, shelf.freed.count, len(shelf.dead)) == (0, {}, 20, 4)
@@ -161,12 +165,12 @@ def test_what_is_stored_is_a_state_that_was_however_little_fits_in_a_transaction
 
 def test_payloads_are_named_for_deletion_once_it_is_stored_that_they_are_done() -> None:
     shelf = Shelf()
-    shelf.put("a", [Stored("a/1", 10), Stored("a/2", 10), Stored("a/3", 10)])
+    shelf.put("a", [PayloadRef("a/1", 10), PayloadRef("a/2", 10), PayloadRef("a/3", 10)])
     backlog = shelf.new_owner()
     numbers(shelf, backlog)
-    one, dead, _ = backlog.in_hand
+    one, dead, _ = backlog.in_flight
     backlog.ack(one)
-    backlog.condemn(dead, "damaged")  # whose payload goes with it
+    backlog.dead_letter(dead, "damaged")  # whose payload goes with it
     changes = backlog.changes(100)
     assert changes.payloads == ["a/1"]
     backlog.not_written(changes)
@@ -177,9 +181,9 @@ def test_payloads_are_named_for_deletion_once_it_is_stored_that_they_are_done() 
 
 
 def test_marks_are_written_well_ahead_and_not_for_each_message() -> None:
-    shelf, backlog = started(*[1] * (4 * AHEAD))
+    shelf, backlog = started(*[1] * (4 * MARK_AHEAD))
     writes = 0
-    for _ in range(4 * AHEAD):
+    for _ in range(4 * MARK_AHEAD):
         while (item := backlog.take(0.0)) is None:
             writes += 1
             shelf.write_all(backlog)
@@ -195,7 +199,7 @@ def test_marks_are_written_well_ahead_and_not_for_each_message() -> None:
 def test_after_a_clean_end_the_next_consumer_goes_on_without_suspicion() -> None:
     shelf, backlog = started(10)
     assert numbers(shelf, backlog, 6) == [0, 1, 2, 3, 4, 5]
-    for item in list(backlog.in_hand)[:5]:
+    for item in list(backlog.in_flight)[:5]:
         backlog.ack(item)
     backlog.close()
     shelf.write_all(backlog)
@@ -225,7 +229,7 @@ def test_a_suspect_that_is_done_is_stored_as_done_before_the_next_is_tried() -> 
     first = shelf.take(backlog)
     assert first is not None
     for _ in range(5):
-        shelf.show(backlog, shelf.put("a", [b"x"], {0: Traits(priority=1)}))
+        shelf.show(backlog, shelf.put("a", [b"x"], {0: DeliveryOptions(priority=1)}))
     shelf.write_all(backlog)
     for _ in range(5):
         other = backlog.take(0.0)
@@ -245,7 +249,7 @@ def test_what_was_put_after_a_crash_is_not_suspected() -> None:
     shelf.show(backlog, shelf.put("b", [b"x"] * 5))
     shelf.show(backlog, shelf.put("a", [b"x"] * 5))
     assert numbers(shelf, backlog) == [0, 0, 1, 2, 3, 4]  # one suspect, and the other producer
-    for item in list(backlog.in_hand):
+    for item in list(backlog.in_flight):
         backlog.ack(item)
     assert numbers(shelf, backlog) == [1, 2, 3, 4, 5, 6]
 
@@ -279,10 +283,10 @@ def test_a_message_that_ends_every_consumer_becomes_a_dead_letter_and_its_neighb
                 ends += 1
                 break
             if item is None or steps % 3 == 0:
-                for held in list(backlog.in_hand):
+                for held in list(backlog.in_flight):
                     backlog.ack(held)
                     done[name_of(held)] += 1
-            if steps % write_every == 0 or (item is None and backlog.is_held_up):
+            if steps % write_every == 0 or (item is None and backlog.awaits_commit):
                 shelf.write_some(backlog, most=2)
     assert set(shelf.dead) == {poison}
     assert ends == max(2, deliveries)  # of the first end nobody knows whose it was

@@ -3,13 +3,12 @@ or badly."""
 
 from __future__ import annotations
 
-from hypothesis import settings
-from hypothesis import strategies as st
+from hypothesis import settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from actors.mq._channel._records import Stored, Traits
+from actors.mq._channel._records import DeliveryOptions, PayloadRef
 from actors.mq._consumer._backlog import Backlog, BacklogLimits
-from actors.mq._consumer._progress import Item
+from actors.mq._consumer._progress import UnackedMessage
 
 from ._shelf import Name, Shelf, Written, name_of
 
@@ -17,7 +16,10 @@ ACK_WITHIN = 50.0
 WINDOW = 8
 
 traits = st.builds(
-    Traits, st.sampled_from([0, 0, 0, 1, -1]), st.sampled_from([0.0, 0.0, 3.0]), st.sampled_from([0.0, 0.0, 0.0, 9.0])
+    DeliveryOptions,
+    st.sampled_from([0, 0, 0, 1, -1]),
+    st.sampled_from([0.0, 0.0, 3.0]),
+    st.sampled_from([0.0, 0.0, 0.0, 9.0]),
 )
 
 
@@ -28,7 +30,7 @@ class Machine(RuleBasedStateMachine):
         super().__init__()
         self.shelf = Shelf()
         self.now = 1000.0
-        self.traits: dict[Name, Traits] = {}
+        self.traits: dict[Name, DeliveryOptions] = {}
         self.acked: set[Name] = set()
         self.ends: dict[Name, int] = {}  # deliveries that have failed, or were begun when a consumer ended
         self.suspects: set[Name] = set()
@@ -51,23 +53,23 @@ class Machine(RuleBasedStateMachine):
         }
         self.seen = self.shelf.left()
         self.settled: set[Name] = set()
-        self.in_hand: dict[Name, Item] = {}
+        self.in_hand: dict[Name, UnackedMessage] = {}
 
     # ---------------------------------------------------------------- producers, and the store
 
     @rule(
         producer=st.sampled_from("ab"), some=st.lists(st.none() | traits, min_size=1, max_size=5), store=st.booleans()
     )
-    def put(self, producer: str, some: list[Traits | None], store: bool) -> None:
+    def put(self, producer: str, some: list[DeliveryOptions | None], store: bool) -> None:
         first = self.shelf.next.get(producer, 0)
-        known: dict[int, Traits] = {}
+        known: dict[int, DeliveryOptions] = {}
         for place, one in enumerate(some):
             if one is not None:
                 due, expires = one.due and self.now + one.due, one.expires and self.now + one.expires
-                known[place] = Traits(one.priority, due, expires)
-            self.traits[producer, first + place] = known.get(place, Traits())
+                known[place] = DeliveryOptions(one.priority, due, expires)
+            self.traits[producer, first + place] = known.get(place, DeliveryOptions())
         names = range(first, first + len(some))
-        bodies = [Stored(f"{producer}{number}", 7) if store else b"%d" % number for number in names]
+        bodies = [PayloadRef(f"{producer}{number}", 7) if store else b"%d" % number for number in names]
         self.unseen.append(self.shelf.put(producer, list(bodies), known))
 
     @rule()
@@ -101,10 +103,10 @@ class Machine(RuleBasedStateMachine):
                 break
             self.check_taken(item)
             self.in_hand[name_of(item)] = item
-            assert self.backlog.is_in_hand(item, item.hand)
+            assert self.backlog.is_in_hand(item, item.attempt)
         assert len(self.in_hand) <= WINDOW
 
-    def check_taken(self, item: Item) -> None:
+    def check_taken(self, item: UnackedMessage) -> None:
         name = producer, number = name_of(item)
         offsets = self.shelf.offsets[producer]
         mine = self.traits[name]
@@ -123,7 +125,7 @@ class Machine(RuleBasedStateMachine):
         for other in self.ready():
             if (other[0], self.traits[other].priority) == (producer, mine.priority):
                 assert other >= name, "an earlier one is ready"
-            elif not self.is_held_up():
+            elif not self.awaits_commit():
                 assert self.traits[other].priority <= mine.priority, "a more urgent one is ready"
 
     def ready(self) -> set[Name]:
@@ -140,13 +142,13 @@ class Machine(RuleBasedStateMachine):
         return {name for name, ends in self.ends.items() if ends >= self.limits.max_deliveries}
 
     def is_held_up(self) -> bool:
-        return self.backlog.is_held_up or self.writing is not None or bool(self.suspects)
+        return self.backlog.awaits_commit or self.writing is not None or bool(self.suspects)
 
-    def pop(self, which: int) -> Item:
+    def pop(self, which: int) -> UnackedMessage:
         name = sorted(self.in_hand)[which % len(self.in_hand)]
         return self.in_hand.pop(name)
 
-    def survived(self, item: Item) -> None:
+    def survived(self, item: UnackedMessage) -> None:
         self.suspects.discard(name_of(item))
 
     @precondition(lambda self: self.in_hand)
@@ -168,7 +170,7 @@ class Machine(RuleBasedStateMachine):
         if delay:
             self.postponed[name_of(item)] = self.now + delay
 
-    def failed(self, item: Item) -> None:
+    def failed(self, item: UnackedMessage) -> None:
         name = name_of(item)
         self.survived(item)
         self.ends[name] = self.ends.get(name, 0) + 1
@@ -176,13 +178,13 @@ class Machine(RuleBasedStateMachine):
     @precondition(lambda self: self.in_hand)
     @rule(which=st.integers(0, WINDOW))
     def untake(self, which: int) -> None:
-        self.backlog.untake(self.pop(which))
+        self.backlog.requeue(self.pop(which))
 
     @precondition(lambda self: self.in_hand)
     @rule(which=st.integers(0, WINDOW))
     def condemn(self, which: int) -> None:
         item = self.pop(which)
-        self.backlog.condemn(item, "it cannot be read")
+        self.backlog.dead_letter(item, "it cannot be read")
         self.survived(item)
         self.settled.add(name_of(item))
 
@@ -233,7 +235,7 @@ class Machine(RuleBasedStateMachine):
             self.end_to_write(is_done=True, is_known=True)
         for _ in range(3 * len(self.traits) + 10):
             if not self.backlog.has_changes:
-                assert not self.backlog.is_held_up
+                assert not self.backlog.awaits_commit
                 assert not self.backlog.unwritten
                 break
             self.begin_to_write()
@@ -299,7 +301,7 @@ class Machine(RuleBasedStateMachine):
                 assert self.ends.get(name, 0) >= self.limits.max_deliveries, "it has not failed so often"
         assert self.shelf.freed.count == len(done)
         size = sum(
-            7 if isinstance(body, Stored) else len(body)
+            7 if isinstance(body, PayloadRef) else len(body)
             for _, _, batch in self.shelf.batches.values()
             for body in batch.bodies
         )
@@ -327,11 +329,11 @@ class Machine(RuleBasedStateMachine):
             self.sleep(30.0)
         assert not self.shelf.batches
         assert not self.backlog.entries
-        assert not self.backlog.in_hand
+        assert not self.backlog.in_flight
         assert self.shelf.freed.count == len(self.traits)
         assert self.shelf.freed.size == sum(self.shelf.sizes.values())
         assert not any(offsets.done or offsets.failures or offsets.trials for offsets in self.shelf.offsets.values())
-        assert all(line.suspects == 0 for line in self.backlog.lines.values())
+        assert all(line.suspects == 0 for line in self.backlog.producers.values())
 
 
 TestBacklog = Machine.TestCase

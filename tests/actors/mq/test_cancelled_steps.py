@@ -182,7 +182,7 @@ def putting(payload: bytes) -> Scenario:
         await producer.aclose()
         await here.nothing_is_held()
         await trio.sleep(2 * TTL)
-        meta = frames._engine.attachment.meta
+        meta = frames._engine.membership.meta
         assert await here.b.stores.payloads.names(meta.payload_lease) == []
 
     return scenario

@@ -14,7 +14,7 @@ import trio.testing
 
 from actors import open_system
 from actors.mq import ChannelClosed, ClientClosed, CloseFailed, open_kv_client
-from actors.mq._channel._endpoint_registry import Children
+from actors.mq._channel._endpoint_registry import EndpointRegistry
 from actors.testing import run_virtual
 from leases import MemoryPayloads, MemoryStore, StoreClosed
 from tests.leases._recording import StoreLog
@@ -54,10 +54,10 @@ class Child:
 @pytest.mark.row("channels:B10")
 @pytest.mark.row("channels:A102")
 async def test_all_are_closed_and_only_those_that_failed_again(virtual_time: None) -> None:
-    children, log = Children("kv"), list[str]()
+    children, log = EndpointRegistry("kv"), list[str]()
     a, b, c = Child("a", log, takes=1), Child("b", log, failures=2), Child("c", log)
     for child in (a, b, c):
-        with children.register(child.close).making():
+        with children.register(child.close).opening():
             pass
     for _ in range(2):
         with pytest.raises(CloseFailed) as failed:
@@ -77,10 +77,10 @@ async def test_all_are_closed_and_only_those_that_failed_again(virtual_time: Non
 @pytest.mark.row("channels:A105")
 @pytest.mark.row("channels:B8")
 async def test_a_child_that_nobody_has_is_no_child() -> None:
-    children, log = Children("kv"), list[str]()
+    children, log = EndpointRegistry("kv"), list[str]()
     child, kept = Child("a", log), Child("b", log)
     for one in (child, kept):
-        with children.register(one.close).making():
+        with children.register(one.close).opening():
             pass
     del child, one
     assert len(children) == 1
@@ -92,10 +92,10 @@ async def test_a_child_that_nobody_has_is_no_child() -> None:
 @pytest.mark.parametrize("takes", [3.0, 1e9])
 async def test_a_child_that_is_being_made_is_waited_for_and_not_for_ever(virtual_time: None, takes: float) -> None:
     log: list[str] = []
-    children, child = Children("kv"), Child("a", log)
+    children, child = EndpointRegistry("kv"), Child("a", log)
 
     async def make() -> None:
-        with pytest.raises(ClientClosed) if takes > 5 else nullcontext(), children.register(child.close).making():
+        with pytest.raises(ClientClosed) if takes > 5 else nullcontext(), children.register(child.close).opening():
             await trio.sleep(takes)
 
     async with trio.open_nursery() as nursery:
@@ -110,9 +110,9 @@ async def test_a_child_that_is_being_made_is_waited_for_and_not_for_ever(virtual
 
 @pytest.mark.row("channels:B9")
 async def test_a_child_that_could_not_be_made_holds_up_nobody() -> None:
-    children, child = Children("kv"), Child("a", [])
+    children, child = EndpointRegistry("kv"), Child("a", [])
     registration = children.register(child.close)
-    with pytest.raises(ZeroDivisionError), registration.making():
+    with pytest.raises(ZeroDivisionError), registration.opening():
         raise ZeroDivisionError
     registration.unregister()
     registration.unregister()
@@ -221,7 +221,7 @@ async def test_children_are_closed_while_all_that_they_need_is_there() -> None:
                 log.append("child")
 
         last = Last()
-        with kv.children.register(last.close).making():
+        with kv.children.register(last.close).opening():
             pass
     assert log == ["child"]
     assert all(endpoint.is_closed for endpoint in endpoints)
@@ -235,7 +235,7 @@ async def test_children_are_closed_while_all_that_they_need_is_there() -> None:
 async def test_a_client_with_a_child_that_cannot_close_stays_usable(shared: Shared, a: Process) -> None:
     stuck, log = await a.kv.open_producer("frames"), list[str]()
     other = Child("other", log)
-    with a.kv.children.register(other.close).making():
+    with a.kv.children.register(other.close).opening():
         pass
     a.store.faults.next("revoke", "error", error=ZeroDivisionError("a mistake in a store"), times=2)
     with pytest.raises(CloseFailed) as failed:
@@ -244,7 +244,7 @@ async def test_a_client_with_a_child_that_cannot_close_stays_usable(shared: Shar
     assert not stuck.is_closed
     manager = a.kv.stores.manager
     assert manager.running
-    assert {lease.lease_id for lease in manager.snapshot().leases} >= {stuck._engine.attachment.meta.shared_lease}
+    assert {lease.lease_id for lease in manager.snapshot().leases} >= {stuck._engine.membership.meta.shared_lease}
     assert await a.kv.channel("frames")
     await a.kv.aclose()
     assert stuck.is_closed

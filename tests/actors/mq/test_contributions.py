@@ -41,8 +41,8 @@ def kept_by(process: Process) -> dict[int, tuple[int, tuple[str, ...]]]:
 
 def leases_of(*endpoints: Producer | Consumer, keep: bool = True) -> dict[int, tuple[int, tuple[str, ...]]]:
     """What `kept_by` says if exactly these are open: producers and consumers of one channel."""
-    meta, channel = endpoints[0]._engine.attachment.meta, endpoints[0].channel
-    kept = {own_lease(one): (1, (f"{one._engine.attachment.role} of channel {channel}",)) for one in endpoints}
+    meta, channel = endpoints[0]._engine.membership.meta, endpoints[0].channel
+    kept = {own_lease(one): (1, (f"{one._engine.membership.role} of channel {channel}",)) for one in endpoints}
     if keep:
         kept[meta.shared_lease] = len(endpoints), (f"channel {channel}",)
         kept[meta.payload_lease] = len(endpoints), (f"payloads of channel {channel}",)
@@ -145,12 +145,12 @@ async def test_the_lease_of_a_member_is_granted_when_all_else_is_there(shared: S
     """So none of its time is used up by a payload store that is slow, and what it covers is there at once."""
     shared.faulty.delay("grant", seconds=20)
     endpoint = await open_(a, role)
-    meta = endpoint._engine.attachment.meta
+    meta = endpoint._engine.membership.meta
     assert trio.current_time() == pytest.approx(20, abs=0.1)
     assert (await shared.store.time_to_live(own_lease(endpoint))).remaining == pytest.approx(90, abs=0.1)
     for lease, store in ((meta.shared_lease, shared.store), (meta.payload_lease, shared.memory)):
         assert (await store.time_to_live(lease)).ttl == 90
-    item = await shared.store.get(endpoint._engine.attachment.key)
+    item = await shared.store.get(endpoint._engine.membership.key)
     assert item is not None
     assert item.lease == own_lease(endpoint)
 
@@ -163,7 +163,7 @@ async def test_a_channel_that_ends_while_it_is_joined_is_a_plain_error(
 ) -> None:
     """The lease is looked at before anything is written under it, and nothing is held then."""
     maker = await a.kv.open_producer("frames")
-    meta = maker._engine.attachment.meta
+    meta = maker._engine.membership.meta
     before = shared.store.state()
     if gone == "payload":
         await shared.memory.revoke(meta.payload_lease)
@@ -193,7 +193,7 @@ async def test_a_channel_whose_payloads_are_elsewhere_cannot_be_joined(shared: S
         async with open_kv_client(shared.store.client("b"), payload=MemoryPayloads()) as other:
             with pytest.raises(ChannelBroken) as broken:
                 await other.open_consumer("frames")
-            assert maker._engine.attachment.meta.payload_store in broken.value.problem
+            assert maker._engine.membership.meta.payload_store in broken.value.problem
             assert other.stores.manager.snapshot().handles == 0
         assert shared.store.state() == before
 
@@ -233,7 +233,7 @@ async def test_nothing_is_made_anew_under_a_living_member(shared: Shared, role: 
             else await kv.open_consumer("frames", dead_letters=role == "reader")
         )
         calls = len(log.calls)
-        await shared.store.revoke(maker._engine.attachment.meta.shared_lease)
+        await shared.store.revoke(maker._engine.membership.meta.shared_lease)
         with trio.fail_after(91), pytest.raises(ChannelClosed):
             if role == "producer":
                 while True:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq._consumer._dead_letters import AT_ONCE, KNOWN
+from actors.mq._consumer._dead_letters import MAX_CANDIDATES, MAX_DROPS
 
 from ._clients import consume, in_every_way, is_empty, keys_of, numbers
 
@@ -58,7 +58,7 @@ async def test_the_limit_of_dead_letters_is_exact_among_several_consumers(
     shared: Shared, a: Process, b: Process, policy: DeadLetterPolicy
 ) -> None:
     """They fail very many messages at the same time, while somebody reads the letters, and the store fails too."""
-    many, most = KNOWN + 5 * AT_ONCE, 2 * AT_ONCE
+    many, most = MAX_CANDIDATES + 5 * MAX_DROPS, 2 * MAX_DROPS
     async with (
         a.kv.producer("jobs", max_deliveries=1, max_dead_letters=most, dead_letter_policy=policy) as jobs,
         a.kv.consumer("jobs") as one,
@@ -82,7 +82,7 @@ async def test_the_limit_of_dead_letters_is_exact_among_several_consumers(
 
 async def test_a_count_of_dropped_letters_that_is_damaged_begins_anew(shared: Shared, a: Process) -> None:
     async with a.kv.producer("jobs", max_deliveries=1, max_dead_letters=1) as jobs, a.kv.consumer("jobs") as reader:
-        await shared.store.put(keys_of(jobs).dropped, b"?", lease=jobs._engine.attachment.meta.shared_lease)
+        await shared.store.put(keys_of(jobs).dropped, b"?", lease=jobs._engine.membership.meta.shared_lease)
         await jobs.put_many(numbers(3))
         await fail(reader, 3)
         await trio.sleep(1)

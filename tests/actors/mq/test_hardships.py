@@ -129,7 +129,7 @@ def test_no_message_is_lost_whatever_happens(seed: int) -> None:
             assert (seen.messages, seen.dead_letters.messages) == (0, 0)
             assert [one.member for one in (*seen.producers, *seen.consumers)] == [keeper.member, frames.member]
             assert [sub.owner for sub in seen.subs] == [frames.member]
-            assert await all_.memory.names(frames._engine.attachment.meta.payload_lease) == []
+            assert await all_.memory.names(frames._engine.membership.meta.payload_lease) == []
             with pytest.raises(ChannelClosed):
                 await kv.aclose()
                 await frames.get()

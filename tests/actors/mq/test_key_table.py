@@ -47,7 +47,7 @@ class Recorded:
 
     def know(self, endpoint: Producer | Consumer) -> None:
         """Its leases have names from now on."""
-        self.leases[endpoint._engine.attachment.meta.shared_lease] = SHARED
+        self.leases[endpoint._engine.membership.meta.shared_lease] = SHARED
         self.leases[own_lease(endpoint)] = MEMBER
 
     async def producer(self, name: str, kind: Kind | None = None) -> Producer:
@@ -129,7 +129,7 @@ async def test_the_table_also_has_what_is_mended_and_who_is_replaced(shared: Sha
         await shared.store.delete(keys_of(producer).meta)
         anew = await clients.producer("q")  # it finds a name without a channel
         assert anew.channel != producer.channel
-        await shared.memory.revoke(anew._engine.attachment.meta.payload_lease)
+        await shared.memory.revoke(anew._engine.membership.meta.payload_lease)
         await anew.aclose()
         again = await clients.consumer("e")  # it finds a channel without payloads
         assert again.channel == anew.channel

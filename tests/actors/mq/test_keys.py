@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors.mq import CHANNEL_KEYS
-from actors.mq._channel._keys import DEAD, ChannelKeys, ids_name, moved_line, name_in, name_key, names_prefix
+from actors.mq._channel._keys import DEAD, ChannelKeys, ids_name, moved_name, name_in, name_key, names_prefix
 from leases import LEASE_KEYS, KeyNotInTable
 
 KEYS = ChannelKeys.of("main", 7)
@@ -24,8 +23,8 @@ EVERY = {
     KEYS.owner(DEAD): "channels/{cluster}/{channel}/roster/owners/{sub}",
     KEYS.batch("1", MEMBER, 12): "channels/{cluster}/{channel}/log/{sub}/{producer}/{first}",
     KEYS.offsets("1", MEMBER): "channels/{cluster}/{channel}/offsets/{sub}/{producer}",
-    KEYS.batch("1", moved_line(MEMBER, "2-7"), 0): "channels/{cluster}/{channel}/log/{sub}/{producer}/{moved}/{first}",
-    KEYS.offsets("1", moved_line(MEMBER, "2-7")): "channels/{cluster}/{channel}/offsets/{sub}/{producer}/{moved}",
+    KEYS.batch("1", moved_name(MEMBER, "2-7"), 0): "channels/{cluster}/{channel}/log/{sub}/{producer}/{moved}/{first}",
+    KEYS.offsets("1", moved_name(MEMBER, "2-7")): "channels/{cluster}/{channel}/offsets/{sub}/{producer}/{moved}",
     KEYS.idle("1"): "channels/{cluster}/{channel}/roster/idle/{sub}",
     KEYS.taken("all"): "channels/{cluster}/{channel}/room/taken/{scope}",
     KEYS.spare("12"): "channels/{cluster}/{channel}/room/spare/{place}",

@@ -53,7 +53,7 @@ async def test_all_who_ask_for_a_name_at_once_get_one_channel(shared: Shared) ->
     assert len({producer.channel for producer in opened}) == 1
     assert await channels(shared) == {str(opened[0].channel)}
     await trio.sleep(2)
-    meta = opened[0]._engine.attachment.meta
+    meta = opened[0]._engine.membership.meta
     # What the others had prepared for channels of their own is gone.
     assert set(shared.store.state().leases) == {meta.shared_lease, *map(own_lease, opened)}
     assert " 1 leases, " in repr(shared.memory)
@@ -136,7 +136,7 @@ async def test_a_channel_that_is_there_is_found_without_a_write(shared: Shared, 
     log = StoreLog(shared.store)
     async with open_kv_client(log.store(shared.store.client("b"), "b"), payload=shared.payloads) as kv:
         producer = await kv.open_producer("frames")
-        assert [write.key for write in log.writes] == [producer._engine.attachment.key]
+        assert [write.key for write in log.writes] == [producer._engine.membership.key]
         reads = {"get", "range", "count", "status", "watch", "keep_alive"}
         assert [call for _, call in log.calls if call not in reads] == ["grant", "commit"]
 

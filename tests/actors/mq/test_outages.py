@@ -109,7 +109,7 @@ async def test_whoever_comes_just_in_time_has_all_of_it(shared: Shared, a: Proce
     producer = await a.kv.open_producer("frames")
     await producer.put_many([b"x" * 5000, *numbers(3)])
     await a.kill()
-    meta = producer._engine.attachment.meta
+    meta = producer._engine.membership.meta
     left = [
         (await shared.store.time_to_live(meta.shared_lease)).remaining,
         (await shared.memory.time_to_live(meta.payload_lease)).remaining,
@@ -134,7 +134,7 @@ async def test_what_cannot_be_taken_back_is_one_warning(
     """One try, no exception, nothing held; and the record and the claim go by their lease, together."""
     async with b.kv.producer("frames"):
         endpoint = await (a.kv.open_producer("frames") if role == "producer" else a.kv.open_consumer("frames"))
-        own, key = own_lease(endpoint), endpoint._engine.attachment.key
+        own, key = own_lease(endpoint), endpoint._engine.membership.key
         a.store.faults.next("revoke", fault)
         injected = len(a.store.faults.injected)
         with caplog.at_level(logging.WARNING, logger="tenure.mq"):

@@ -8,16 +8,15 @@ from typing import Any
 
 import attrs
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 from msgspec.structs import replace
 
-from actors.mq._channel._capacity import Room
+from actors.mq._channel._capacity import CapacityTracker
 from actors.mq._channel._keys import ChannelKeys
 from actors.mq._channel._limits import MESSAGE_OVERHEAD, TransactionLimits
 from actors.mq._channel._members import SubChannel
-from actors.mq._channel._records import Batch, Meta, Stored, Total, Traits, encode_packed, read
-from actors.mq._producer._send_buffer import MOST_AT_ONCE, MOST_TARGETS, Outbox, Parcel, Shipment
+from actors.mq._channel._records import Batch, DeliveryOptions, Meta, PayloadRef, Total, encode_packed, read
+from actors.mq._producer._send_buffer import MAX_MESSAGES, MAX_TARGETS, PendingMessage, SendBuffer, WriteBatch
 from leases import KeyValue, Put, StoreLimits
 from leases.memory import Retention
 from leases.memory._engine import Engine
@@ -78,35 +77,35 @@ class Producer:
 
     def __init__(self, channel: Channel, member: str) -> None:
         self.channel = channel
-        self.room = Room("memory", KEYS, channel.meta, TransactionLimits(), Random(member))
+        self.room = CapacityTracker("memory", KEYS, channel.meta, TransactionLimits(), Random(member))
         roster: Any = channel.roster
-        self.outbox = Outbox(KEYS, channel.meta, roster, self.room, member, weight=1)
+        self.buffer = SendBuffer(KEYS, channel.meta, roster, self.room, member, weight=1)
         record = Put(KEYS.producer(member), b"{}", lease=LEASE)
-        self.outbox.revision = channel.engine.transact("put", [], [record], []).revision
-        self.outbox.aim()
+        self.buffer.revision = channel.engine.transact("put", [], [record], []).revision
+        self.buffer.update_targets()
 
-    def want(self, *bodies: bytes | Stored, traits: Traits | None = None) -> list[Parcel]:
-        parcels = [Parcel(body, traits) for body in bodies]
-        self.outbox.waiting.extend(parcels)
+    def want(self, *bodies: bytes | PayloadRef, traits: DeliveryOptions | None = None) -> list[PendingMessage]:
+        parcels = [PendingMessage(body, traits) for body in bodies]
+        self.buffer.waiting.extend(parcels)
         return parcels
 
     def learn(self) -> None:
         self.room.learn(self.channel.items(KEYS.room))
 
-    def commit(self, shipment: Shipment) -> bool:
+    def commit(self, shipment: WriteBatch) -> bool:
         """Whether the store has done it. If not, it is known now why not."""
-        result = self.channel.engine.transact("put", shipment.compares, shipment.actions, self.outbox.reads(shipment))
+        result = self.channel.engine.transact("put", shipment.compares, shipment.actions, self.buffer.reads(shipment))
         if result.succeeded:
-            self.outbox.put(shipment, result.revision)
+            self.buffer.put(shipment, result.revision)
         else:
-            self.outbox.take_back(shipment)
+            self.buffer.requeue(shipment)
             self.learn()
         return result.succeeded
 
-    def put_all(self) -> list[Shipment]:
+    def put_all(self) -> list[WriteBatch]:
         """Put what can be put."""
-        done: list[Shipment] = []
-        while (shipment := self.outbox.plan(5.0)) is not None:
+        done: list[WriteBatch] = []
+        while (shipment := self.buffer.plan(5.0)) is not None:
             if self.commit(shipment):
                 done.append(shipment)
         return done
@@ -143,16 +142,16 @@ def test_a_sub_channel_that_is_closing_or_has_changed_is_not_used_until_there_is
     subs = channel.roster.subs
     subs["1"] = attrs.evolve(subs["1"], is_open=False)
     producer = channel.producer()
-    producer.outbox.avoid("2", subs["2"].revision)
+    producer.buffer.avoid("2", subs["2"].revision)
     producer.want(*[b"x"] * 4)
     producer.put_all()
     assert {sub for sub, _, _ in channel.batches()} == {"3"}
-    producer.outbox.avoid("3", subs["3"].revision)
-    assert not producer.outbox.has_target
-    assert producer.outbox.plan(0.0) is None
+    producer.buffer.avoid("3", subs["3"].revision)
+    assert not producer.buffer.has_target
+    assert producer.buffer.plan(0.0) is None
     touched = channel.engine.transact("put", [], [Put(KEYS.sub("2"), b"{ }", lease=LEASE)], []).revision
     subs["2"] = attrs.evolve(subs["2"], revision=touched)
-    producer.outbox.aim()
+    producer.buffer.update_targets()
     producer.want(b"x")
     assert len(producer.put_all()) == 1
 
@@ -164,7 +163,7 @@ def test_a_transaction_has_bounds_that_any_store_takes() -> None:
     channel = Channel(100, capacity=10_000, scope="sub-channel")
     producer = channel.producer()
     producer.want(
-        *[b"x"] * (2 * MOST_AT_ONCE + 100),
+        *[b"x"] * (2 * MAX_MESSAGES + 100),
         *[bytes(TransactionLimits().size // 3 - MESSAGE_OVERHEAD)] * 7,
         bytes(TransactionLimits().size + 1),
         b"x",
@@ -173,24 +172,24 @@ def test_a_transaction_has_bounds_that_any_store_takes() -> None:
     assert len(shipments) == 3 + 3 + 1  # by number; by size; one that is too large for company, and goes alone
     limit = StoreLimits().max_operations
     for shipment in shipments:
-        assert len(shipment.counts) <= MOST_TARGETS
+        assert len(shipment.counts) <= MAX_TARGETS
         assert len(shipment.compares) <= limit
         assert len(shipment.actions) <= limit
-        assert sum(parcel.size for parcel in shipment.parcels) <= TransactionLimits().size or len(shipment.parcels) == 1
-    assert len(shipments[0].parcels) == MOST_AT_ONCE
-    assert len({sub for sub, _, _ in channel.batches()}) >= 3 * MOST_TARGETS, "each has others"
+        assert sum(parcel.size for parcel in shipment.pending) <= TransactionLimits().size or len(shipment.pending) == 1
+    assert len(shipments[0].pending) == MAX_MESSAGES
+    assert len({sub for sub, _, _ in channel.batches()}) >= 3 * MAX_TARGETS, "each has others"
 
 
 def test_what_was_not_put_waits_again_before_all_others() -> None:
     producer = Channel(2).producer()
     first = producer.want(b"a", b"b", b"c")
-    shipment = producer.outbox.plan(0.0)
+    shipment = producer.buffer.plan(0.0)
     assert shipment is not None
     assert [parcel.state for parcel in first] == ["sent"] * 3
     assert not first[0].is_unsent
     last = producer.want(b"d")
-    producer.outbox.take_back(shipment)
-    assert list(producer.outbox.waiting) == [*first, *last]
+    producer.buffer.requeue(shipment)
+    assert list(producer.buffer.waiting) == [*first, *last]
     assert all(parcel.is_unsent for parcel in first)
     producer.put_all()
     assert {parcel.state for parcel in first + last} == {"put"}
@@ -200,7 +199,7 @@ def test_a_producer_that_is_gone_puts_nothing() -> None:
     channel = Channel()
     producer = channel.producer()
     producer.want(b"x")
-    shipment = producer.outbox.plan(0.0)
+    shipment = producer.buffer.plan(0.0)
     assert shipment is not None
     channel.engine.transact("put", [], [Put(KEYS.producer("p"), b"{ }", lease=LEASE)], [])
     assert not producer.commit(shipment)
@@ -212,9 +211,9 @@ def test_the_evidence_of_a_transaction_is_there_exactly_if_it_was_done() -> None
     producer = channel.producer()
     for _ in range(5):
         producer.want(b"x", b"y")
-        shipment = producer.outbox.plan(0.0)
+        shipment = producer.buffer.plan(0.0)
         assert shipment is not None
-        batch, offsets, first = producer.outbox.evidence(shipment)
+        batch, offsets, first = producer.buffer.evidence(shipment)
         sub = offsets.removeprefix(f"{KEYS.root}/offsets/").partition("/")[0]
         assert batch == KEYS.batch(sub, "p", first)
         assert channel.engine.get(batch) is None
@@ -227,13 +226,13 @@ def test_a_batch_says_what_is_special_about_its_messages_and_what_was_before_it(
     producer = channel.producer()
     producer.want(b"abc")
     producer.put_all()
-    producer.want(b"x", Stored("p/1", 70))
-    producer.want(b"y", traits=Traits(priority=3))
-    producer.outbox.weight = 4
+    producer.want(b"x", PayloadRef("p/1", 70))
+    producer.want(b"y", traits=DeliveryOptions(priority=3))
+    producer.buffer.weight = 4
     producer.put_all()
     (_, zero, _), (_, one, batch) = channel.batches()
     assert (zero, one) == (0, 1)
-    assert batch == Batch(1, 5.0, 4, [b"x", Stored("p/1", 70), b"y"], {2: Traits(priority=3)}, None, 3)
+    assert batch == Batch(1, 5.0, 4, [b"x", PayloadRef("p/1", 70), b"y"], {2: DeliveryOptions(priority=3)}, None, 3)
 
 
 # ---------------------------------------------------------------- room
@@ -246,12 +245,12 @@ def test_a_full_sub_channel_does_not_stop_the_others(scope: str) -> None:
     producer = channel.producer()
     producer.want(*[b"x"] * 200)
     producer.put_all()
-    assert len(producer.outbox.waiting) == (200 - 80 if scope == "sub-channel" else 198)
+    assert len(producer.buffer.waiting) == (200 - 80 if scope == "sub-channel" else 198)
     channel.free("40", 1, 1)
     producer.learn()
     producer.put_all()
     assert channel.batches()[-1][0] == "40" or scope == "channel"
-    assert len(producer.outbox.waiting) == (200 - 81 if scope == "sub-channel" else 197)
+    assert len(producer.buffer.waiting) == (200 - 81 if scope == "sub-channel" else 197)
 
 
 STEPS = st.tuples(
@@ -273,7 +272,7 @@ def test_producers_never_take_more_room_than_there_is_and_keep_their_order(
 ) -> None:
     channel = Channel(subs, capacity=capacity, capacity_bytes=capacity_bytes, scope=scope)
     producers = [channel.producer(name) for name in "abc"]
-    planned: dict[int, Shipment] = {}
+    planned: dict[int, WriteBatch] = {}
     done: dict[str, tuple[int, int]] = {}
     wanted = Counter[int]()
 
@@ -301,7 +300,7 @@ def test_producers_never_take_more_room_than_there_is_and_keep_their_order(
             producer.want(*(b"%d" % (wanted[which] + place) + b"." * place for place in range(count)))
             wanted[which] += count
         elif what == "plan" and which not in planned:
-            shipment = producer.outbox.plan(0.0)
+            shipment = producer.buffer.plan(0.0)
             if shipment is not None:
                 planned[which] = shipment
         elif what == "commit" and which in planned:
@@ -327,7 +326,7 @@ def test_producers_never_take_more_room_than_there_is_and_keep_their_order(
         producer.put_all()
         check()
         if capacity is None and capacity_bytes is None:
-            assert not producer.outbox.waiting
+            assert not producer.buffer.waiting
         numbers: dict[str, list[int]] = {}
         for sub, first, batch in channel.batches(name):
             mine = numbers.setdefault(sub, [])
@@ -336,4 +335,4 @@ def test_producers_never_take_more_room_than_there_is_and_keep_their_order(
         for mine in numbers.values():
             assert mine == sorted(mine)
         total = sorted(number for mine in numbers.values() for number in mine)
-        assert total == list(range(wanted[which] - len(producer.outbox.waiting)))
+        assert total == list(range(wanted[which] - len(producer.buffer.waiting)))

@@ -12,8 +12,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from hypothesis import example, given
-from hypothesis import strategies as st
+from hypothesis import example, given, strategies as st
 
 from actors.mq import PayloadDamaged, PayloadRefused
 from actors.mq._payload._codec import FORMAT, OUT_OF_BAND, Packed, Unpacked, pack, unpack

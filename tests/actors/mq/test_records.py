@@ -11,15 +11,15 @@ from actors.mq import Fate
 from actors.mq._channel._records import (
     FORMAT,
     Batch,
+    DeliveryOptions,
+    MemberRecord,
     Meta,
     Migration,
     Offsets,
     Origin,
-    Role,
-    Stored,
-    Sub,
+    PayloadRef,
+    SubChannelRecord,
     Total,
-    Traits,
     encode_json,
     encode_packed,
     read,
@@ -38,11 +38,11 @@ RECORDS: dict[str, Any] = {
         kind="mpmc", name=None, ttl=1, capacity=None, capacity_bytes=None, scope="channel", max_deliveries=1,
         shared_lease=1, payload_lease=2, payload_store="memory:1",
     ),
-    "role": Role(instance="host-1:77", since=1.75e9, weight=3),
-    "sub": Sub(closing=True),
+    "role": MemberRecord(instance="host-1:77", since=1.75e9, weight=3),
+    "sub": SubChannelRecord(closing=True),
     "batch-full": Batch(
-        1, 1.75e9, 2, [b"\x00\xff", Stored("00000000000000aa/1", 1 << 33), b""],
-        {0: Traits(-1000, 1.76e9, 1.77e9), 2: Traits(priority=5)}, None, 1 << 50,
+        1, 1.75e9, 2, [b"\x00\xff", PayloadRef("00000000000000aa/1", 1 << 33), b""],
+        {0: DeliveryOptions(-1000, 1.76e9, 1.77e9), 2: DeliveryOptions(priority=5)}, None, 1 << 50,
     ),
     "batch-dead": Batch(1, 1.75e9, 1, [b"x"], None, Fate("3 deliveries have failed", 3, "00000000000000aa", 12)),
     "offsets": Offsets(1, 30, 25, 4096, 286, [12, 29], {26: 2}, {27: 1}, 40, 9000),
@@ -69,16 +69,16 @@ def test_records_of_the_first_format_are_read(name: str) -> None:
 @pytest.mark.parametrize("name", RECORDS)
 def test_what_is_written_is_read_back(name: str) -> None:
     one = RECORDS[name]
-    encode = encode_json if isinstance(one, (Meta, Role, Sub)) else encode_packed
+    encode = encode_json if isinstance(one, (Meta, MemberRecord, SubChannelRecord)) else encode_packed
     assert record(type(one), encode(one)) == one
 
 
 def test_what_a_later_version_of_a_format_has_added_is_passed_over() -> None:
-    assert record(Sub, b'{"format":1,"closing":true,"colour":[1]}') == Sub(closing=True)
+    assert record(SubChannelRecord, b'{"format":1,"closing":true,"colour":[1]}') == SubChannelRecord(closing=True)
     assert record(Total, msgspec.msgpack.encode([1, 5, 6, 7, "more"])) == Total(1, 5, 6, 7)
 
 
-@pytest.mark.parametrize("kind", [Meta, Role, Sub])
+@pytest.mark.parametrize("kind", [Meta, MemberRecord, SubChannelRecord])
 def test_a_later_format_is_refused_by_its_number(kind: type[Any]) -> None:
     with pytest.raises(NewerFormat) as caught:
         record(kind, b'{"format":3,"instance":["it","is","a","list"]}')
@@ -93,7 +93,7 @@ def test_a_later_packed_format_is_refused_by_its_number(kind: type[Any], rest: l
     assert caught.value.found == 2
 
 
-@pytest.mark.parametrize("kind", [Meta, Role, Sub, Batch, Offsets, Total])
+@pytest.mark.parametrize("kind", [Meta, MemberRecord, SubChannelRecord, Batch, Offsets, Total])
 @pytest.mark.parametrize(
     "value",
     [b"", b"?", b"[]", b"{}x", b"\x91\x00", b"\x91\xc3", b"\x91\xa1x", b'{"format":0}', b'{"format":"1"}'],
@@ -117,7 +117,7 @@ def test_a_record_with_a_value_that_cannot_be_is_damaged(kind: type[Any], value:
     with pytest.raises(RecordDamaged):
         record(kind, msgspec.msgpack.encode(value))
     with pytest.raises(RecordDamaged):
-        record(Role, b'{"instance":"a","since":0,"weight":0}')
+        record(MemberRecord, b'{"instance":"a","since":0,"weight":0}')
 
 
 WITH_ADDED_FIELDS = {

@@ -12,7 +12,7 @@ import trio
 from msgspec.structs import replace
 
 from actors.mq import open_kv_client
-from actors.mq._channel._capacity import Room, Taking
+from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
 from actors.mq._channel._keys import DEAD, ChannelKeys
 from actors.mq._channel._limits import TransactionLimits
 from actors.mq._channel._records import Meta, Total, encode_packed, read
@@ -30,8 +30,8 @@ PLAIN = Meta(
 )  # fmt: skip
 
 
-def room_of(**settings: Any) -> Room:
-    return Room("memory", KEYS, replace(PLAIN, **settings), TransactionLimits(), Random())
+def room_of(**settings: Any) -> CapacityTracker:
+    return CapacityTracker("memory", KEYS, replace(PLAIN, **settings), TransactionLimits(), Random())
 
 
 def total(key: str, count: int, size: int, revision: int = 5) -> KeyValue:
@@ -65,7 +65,7 @@ def test_each_sub_channel_may_have_a_capacity_of_its_own() -> None:
 
 def test_taking_compares_what_is_known_and_writes_the_sum() -> None:
     room = room_of(capacity=10)
-    taking = Taking(room)
+    taking = CapacityReservation(room)
     taking.add("1", 1, 5)
     taking.add("2", 1, 15)
     assert taking.left("1")[0] == 8
@@ -85,7 +85,7 @@ def test_old_news_changes_nothing() -> None:
     room.learn([total(KEYS.taken("all"), 8, 0, revision=7)])
     room.learn([total(KEYS.taken("all"), 3, 0, revision=6)])
     room.follow([Removed(KEYS.taken("all"), 5)])
-    room.see([], 6)
+    room.replace_all([], 6)
     assert room.left("1")[0] == 2
     room.follow([Changed(total(KEYS.freed("1"), 1, 0, revision=8)), Removed(KEYS.taken("all"), 8)])
     assert room.left("1")[0] == 11
@@ -100,12 +100,12 @@ class Client:
 
     def look(self) -> None:
         page = self.store.page(KEYS.room, limit=1000, after="", keys_only=False, revision=0)
-        self.room.see(page.items, page.revision)
+        self.room.replace_all(page.items, page.revision)
 
     def put(self, count: int, size: int) -> bool:
         """Whether there was room for so many."""
         while True:
-            taking = Taking(self.room)
+            taking = CapacityReservation(self.room)
             if taking.left("1")[0] < count or taking.left("1")[1] < size:
                 return False
             taking.add("1", count, size)
@@ -117,8 +117,8 @@ class Client:
                 taking.done(result.revision)
                 return True
             answers = dict(zip([compare.key for compare in compares], result.answers, strict=True))
-            if self.room.refuted(compares, answers):
-                self.room.compete()
+            if self.room.on_conflict(compares, answers):
+                self.room.enable_blocks()
 
 
 @pytest.mark.row("channels:A46")

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from actors.mq._channel._keys import ChannelKeys
-from actors.mq._channel._members import Roster, SubChannel
-from actors.mq._channel._records import Role, Sub, encode_json
+from actors.mq._channel._members import ChannelMembers, SubChannel
+from actors.mq._channel._records import MemberRecord, SubChannelRecord, encode_json
 from leases import NewerFormat, RecordDamaged
 from tests.leases._simulated_processes import Played, played
 
@@ -20,17 +20,17 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
 KEYS = ChannelKeys.of("main", 7)
-OPEN = encode_json(Sub())
-ROLE = Role(instance="host", since=5.0, weight=2)
+OPEN = encode_json(SubChannelRecord())
+ROLE = MemberRecord(instance="host", since=5.0, weight=2)
 
 
 @asynccontextmanager
-async def followed() -> AsyncIterator[tuple[Played, Roster]]:
+async def followed() -> AsyncIterator[tuple[Played, ChannelMembers]]:
     """A store with one sub-channel, and a roster that follows it."""
     async with played() as process:
         await process.put(KEYS.sub("1"), OPEN)
         async with process.hub.view(KEYS.roster) as view:
-            roster = Roster("memory", KEYS.roster, view)
+            roster = ChannelMembers("memory", KEYS.roster, view)
             yield process, roster
 
 
@@ -42,8 +42,8 @@ async def test_it_shows_what_is_there_and_follows_it() -> None:
         came = await process.put(KEYS.producer("aa"), encode_json(ROLE))
         await process.put(KEYS.consumer("bb"), encode_json(ROLE))
         await process.put(KEYS.owner("1"), b"bb")
-        await process.put(KEYS.producer("aa"), encode_json(Role(instance="host", since=5.0, weight=9)))
-        closed = await process.put(KEYS.sub("1"), encode_json(Sub(closing=True)))
+        await process.put(KEYS.producer("aa"), encode_json(MemberRecord(instance="host", since=5.0, weight=9)))
+        closed = await process.put(KEYS.sub("1"), encode_json(SubChannelRecord(closing=True)))
         await trio.sleep(1)
         assert news
         assert roster.owners == {"1": "bb"}

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections import Counter
 
 import attrs
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
-from actors.mq._consumer._stride_scheduler import Rotation
+from actors.mq._consumer._stride_scheduler import StrideScheduler
 
 
 @attrs.define(eq=False)
@@ -18,7 +17,7 @@ class Player:
     turn: float = 0.0
 
 
-def played(rotation: Rotation[Player], turns: int) -> list[str]:
+def played(rotation: StrideScheduler[Player], turns: int) -> list[str]:
     """Who has had so many turns, where everybody always wants another."""
     names: list[str] = []
     for _ in range(turns):
@@ -29,15 +28,15 @@ def played(rotation: Rotation[Player], turns: int) -> list[str]:
     return names
 
 
-def rotation_of(*players: Player) -> Rotation[Player]:
-    rotation = Rotation[Player]()
+def rotation_of(*players: Player) -> StrideScheduler[Player]:
+    rotation = StrideScheduler[Player]()
     for player in players:
         rotation.put(player)
     return rotation
 
 
 def test_nobody_is_in_an_empty_rotation() -> None:
-    assert Rotation[Player]().take() is None
+    assert StrideScheduler[Player]().take() is None
 
 
 def test_those_of_one_weight_take_turns_in_the_order_in_which_they_came() -> None:

@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 import trio
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
-from actors.mq._consumer._assignment import Share, share_of
+from actors.mq._consumer._assignment import Assignment, assign
 
 from ._clients import consume, keys_of, numbers
 
@@ -27,30 +26,30 @@ Owners = dict[str, str | None]
 @pytest.mark.parametrize(
     ("owners", "share"),
     [
-        ({"1": None}, Share(claim=("1",))),
-        ({"1": "a"}, Share()),
-        ({"1": None, "2": None, "3": None}, Share(claim=("1", "2"))),
-        ({"1": "a", "2": "a", "3": "a"}, Share(surplus=1)),
-        ({"1": "a", "2": "a", "3": "a", "4": "a"}, Share(surplus=2)),
-        ({"1": "b", "2": "b", "3": "b", "4": None}, Share(claim=("4",))),
-        ({"1": "b"}, Share(create=("2",))),
-        ({"1": "b", "2": "b"}, Share()),  # the other is about to give one up
+        ({"1": None}, Assignment(claim=("1",))),
+        ({"1": "a"}, Assignment()),
+        ({"1": None, "2": None, "3": None}, Assignment(claim=("1", "2"))),
+        ({"1": "a", "2": "a", "3": "a"}, Assignment(surplus=1)),
+        ({"1": "a", "2": "a", "3": "a", "4": "a"}, Assignment(surplus=2)),
+        ({"1": "b", "2": "b", "3": "b", "4": None}, Assignment(claim=("4",))),
+        ({"1": "b"}, Assignment(create=("2",))),
+        ({"1": "b", "2": "b"}, Assignment()),  # the other is about to give one up
     ],
 )
-def test_the_first_of_two_consumers(owners: Owners, share: Share) -> None:
-    assert share_of("a", ["a", "b"], owners, taken=len(owners)) == share
+def test_the_first_of_two_consumers(owners: Owners, share: Assignment) -> None:
+    assert assign("a", ["a", "b"], owners, taken=len(owners)) == share
 
 
 def test_who_is_not_in_the_roster_wants_nothing() -> None:
-    assert share_of("x", ["a", "b"], {"1": None}) == Share()
-    assert share_of("x", [], {"1": None}) == Share()
+    assert assign("x", ["a", "b"], {"1": None}) == Assignment()
+    assert assign("x", [], {"1": None}) == Assignment()
 
 
 @given(st.integers(1, 8), st.lists(st.none() | st.sampled_from("abcdefgh"), max_size=20))
 def test_on_one_roster_no_two_want_the_same_and_all_is_wanted(count: int, owned: list[str | None]) -> None:
     consumers = list("abcdefgh"[:count])
     owners = {str(number): owner if owner in consumers else None for number, owner in enumerate(owned, 1)}
-    shares = {one: share_of(one, consumers, owners, taken=len(owners)) for one in consumers}
+    shares = {one: assign(one, consumers, owners, taken=len(owners)) for one in consumers}
     wanted = [sub for share in shares.values() for sub in (*share.claim, *share.create)]
     assert len(set(wanted)) == len(wanted)
     surplus = sum(share.surplus for share in shares.values())
@@ -94,7 +93,7 @@ class Channel:
         consumers, seen = self.views[one]
         # What it has itself, everybody knows.
         owners = {sub: None if owner == one and self.owners[sub] != one else owner for sub, owner in seen.items()}
-        share = share_of(one, consumers, owners, max(map(int, owners), default=0))
+        share = assign(one, consumers, owners, max(map(int, owners), default=0))
         for sub in share.claim:
             if self.owners[sub] is None:
                 self.owners[sub] = one

@@ -206,7 +206,7 @@ async def test_a_producer_writes_nothing_about_sub_channels_that_it_does_not_use
     await trio.sleep(SOON)
     before = set(await shared.keys())
     async with a.kv.producer("frames") as producer:
-        assert set(await shared.keys()) - before == {producer._engine.attachment.key}
+        assert set(await shared.keys()) - before == {producer._engine.membership.key}
         await producer.put(b"0")
         assert len(await shared.keys(f"{keys_of(producer).root}/log/")) == 1
     assert len(consumers) == 8
@@ -246,7 +246,7 @@ async def test_a_sub_channel_without_a_good_record_is_left_alone(
         if not has_owner:
             await before.aclose()
         key = keys_of(producer).sub("1")
-        lease = producer._engine.attachment.meta.shared_lease
+        lease = producer._engine.membership.meta.shared_lease
         await shared.store.put(key, b"no record", lease=lease)
         async with b.kv.consumer("frames") as frames:
             await trio.sleep(SOON)
@@ -268,7 +268,7 @@ async def test_a_sub_channel_that_cannot_be_read_is_set_aside_by_its_name(
 ) -> None:
     """Its claim is given back, so that it can be read as soon as it is mended."""
     async with a.kv.producer("frames") as producer:
-        keys, lease = keys_of(producer), producer._engine.attachment.meta.shared_lease
+        keys, lease = keys_of(producer), producer._engine.membership.meta.shared_lease
         await producer.put_many(numbers(3))
         await shared.store.put(keys.offsets("1", "nobody"), b"no offsets", lease=lease)
         async with b.kv.consumer("frames") as frames:

@@ -9,8 +9,7 @@ import attrs
 import pytest
 import trio
 import trio.testing
-from hypothesis import example, given, settings
-from hypothesis import strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from actors.mq import (
     MPSC,
@@ -24,12 +23,12 @@ from actors.mq import (
     channels,
     open_kv_client,
 )
-from actors.mq._channel._keys import PAGE, ChannelKeys
-from actors.mq._channel._records import FORMAT, Batch, Offsets, Stored, encode_packed
+from actors.mq._channel._keys import PAGE_SIZE, ChannelKeys
+from actors.mq._channel._records import FORMAT, Batch, Offsets, PayloadRef, encode_packed
 from actors.mq._consumer._maintenance import IDLE_FOR
 from actors.mq._payload._codec import pack
-from actors.mq._stats._log_range import Logged, read_log
-from actors.mq._stats._revision_reader import Moment
+from actors.mq._stats._log_range import LogRange, read_log
+from actors.mq._stats._revision_reader import RevisionReader
 from leases import NO_LEASE, MemoryPayloads, MemoryStore
 from tests.leases._recording import StoreLog
 
@@ -313,7 +312,9 @@ async def batches(store: MemoryStore, prefix: str, producer: str, sizes: list[in
     """Batches with so many messages each, of 3 bytes; their numbers."""
     numbers, number = list[int](), 0
     for size in sizes:
-        batch = Batch(FORMAT, at + number, 1, [b"abc"] * (size - 1) + [Stored("large", 1000)], None, None, 3 * number)
+        batch = Batch(
+            FORMAT, at + number, 1, [b"abc"] * (size - 1) + [PayloadRef("large", 1000)], None, None, 3 * number
+        )
         await store.put(f"{prefix}{producer}/{number:016x}", encode_packed(batch), lease=NO_LEASE)
         numbers.append(number)
         number += size
@@ -325,7 +326,7 @@ async def batches(store: MemoryStore, prefix: str, producer: str, sizes: list[in
 )
 def test_a_log_is_told_by_its_ends_whatever_is_done_between(logs: list[list[tuple[int, bool]]]) -> None:
     async def main() -> None:
-        store, expected = MemoryStore(), dict[str, Logged]()
+        store, expected = MemoryStore(), dict[str, LogRange]()
         for place, log in enumerate(logs):
             producer, sizes = f"{place:04x}", [size for size, _ in log]
             numbers = await batches(store, "log/", producer, sizes, at=5.0)
@@ -336,9 +337,9 @@ def test_a_log_is_told_by_its_ends_whatever_is_done_between(logs: list[list[tupl
                 first, last = left[0], left[-1]
                 length = sizes[numbers.index(last)]
                 size = 3 * (last + length - 1) + 1000
-                expected[producer] = Logged(first, 3 * first, 5.0 + first, last + length, size)
+                expected[producer] = LogRange(first, 3 * first, 5.0 + first, last + length, size)
         await store.put("log0", b"", lease=NO_LEASE)  # what comes next in the store is none of it
-        assert await read_log(Moment(store), "log/") == expected
+        assert await read_log(RevisionReader(store), "log/") == expected
 
     in_virtual_time(main)
 
@@ -349,7 +350,7 @@ async def test_a_large_backlog_is_not_read_to_be_counted(autojump_clock: trio.te
     log = StoreLog(store)
     many = 5000
     await batches(store, "log/", "a", [size] * many, at=0.0)
-    found = await read_log(Moment(log.store(store, "survey")), "log/")
+    found = await read_log(RevisionReader(log.store(store, "survey")), "log/")
     assert found["a"].put == size * many
     assert len(log.calls) <= 2 * log2(size * many) + 5
     assert size > 1 or len(log.calls) <= 5
@@ -358,10 +359,10 @@ async def test_a_large_backlog_is_not_read_to_be_counted(autojump_clock: trio.te
 async def test_a_prefix_is_read_page_by_page(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     log = StoreLog(store)
-    keys = [f"offsets/{number:05}" for number in range(2 * PAGE + 1)]
+    keys = [f"offsets/{number:05}" for number in range(2 * PAGE_SIZE + 1)]
     for key in keys:
         await store.put(key, b"", lease=NO_LEASE)
-    items = await Moment(log.store(store, "survey")).items("offsets/")
+    items = await RevisionReader(log.store(store, "survey")).items("offsets/")
     assert [item.key for item in items] == keys
     assert len(log.calls) == 3
 

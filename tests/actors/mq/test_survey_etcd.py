@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from actors.mq import open_kv_client
-from actors.mq._channel._keys import PAGE, ChannelKeys
+from actors.mq._channel._keys import PAGE_SIZE, ChannelKeys
 from actors.mq._channel._records import Offsets, encode_packed
 from leases import Put, open_store
 from tests.leases._etcd import EtcdServer
@@ -53,7 +53,7 @@ async def test_the_offsets_of_a_hundred_thousand_producers_are_read_page_by_page
             log.calls.clear()
             seen = await kv.channel("jobs")
             assert len(seen.subs[0].offsets) == MANY + 1
-            assert log.calls.count(("client", "range")) >= MANY / PAGE
+            assert log.calls.count(("client", "range")) >= MANY / PAGE_SIZE
 
             async with kv.consumer("jobs") as reader:  # which reads them too, before its first message
                 message = await reader.get()

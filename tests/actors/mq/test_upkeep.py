@@ -55,7 +55,7 @@ async def test_stalled_consumer_that_does_not_share_is_evicted(a: Process, b: Pr
 async def test_what_cannot_be_read_holds_up_nothing_else(shared: Shared, a: Process, b: Process) -> None:
     """Whose payloads a damaged dead letter has is not known, so those are left alone."""
     async with a.kv.producer("frames") as producer, b.kv.consumer("frames"):
-        lease = producer._engine.attachment.meta.shared_lease
+        lease = producer._engine.membership.meta.shared_lease
         await shared.store.put(f"{keys_of(producer).log('dead')}x/{0:016x}", b"no batch", lease=lease)
         gone = await b.kv.open_producer("frames")
         await gone.aclose()

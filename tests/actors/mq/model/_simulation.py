@@ -15,7 +15,7 @@ import attrs
 import trio
 
 from actors.mq import ChannelBroken
-from actors.mq._channel._clock import DayClock
+from actors.mq._channel._clock import WallClock
 from actors.testing import run_virtual
 from leases import Compacted, LeaseNotFound, MemoryPayloads, MemoryStore, StoreUnavailable
 
@@ -107,7 +107,7 @@ class Simulation:
             # Clients of remote stores take ids and jitter from the operating system, which would prevent replays.
             patch.object(Random, "seed", lambda self, a=None: seed(self, entropy.getrandbits(64) if a is None else a)),
             patch.object(SystemRandom, "getrandbits", entropy.getrandbits),
-            patch(f"{DayClock.__module__}.time", return_value=entropy.uniform(1e9, 2e9)),
+            patch(f"{WallClock.__module__}.time", return_value=entropy.uniform(1e9, 2e9)),
         ):
             run_virtual(self._main, seed=self.scenario.seed)
         return self

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 import pytest
-from hypothesis import Phase, given, settings
-from hypothesis import strategies as st
+from hypothesis import Phase, given, settings, strategies as st
 
 from actors.mq import Headers, KvClient, Outgoing, open_kv_client
 from actors.testing import eventually
