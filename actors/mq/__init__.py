@@ -1,4 +1,10 @@
-"""Message queues on leases: channels that live as long as somebody uses them."""
+"""Channels: message queues with acknowledgments, stored in a coordination store and a payload store.
+
+A `KvClient` opens producers and consumers, each a supervised actor with its own lease. Producers (`_producer`) append
+batches to sub-channels. Each sub-channel is owned by one consumer (`_consumer`), which delivers its messages and
+deletes finished batches. Every write is a fenced transaction, so there is no broker and no coordinator. `_channel`
+holds what both sides share, `_payload` serializes message bodies, and `_stats` reports on channels.
+"""
 
 from __future__ import annotations
 

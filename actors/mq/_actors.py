@@ -1,4 +1,4 @@
-"""The actors of channels: each carries one producer, or one consumer, as long as it lives."""
+"""The actors that run producers and consumers, and their messages."""
 
 from __future__ import annotations
 

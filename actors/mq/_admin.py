@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from actors.mq._channel._records import size_of
 from leases import Compare, CompareFailed, Delete, Get, LeaseNotFound, OutcomeUnknown, Put
 
 from ._channel._capacity import CapacityReservation, CapacityTracker
@@ -23,7 +24,6 @@ from ._channel._settings import ChannelSettings
 from ._consumer._backlog import Backlog, BacklogLimits
 from ._consumer._log_reader import decode
 from ._consumer._offsets import OffsetWriter
-from ._consumer._progress import size_of
 from ._errors import ChannelBroken, ChannelNotFound
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""The client: one process's place among those that share channels."""
+"""The channel client."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ CLOSE_MARGIN: Final = 0.25
 
 
 class ChannelOptions(TypedDict, total=False):
-    """What may be asked of a channel; see `ChannelSettings`."""
+    """The keyword arguments that configure a channel; see `ChannelSettings`."""
 
     kind: Kind | None
     ttl: int | None
@@ -59,15 +59,13 @@ class ChannelOptions(TypedDict, total=False):
 
 
 class KvClient:
-    """Opens producers and consumers. Made by `open_kv_client`.
+    """A channel client, which opens producers and consumers. Create it with `open_kv_client`.
 
-    A channel is named by text, and made when nobody has it yet, or by its id, and then must be there. What may be asked
-    of it stands at `ChannelSettings`; if it is there and is not so, ChannelDiffers is raised, and nothing is changed.
+    A channel given by name is created if needed, and one given by id must exist. `None` creates a channel without a
+    name. If an existing channel has other `ChannelSettings`, opening raises ChannelDiffers and changes nothing.
 
-    `None` creates a channel without a name; others open it by its id.
-
-    Producers and consumers are actors under this client's, each with a lease of its own, and live until they are
-    closed, dropped, or the client is closed.
+    Each producer and consumer is an actor under the client's supervisor, with its own lease. It runs until it is closed
+    or garbage collected, or the client closes.
     """
 
     def __init__(self, stores: ClientContext, supervision: Supervision, close_within: float) -> None:
@@ -76,7 +74,7 @@ class KvClient:
         self._close_within: float = close_within
         self._children: EndpointRegistry = EndpointRegistry(stores.instance)
         self.figures: ClientCounters = ClientCounters()
-        """The numbers of its producers and consumers, for `ChannelMetrics`."""
+        """The counters of its producers and consumers, for `ChannelMetrics`."""
         self._inspector: ChannelInspector = ChannelInspector(stores.control, stores.cluster, stores.clock.now)
         self._system = supervision.ref.box_.cell.system
         self._subscribers: WeakSet[ConsumerEngine] = WeakSet()
@@ -88,17 +86,17 @@ class KvClient:
 
     @property
     def stores(self) -> ClientContext:
-        """The parts that it is made of, for those who compose them."""
+        """The client's stores, lease manager and watch hub."""
         return self._stores
 
     @property
     def children(self) -> EndpointRegistry:
-        """What is closed before the client: its producers and consumers, and what else somebody registers."""
+        """The registry of the producers, consumers and other objects that are closed before the client."""
         return self._children
 
     @property
     def supervision(self) -> Supervision:
-        """Its part of the tree of actors."""
+        """The supervisor of the client's actors."""
         return self._supervision
 
     # ---------------------------------------------------------------- producers and consumers
@@ -111,13 +109,13 @@ class KvClient:
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],
     ) -> Producer:
-        """A producer. Close it by `aclose`; `producer` gives one for a block.
+        """Open a producer, which the caller must close with `aclose`. `producer` is the context manager form.
 
-        A busy consumer takes `weight` of its messages for each one of a producer of weight 1. With
-        `keep_shared_leases=False` it does not keep the channel alive: that ends under it when all others have gone.
+        A busy consumer takes `weight` of its messages for each one from a producer of weight 1. With
+        `keep_shared_leases=False` it does not keep the channel alive, so the channel can expire while it is open.
 
-        Raises ChannelNotFound, ChannelDiffers, ChannelBroken, SettingRefused, ClientClosed, and what the stores raise.
-        Cancelled, it leaves nothing behind.
+        Raises ChannelNotFound, ChannelDiffers, ChannelBroken, SettingRefused, ClientClosed and store errors. If
+        cancelled, it leaves no member behind.
         """
         wanted = ChannelSettings.of(settings)
         publisher = ProducerEngine(self._stores, channel, wanted, weight=weight, keep_shared_leases=keep_shared_leases)
@@ -139,17 +137,17 @@ class KvClient:
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],
     ) -> Consumer:
-        """A consumer. Close it by `aclose`; `consumer` gives one for a block.
+        """Open a consumer, which the caller must close with `aclose`. `consumer` is the context manager form.
 
-        At most `window` messages are in hand at a time, each for `ack_within` seconds; then it comes again. `prefetch`
-        large messages are fetched ahead of the one that is asked for. With `delivery="at-most-once"` a message is done
-        before it is handed over: it is lost if the process dies then, and never comes twice. With `dead_letters` it
-        reads those of the channel, instead of its messages; one consumer can at a time.
+        At most `window` messages per sub-channel are in flight, and each is redelivered unless it is settled within
+        `ack_within` seconds. Up to `prefetch` payloads are fetched ahead. With `delivery="at-most-once"` a message is
+        acknowledged before delivery, so a crash loses it instead of repeating it. With `dead_letters` it reads the
+        channel's dead letters, which only one consumer can do at a time.
 
         An idle consumer takes undelivered messages from busy ones. It evicts a consumer that has a backlog but, for
         `stall_after` seconds, neither works on it nor gives it away.
 
-        Raises as `open_producer`, and ConsumerPresent: the channel is for one consumer, and has one.
+        Raises like `open_producer`, and ConsumerPresent if only one consumer is allowed and there is one.
         """
         options = ConsumerOptions(
             prefetch=prefetch, window=window, ack_within=ack_within, stall_after=stall_after, delivery=delivery
@@ -164,7 +162,7 @@ class KvClient:
         self._subscribers.add(subscriber)
         if self._system.stopping.is_set():
             self._stop_deliveries()
-        if not dead_letters:  # they were counted when they became such
+        if not dead_letters:  # dead letters were already counted
             self.figures.follow(subscriber)
         return consumer
 
@@ -177,7 +175,7 @@ class KvClient:
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],
     ) -> AsyncGenerator[Producer, None]:
-        """A producer for the length of a block; see `open_producer`."""
+        """Open a producer for an `async with` block; see `open_producer`."""
         producer = await self.open_producer(channel, weight=weight, keep_shared_leases=keep_shared_leases, **settings)
         async with producer:
             yield producer
@@ -196,7 +194,7 @@ class KvClient:
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],
     ) -> AsyncGenerator[Consumer, None]:
-        """A consumer for the length of a block; see `open_consumer`."""
+        """Open a consumer for an `async with` block; see `open_consumer`."""
         consumer = await self.open_consumer(
             channel,
             dead_letters=dead_letters,
@@ -211,24 +209,24 @@ class KvClient:
         async with consumer:
             yield consumer
 
-    # ---------------------------------------------------------------- looking
+    # ---------------------------------------------------------------- inspection
 
     async def channels(self) -> tuple[ChannelSnapshot, ...]:
-        """All channels of the cluster, in the order of their ids: who takes part, what waits, for how long.
+        """Return snapshots of all channels in the cluster, ordered by id.
 
-        It only reads: nothing is written, no lease is touched, no message is marked. Each channel is shown as it was at
-        one reader. What cannot be read is named there, and hides nothing else.
+        Read-only, and safe to cancel. Each snapshot is consistent at one store revision, and lists corrupt records in
+        `damaged`. Raises store errors.
 
-        It costs about eight calls for a channel, and one or two for each producer in each sub-channel where it has
-        messages; if it has many there, some more, up to about twice the logarithm of their number. Of the messages
-        only the first and the last are read.
-
-        Raises what the store raises. Cancelled, it leaves nothing behind.
+        It takes about eight calls per channel, plus one or two per producer and sub-channel with a backlog (up to about
+        2 log n for n batches). Only the first and last batches are read.
         """
         return tuple(await self._inspector.channels())
 
     async def channel(self, channel: str | int) -> ChannelSnapshot:
-        """One channel, by its name or id; see `channels`. Raises ChannelNotFound, and what the store raises."""
+        """Return the snapshot of one channel, by name or id; see `channels`.
+
+        Raises ChannelNotFound and store errors.
+        """
         return await self._inspector.channel(channel)
 
     # ---------------------------------------------------------------- administration
@@ -270,12 +268,13 @@ class KvClient:
                 raise failed.cause from None
             raise
 
-    # ---------------------------------------------------------------- the end
+    # ---------------------------------------------------------------- shutdown
 
     async def aclose(self) -> None:
-        """Close all producers and consumers, then what keeps leases alive. If one of them cannot be closed, CloseFailed
-        is raised, the rest of the client goes on, and it can be called again. May be called at any time, and
-        repeated."""
+        """Drain the workers, close all producers and consumers, and stop renewing leases. Idempotent.
+
+        Raises CloseFailed if an endpoint cannot be closed. The client then keeps running, and this can be called again.
+        """
         if self._system.stopping.is_set() and current_cell() is None:
             await self._wait_for_actors()
         await self.workers_.close(self._close_within)

@@ -1,4 +1,4 @@
-"""What can go wrong with channels: one class per mistake, each with the facts as fields. `ChannelError` is the root."""
+"""Channel exceptions."""
 
 from __future__ import annotations
 
@@ -10,13 +10,12 @@ from .._errors import ActorError
 
 
 class ChannelError(ActorError):
-    """The root of every error that channels raise."""
+    """The base class of all channel errors."""
 
 
 @attrs.define(eq=False)
 class PayloadRefused(ChannelError, ValueError):
-    """A payload cannot be sent, or its headers cannot, as `place` says. `part` is the key of what is wrong, as it was
-    given, so it may be no text; None if it is the whole."""
+    """A payload or its headers (`place`) cannot be serialized. `part` is the offending key, or None for the whole."""
 
     part: object
     problem: str
@@ -24,40 +23,38 @@ class PayloadRefused(ChannelError, ValueError):
 
     def __str__(self) -> str:
         where = f"the {self.place}" if self.part is None else f"{self.part!r} in the {self.place}"
-        return f"{where} cannot be sent: {self.problem}"
+        return f"Cannot serialize {where}: {self.problem}"
 
 
 @attrs.define(eq=False)
 class PayloadDamaged(ChannelError):
-    """What a payload store gave is no payload of ours, or not all of it. `format` is the number of a form that is newer
-    than this program, else None: then the payload is good, and an updated program can read it."""
+    """A stored payload is corrupt or incomplete. If `format` is set, it is intact but needs a newer Tenure."""
 
     problem: str
     format: int | None = None
 
     def __str__(self) -> str:
-        return f"a stored payload cannot be read: {self.problem}"
+        return f"Cannot read a stored payload: {self.problem}"
 
 
-# ---------------------------------------------------------------- the caller's mistakes
+# ---------------------------------------------------------------- invalid arguments
 
 
 @attrs.define(eq=False)
 class SettingRefused(ChannelError, ValueError):
-    """A setting is not one of ours, or has a value that cannot be. `setting` names it."""
+    """The option named `setting` is unknown or has an invalid value."""
 
     setting: str
     value: object
     problem: str
 
     def __str__(self) -> str:
-        return f"{self.setting}={self.value!r} is refused: {self.problem}"
+        return f"Invalid channel option {self.setting}={self.value!r}: {self.problem}"
 
 
 @attrs.define(eq=False)
 class ChannelDiffers(ChannelError):
-    """The channel is there, and is not as it was asked for. Nothing was changed. `asked` and `found` are the values of
-    `setting`."""
+    """An existing channel has the value `found` for `setting`, not the value `asked`. Nothing was changed."""
 
     channel: str
     setting: str
@@ -66,14 +63,14 @@ class ChannelDiffers(ChannelError):
 
     def __str__(self) -> str:
         return (
-            f"channel {self.channel} has {self.setting}={self.found!r}, and {self.asked!r} was asked for: ask for "
-            "what it has, or leave the setting out"
+            f"Channel {self.channel} exists with {self.setting}={self.found!r}, but {self.asked!r} was requested. Use "
+            "the existing value or omit the option."
         )
 
 
 @attrs.define(eq=False)
 class PayloadTooLarge(ChannelError):
-    """A message has more bytes than the channel, or the payload store, ever takes at once."""
+    """A message exceeds the channel's `capacity_bytes` or the payload store's size limit."""
 
     channel: str
     size: int
@@ -81,8 +78,8 @@ class PayloadTooLarge(ChannelError):
 
     def __str__(self) -> str:
         return (
-            f"a message of {self.size} bytes is too large for channel {self.channel}, whose limit is {self.limit}: "
-            "send it in parts, or make a channel with more room, on a payload store that takes it"
+            f"A message of {self.size} bytes exceeds the limit of {self.limit} bytes for channel {self.channel}. Split"
+            " the message, or raise capacity_bytes or the payload store's limit."
         )
 
 
@@ -91,20 +88,17 @@ class PayloadTooLarge(ChannelError):
 
 @attrs.define(eq=False)
 class ChannelNotFound(ChannelError):
-    """There is no channel of this id."""
+    """The channel does not exist."""
 
     channel: str
 
     def __str__(self) -> str:
-        return (
-            f"there is no channel {self.channel}: it never was, or nobody has used it for longer than its TTL; a "
-            "channel that is named by text is made when it is not there"
-        )
+        return f"Channel {self.channel} does not exist: it was never created, has expired or was deleted."
 
 
 @attrs.define(eq=False)
 class ChannelBroken(ChannelError):
-    """What belongs to a channel is there in part. It is left as it is, since others use it."""
+    """The channel's stored state is inconsistent, or does not match this client's payload store."""
 
     channel: str
     problem: str
@@ -115,15 +109,15 @@ class ChannelBroken(ChannelError):
 
 @attrs.define(eq=False)
 class ConsumerPresent(ChannelError):
-    """A channel for one consumer has one. `instance` says where."""
+    """Only one consumer is allowed, and the client `instance` has it open."""
 
     channel: str
     instance: str
 
     def __str__(self) -> str:
         return (
-            f"channel {self.channel} is for one consumer, and {self.instance} has it: close that one, wait for the end "
-            "of its lease, or use a channel of kind 'mpmc'"
+            f"Channel {self.channel} allows only one such consumer, and {self.instance} has it open. Close that one, "
+            "wait for its lease to expire, or use kind='mpmc'."
         )
 
 
@@ -132,40 +126,42 @@ class ConsumerPresent(ChannelError):
 
 @attrs.define(eq=False)
 class ChannelClosed(ChannelError):
-    """A producer or a consumer is closed. `reason` says whether its user did it, or why it closed itself."""
+    """A producer or consumer is closed, for the given `reason`."""
 
     channel: str
     role: str
     reason: str
 
     def __str__(self) -> str:
-        return f"this {self.role} of channel {self.channel} is closed: {self.reason}; open another one"
+        return f"The {self.role} of channel {self.channel} is closed: {self.reason}. Open another one."
 
 
 @attrs.define(eq=False)
 class DeliveryOver(ChannelError):
-    """A message is no longer in the hands of who wants to settle it: it was settled, took too long, or its consumer has
-    lost the sub-channel. If it was not settled, it is delivered again."""
+    """A delivery has ended: the message was settled, timed out, or was lost with its sub-channel.
+
+    Unless its ack was written, the message is redelivered.
+    """
 
     message: str
 
     def __str__(self) -> str:
         return (
-            f"message {self.message} is not in hand any more: it was settled already, or comes again, since it was "
-            "kept for too long or the consumer lost it; settle each message once, and extend() what takes long"
+            f"Message {self.message} is no longer in flight: it was already settled, or will be redelivered because it"
+            " timed out or its consumer lost it. Settle each message once, and call extend() during long work."
         )
 
 
 @attrs.define(eq=False)
 class PutInterrupted(ChannelError):
-    """The cause of a `trio.Cancelled` that leaves a put: what has become of the message."""
+    """The `__cause__` of an interrupted put's exception. `outcome` is "not put" or "unknown"."""
 
     outcome: str
 
     def __str__(self) -> str:
         return {
-            "not put": "the message was not put: put it again",
-            "unknown": "the message may have been put: it was on its way",
+            "not put": "The message was not stored, so it is safe to put it again.",
+            "unknown": "The message may have been stored: the write was in flight.",
         }[self.outcome]
 
 
@@ -174,18 +170,17 @@ class PutInterrupted(ChannelError):
 
 @attrs.define(eq=False)
 class ClientClosed(ChannelError):
-    """A client is closed, or closing, and makes nothing new."""
+    """The client is closed or closing."""
 
     client: str
 
     def __str__(self) -> str:
-        return f"client {self.client} is closed: open another one"
+        return f"Channel client {self.client} is closed. Open another one."
 
 
 @attrs.define(eq=False)
 class CloseFailed(ChannelError):
-    """Some producers or consumers could not be closed, so their client was not. `failures` say why. The others are
-    closed; close the client again to try those that are left."""
+    """A client stayed open because some endpoints raised `failures` on closing. Close it again to retry those."""
 
     client: str
     failures: tuple[Exception, ...]
@@ -193,16 +188,16 @@ class CloseFailed(ChannelError):
     def __str__(self) -> str:
         first = self.failures[0]
         return (
-            f"client {self.client} could not close {len(self.failures)} of its producers and consumers, the first "
-            f"since {type(first).__name__}: {first}; close it again to try them once more"
+            f"Channel client {self.client} could not close {len(self.failures)} of its producers and consumers. First "
+            f"error: {type(first).__name__}: {first}. Call aclose() again to retry."
         )
 
 
 @attrs.define(eq=False)
 class NoMessage(ChannelError):
-    """There is no message at hand."""
+    """No message is available without waiting."""
 
     channel: str
 
     def __str__(self) -> str:
-        return f"no message is at hand in channel {self.channel}: `await get()` waits for one"
+        return f"No message is available in channel {self.channel}. Use `await get()` to wait for one."

@@ -1,4 +1,4 @@
-"""Clients for the length of a block."""
+"""Open a channel client with its stores and actors."""
 
 from __future__ import annotations
 
@@ -32,8 +32,7 @@ if TYPE_CHECKING:
 
 
 INLINE_BATCH = 16 * 1024
-"""Bytes of messages that are put together and are in the control store, where that is another than the payload
-store."""
+"""Bytes of inline messages per batch, above which they are bundled into a separate payload store."""
 
 _STRATEGY: Final = one_for_one(max_restarts=1000, within=5.0, backoff=Backoff(0.01, max=2.0))
 """The limit is high because all endpoints of a client share it, and one fault may crash them all."""
@@ -53,18 +52,18 @@ async def open_kv_client(
     inline: int = 4096,
     close_within: float = 10.0,
 ) -> AsyncGenerator[KvClient, None]:
-    """A client for the length of a block.
+    """Open a channel client for an `async with` block.
 
-    `control` is where channels, members and messages are: a URL for `open_store`, or a store. `payload` is where
-    messages of more than `inline` bytes are: a URL for `open_payloads`, or a store; by default what goes with
-    `control`. All clients of a channel must be given the same two. `cluster` separates channels that have nothing to do
-    with each other; `instance` names this client for people (default: host and process).
+    `control` is the coordination store, or a URL for `open_store` with optional `limits`. `payload` stores the messages
+    larger than `inline` bytes; it is a store or a URL for `open_payloads`, and defaults to `control`. All clients of a
+    channel must use the same two stores. `cluster` is a namespace for channels, and `instance` names this client in
+    logs and snapshots (default: host and process id).
 
-    Its actors are in `system`, or in a system of their own. At the end of the block everything that it opened is
-    closed, and then the stores, if they were given as URLs.
+    The client's actors run in `system`, or in a private one. Pass `system` for graceful shutdown: when it stops,
+    consumers stop delivering, and the client keeps working until running handlers and other actors have finished.
 
-    Pass `system` for graceful shutdown: when it stops, consumers stop delivering, and the client keeps working until
-    running handlers and other actors have finished.
+    Leaving the block closes all endpoints (allowing `close_within` seconds for those still opening), and then the
+    stores that were given as URLs. Raises the errors of opening the stores, and CloseFailed.
     """
     instance = f"{socket.gethostname()}:{os.getpid()}" if instance is None else instance
     async with AsyncExitStack() as stack:
@@ -114,5 +113,5 @@ async def _client(stores: ClientContext, system: System, close_within: float) ->
         await client.aclose()
     finally:
         client.children.begin_closing()
-        with trio.CancelScope(shield=True):  # the stores are closed after that; it takes some seconds at most
+        with trio.CancelScope(shield=True):  # takes seconds at most, and must precede closing the stores
             await supervision.stop()

@@ -90,7 +90,7 @@ class ChannelWorker(Worker[Message]):
             consumer = await self._client.open_consumer(
                 self._channel, prefetch=concurrency, window=2 * concurrency, ack_within=_ACK_WITHIN, **self._settings
             )
-        if consumer is None:
+        if consumer is None:  # pyright: ignore[reportUnnecessaryComparison]  # the scope may have cancelled the open
             return
         in_flight: dict[Message, None] = {}
         closed: list[ChannelClosed] = []

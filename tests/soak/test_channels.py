@@ -27,6 +27,7 @@ def test_nothing_is_lost_or_overtaken() -> None:
 
 async def believe(sender: CommitTracker, shipment: WriteBatch) -> None:
     """What has no answer was done, surely."""
+    sender._in_flight = None
     sender._done(shipment, 0)
 
 

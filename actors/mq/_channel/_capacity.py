@@ -1,4 +1,4 @@
-"""How much a channel still takes, as far as one client knows, and what a transaction writes to take some of it."""
+"""Capacity accounting: a client's view of the counters, and the writes that reserve capacity."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ if TYPE_CHECKING:
     from ._records import Meta
 
 WHOLE_CHANNEL: Final = "all"
-"""The scope of a capacity that is the whole channel's."""
+"""The scope name of a capacity that applies to the whole channel."""
 
 SHARDS: Final = 256
-"""Places where capacity can be that was taken ahead."""
+"""The number of keys that can hold a block of capacity reserved in advance."""
 
 MIN_BLOCK: Final = 4
-"""Messages for which it is worth while to take capacity ahead."""
+"""The smallest block worth reserving, in messages."""
 
 REUSE_PROBABILITY: Final = 0.75
-"""How likely it is that who competes with others goes where there is capacity already."""
+"""The probability that a client picks a shard that already holds a block after a conflict."""
 
 _ABSENT: Final = (Total(), 0)
 
 
 class CounterWrite(NamedTuple):
-    """What a key of the capacity will hold, and when it was last written. None: it is deleted."""
+    """A new value for a counter key (None deletes it), and the revision that the key must still have."""
 
     key: str
     revision: int
@@ -44,14 +44,13 @@ class CounterWrite(NamedTuple):
 
 
 class CapacityTracker:
-    """What is known of the capacity in a channel.
+    """One client's view of a channel's capacity counters. Sans-I/O.
 
-    Every key that counts what was taken is written with a compare, so that two clients never take the same capacity. What
-    was freed may be old version: then there is more capacity than it seems, never less.
+    Reservations use compare-and-swap, so two clients never reserve the same capacity. The freed counters may be stale,
+    which can only understate the free capacity.
 
-    Clients that enable_blocks for one counter hold each other up. Where they do, each takes some capacity ahead, and puts it into
-    a shard where it finds it the next time. It belongs to nobody: when the rest is used up, everybody takes from there.
-    So there is nothing to be given back, and nothing is lost with a client.
+    Under contention, clients reserve blocks in advance and store them in shards, so that they stop conflicting on one
+    counter. A block has no owner: any client uses it once the rest is exhausted, so a crash loses no capacity.
     """
 
     def __init__(self, store: str, keys: ChannelKeys, meta: Meta, limits: TransactionLimits, random: Random) -> None:
@@ -60,15 +59,15 @@ class CapacityTracker:
         self.is_limited: bool = meta.capacity is not None or meta.capacity_bytes is not None
         self.per_sub: bool = meta.scope == "sub-channel"
         self.is_stale: bool = False
-        """Whether all is to be read anew."""
+        """Whether all counters must be read again."""
         self.version: int = 0
-        """Grows whenever something is learnt."""
+        """Incremented whenever a counter changes."""
         self._store = store
         self._keys = keys
         self._lease = meta.shared_lease
         self._count = inf if meta.capacity is None else meta.capacity
         self._size = inf if meta.capacity_bytes is None else meta.capacity_bytes
-        self._known: dict[str, tuple[Total, int]] = {}  # and when it was written
+        self._known: dict[str, tuple[Total, int]] = {}  # each value with its revision
         self._freed: Total = Total()  # the sum over all sub-channels
         self._spare: dict[str, Total] = {}  # shards with capacity
         self._prefixes: tuple[str, str] = (keys.freed(""), keys.spare(""))
@@ -77,21 +76,21 @@ class CapacityTracker:
         self._shard: str = self._random_shard()
 
     def _random_shard(self) -> str:
-        """Mostly one with capacity. If nobody tried others, there would never be more of these."""
+        """Pick a shard, usually a filled one. Sometimes picking any shard lets the number of filled ones grow."""
         if self._spare and self._random.random() < REUSE_PROBABILITY:
             return self._random.choice(list(self._spare))
         return self._keys.spare(str(self._random.randrange(SHARDS)))
 
-    # ---------------------------------------------------------------- what there is
+    # ---------------------------------------------------------------- updates
 
     def learn(self, items: Iterable[KeyValue]) -> None:
-        """What keys under the capacity's prefix hold. Old version changes nothing."""
+        """Update counters from stored values, ignoring outdated ones."""
         for item in items:
             if self._known.get(item.key, _ABSENT)[1] < item.mod_revision and item.key != self._keys.freed(DEAD):
                 self._note(item.key, read(Total, self._store, item), item.mod_revision)
 
     def replace_all(self, items: Iterable[KeyValue], revision: int) -> None:
-        """All that was there at this revision."""
+        """Apply a complete listing of the counters at `revision`."""
         there = {item.key: item for item in items}
         for key in [key for key, (_, written) in self._known.items() if written <= revision and key not in there]:
             self._drop(key)
@@ -100,7 +99,7 @@ class CapacityTracker:
         self._has_seen = True
 
     def follow(self, changes: Iterable[Change]) -> None:
-        """What has changed since."""
+        """Apply watch events."""
         for change in changes:
             if isinstance(change, Changed):
                 self.learn((change.item,))
@@ -108,7 +107,7 @@ class CapacityTracker:
                 self._drop(change.key)
 
     def forget(self) -> None:
-        """All is to be learnt anew."""
+        """Discard all counters and mark the view stale."""
         for key in list(self._known):
             self._drop(key)
         self.is_stale = True
@@ -132,14 +131,14 @@ class CapacityTracker:
             self._note(key, Total(), 0)
             del self._known[key]
 
-    # ---------------------------------------------------------------- how much is left
+    # ---------------------------------------------------------------- free capacity
 
     def scope(self, sub: str) -> str:
-        """Where the messages of a sub-channel count."""
+        """Return the name of the counter that a sub-channel's messages count toward."""
         return sub if self.per_sub else WHOLE_CHANNEL
 
     def left(self, sub: str) -> tuple[float, float]:
-        """How many messages, and bytes, there is capacity for in a sub-channel."""
+        """Return the free capacity of a sub-channel, in messages and bytes."""
         count, size = self._unreserved(self.scope(sub))
         if self._spare:
             count += sum(total.count for total in self._usable_shards().values())
@@ -147,7 +146,7 @@ class CapacityTracker:
 
     @property
     def is_low(self) -> bool:
-        """Whether so much was taken that it is time to ask what was freed."""
+        """Whether over half of the capacity appears used, so that the freed counters are worth reading."""
         return not self.per_sub and self._unreserved(WHOLE_CHANNEL)[0] < self._count / 2
 
     def is_current(self, sub: str) -> Compare:
@@ -156,22 +155,22 @@ class CapacityTracker:
         return Compare.unmodified(key, self._known.get(key, _ABSENT)[1])
 
     def _unreserved(self, scope: str) -> tuple[float, float]:
-        """What nobody has taken, not even ahead."""
+        """Return the free messages and bytes outside the blocks."""
         taken = self._known.get(self._keys.taken(scope), _ABSENT)[0]
         freed = self._known.get(self._keys.freed(scope), _ABSENT)[0] if self.per_sub else self._freed
         return max(0, self._count - taken.count + freed.count), max(0, self._size - taken.size + freed.size)
 
     def _usable_shards(self) -> Mapping[str, Total]:
-        """Places with capacity, as many as one transaction may write to; the own one first."""
+        """Return as many filled shards as one transaction can write, including this client's."""
         if len(self._spare) <= self.limits.keys:
             return self._spare
         own = {self._shard: self._spare[self._shard]} if self._shard in self._spare else {}
         return own | dict(list(self._spare.items())[: self.limits.keys - 1])
 
-    # ---------------------------------------------------------------- taking some
+    # ---------------------------------------------------------------- reserving
 
     def take(self, scope: str, count: int, size: int) -> list[CounterWrite]:
-        """What is written to take capacity for so many messages and bytes, of which there is enough."""
+        """Return the writes that reserve `count` messages and `size` bytes, which must be available."""
         own = self._known.get(self._shard, _ABSENT)
         if own[0].count >= count and not self.per_sub:
             return [self._write(self._shard, own[0].count - count, own[0].size - size)]
@@ -194,14 +193,14 @@ class CapacityTracker:
         return [self._write(self._keys.taken(scope), count, size), *writes]
 
     def _ahead(self, free: float) -> int:
-        """For how many messages more capacity is taken. None where bytes are limited: messages may differ much."""
+        """Return the block size to reserve. It is 0 if bytes are limited, because message sizes vary too much."""
         if not self._reserves_blocks or self.per_sub or self._size != inf or free == inf:
             return 0
         ahead = int(free) // SHARDS
         return ahead if ahead >= MIN_BLOCK else 0
 
     def _shards_to_fill(self) -> list[str]:
-        """The own shard, and others without capacity, if it is known which have none."""
+        """Return this client's shard and a sample of shards that are known to be empty."""
         some = self._random.sample(range(SHARDS), self.limits.keys // 2) if self._has_seen else []
         shards = [self._keys.spare(str(number)) for number in some]
         return [self._shard, *(one for one in shards if one != self._shard and one not in self._known)]
@@ -210,13 +209,13 @@ class CapacityTracker:
         return CounterWrite(key, self._known.get(key, _ABSENT)[1], Total(count=count, size=size))
 
     def action(self, write: CounterWrite) -> Action:
-        """It, as a part of a transaction."""
+        """Convert a counter write to a transaction action."""
         return (
             Delete(write.key) if write.total is None else Put(write.key, encode_packed(write.total), lease=self._lease)
         )
 
     def committed(self, writes: Iterable[CounterWrite], revision: int) -> None:
-        """That transaction was done."""
+        """Record that `writes` were applied at `revision`."""
         for write in writes:
             if write.total is None:
                 self._drop(write.key)
@@ -224,7 +223,7 @@ class CapacityTracker:
                 self._note(write.key, write.total, revision)
 
     def on_conflict(self, compares: Iterable[Compare], answers: Mapping[str, Answer]) -> bool:
-        """A transaction was not done: take the keys of the capacity as they are. Whether others have written to them."""
+        """Update the counters from a failed transaction. Return whether another client had changed them."""
         met = False
         for compare in compares:
             if not compare.key.startswith(self._keys.room):
@@ -239,18 +238,18 @@ class CapacityTracker:
             elif compare.key.startswith(self._prefixes[1]):
                 self._drop(compare.key)
             else:
-                self.forget()  # somebody has deleted the count: it begins anew
+                self.forget()  # the counter was deleted, so it restarts from zero
         if met:
             self._shard = self._random_shard()
         return met
 
     def enable_blocks(self) -> None:
-        """Others take capacity at the same time, again and again: take some ahead."""
+        """Start reserving blocks in advance, because other clients are contending."""
         self._reserves_blocks = True
 
 
 class CapacityReservation:
-    """The capacity that one transaction takes, for all that it puts."""
+    """The capacity that one transaction reserves for all of its messages."""
 
     __slots__ = ("_capacity", "_sums", "writes")
 
@@ -260,24 +259,24 @@ class CapacityReservation:
         self._sums: dict[str, tuple[int, int]] = {}
 
     def left(self, sub: str) -> tuple[float, float]:
-        """The messages and bytes that there is capacity for besides."""
+        """Return the messages and bytes that remain free after this reservation."""
         count, size = self._capacity.left(sub)
         taken = self._sums.get(self._capacity.scope(sub), (0, 0))
         return count - taken[0], size - taken[1]
 
     @property
     def is_used_up(self) -> bool:
-        """Whether it is sure that nothing more can be put."""
+        """Whether no further message can fit."""
         return self._capacity.is_limited and not self._capacity.per_sub and self.left("")[0] < 1
 
     def add(self, sub: str, count: int, size: int) -> None:
-        """Take capacity for so many messages and bytes more, or give it back."""
+        """Reserve `count` messages and `size` bytes; negative values release them."""
         scope = self._capacity.scope(sub)
         taken = self._sums.get(scope, (0, 0))
         self._sums[scope] = (taken[0] + count, taken[1] + size)
 
     def plan(self) -> tuple[list[Compare], list[Action]]:
-        """What the transaction compares and writes for it; nothing if there is no limit."""
+        """Return the compares and writes of the reservation, which are empty if capacity is unlimited."""
         if not self._capacity.is_limited:
             return [], []
         self.writes = [
@@ -289,5 +288,5 @@ class CapacityReservation:
         )
 
     def done(self, revision: int) -> None:
-        """It was done."""
+        """Record that the transaction was applied at `revision`."""
         self._capacity.committed(self.writes, revision)

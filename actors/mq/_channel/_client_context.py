@@ -1,4 +1,4 @@
-"""What a client has and its producers and consumers use: stores, what keeps leases and watches going, who it is."""
+"""The resources that a client shares with its producers and consumers."""
 
 from __future__ import annotations
 
@@ -23,9 +23,11 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class ClientContext:
-    """`control` holds who owns what and which messages there are, `payloads` the large messages. `inline` is the size
-    in bytes up to which a message is in `control` itself, and `inline_batch` the same for all that are put together;
-    None: they always are."""
+    """A client's stores, lease manager, watch hub and identity.
+
+    `control` holds ownership and batches, and `payloads` holds large messages. A message of up to `inline` bytes stays
+    in `control`, unless its batch exceeds `inline_batch` bytes (None: no limit).
+    """
 
     control: CoordinationStore
     payloads: PayloadStore

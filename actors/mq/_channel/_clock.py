@@ -1,4 +1,4 @@
-"""The time of day, as messages commit it from machine to machine."""
+"""Wall-clock time for the timestamps that messages carry between machines."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ _CLOCK = trio.lowlevel.RunVar["WallClock | None"]("tenure_wall_clock", default=N
 
 @final
 class WallClock:
-    """Seconds since the epoch, which go on with Trio's clock: so delays and expiries can be tried in virtual time.
+    """Seconds since the epoch, advanced by Trio's clock so that delays and expiry work in virtual time.
 
-    Twice a minute the machine's clock is asked again, and followed, if it was set or the machine slept. Where Trio's
-    clock is a virtual one, which shows in its pace, it is not.
+    Every 30 seconds it resynchronizes with the system clock, which may have been set or suspended. It skips that if
+    Trio's clock is virtual, which it detects from the clock's rate.
     """
 
     __slots__ = ("_asked", "_offset", "_real", "_ticks")
@@ -36,7 +36,7 @@ class WallClock:
         return clock
 
     def now(self) -> float:
-        """The time of day."""
+        """Return the current time in seconds since the epoch."""
         ticks = self._ticks()
         if ticks - self._asked > _RESYNC_INTERVAL:
             real = monotonic()
@@ -46,5 +46,5 @@ class WallClock:
         return ticks + self._offset
 
     def ticks(self, day: float) -> float:
-        """When it is that time of day on Trio's clock."""
+        """Convert a wall-clock time to Trio's clock."""
         return day - self._offset

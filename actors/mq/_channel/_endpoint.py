@@ -1,4 +1,4 @@
-"""What producers and consumers have in common, as their users have them."""
+"""The base class of the public producer and consumer handles."""
 
 from __future__ import annotations
 
@@ -18,8 +18,11 @@ if TYPE_CHECKING:
 
 
 class ChannelEndpoint:
-    """A producer or a consumer. The tree of actors does not hold it: when its user has dropped it without closing it,
-    its actor ends too, contributes to no lease any more, and deletes nothing; the rest goes by the TTL."""
+    """A producer or consumer handle.
+
+    The actor tree does not reference the handle. If it is garbage collected without being closed, its actor stops and
+    its leases are left to expire.
+    """
 
     def __init__(self, engine: EndpointEngine) -> None:
         self._engine: EndpointEngine = engine
@@ -34,7 +37,7 @@ class ChannelEndpoint:
         return f"<{type(self).__name__} {self.member} of channel {self._engine.membership.name}, {state}>"
 
     async def open_(self, children: EndpointRegistry, start: Callable[[], Awaitable[Ref[Any]]]) -> Self:
-        """Be a child of a client, and let `start` start the actor. Called once, by the client."""
+        """Register with the client and start the actor. The client calls this once."""
         self._registration = children.register(self.aclose)
         self._engine.unregister = self._registration.unregister  # also if aclose() is cancelled or never called
         try:
@@ -48,27 +51,27 @@ class ChannelEndpoint:
 
     @property
     def channel(self) -> int:
-        """The id of the channel. Others can open it by that, if they know no name of it."""
+        """The channel's id, which other clients can use instead of a name."""
         return self._engine.membership.channel
 
     @property
     def member(self) -> str:
-        """What names this producer or consumer in its channel, and no other. It changes after a rejoin."""
+        """The unique id of this producer or consumer within its channel. It changes after a rejoin."""
         return self._engine.membership.member
 
     @property
     def is_closed(self) -> bool:
-        """Whether `aclose` has succeeded."""
+        """Whether it has left the channel."""
         return self._engine.is_closed
 
     async def aclose(self) -> None:
-        """Leave the channel. Whoever waits in another call gets ChannelClosed at once.
+        """Leave the channel. Calls that are waiting raise ChannelClosed.
 
-        It does not wait for a store for longer than some seconds: what could not be taken back is one warning, and goes
-        by its TTL. May be called any number of times, at the same time too: there is one end. If it raises, it has not
-        closed, and can be called again. A checkpoint; cancelled, the end goes on.
+        Waits for the stores for a few seconds at most; if they do not respond, it logs a warning and the member lease
+        expires. Idempotent and safe to call concurrently. If it raises, it can be called again. A checkpoint; closing
+        continues if the caller is cancelled.
         """
-        self._finalizer.detach()  # whoever drops it now does not disturb its end
+        self._finalizer.detach()  # garbage collection must not interfere with the close
         if self._actor is not None and not self._engine.is_closed:
             try:
                 await self._prepare_close()
@@ -77,7 +80,7 @@ class ChannelEndpoint:
                 self._engine.shut("it was closed")
             await self._actor.stop()
         async with self._closing:
-            if self._actor is not None and not self._engine.is_closed:  # its actor could not: this is the next attempt
+            if self._actor is not None and not self._engine.is_closed:  # the actor failed to close it
                 await self._engine.close("it was closed")
             if self._registration is not None:
                 self._registration.unregister()
@@ -95,7 +98,7 @@ class ChannelEndpoint:
 
 
 def _abandon(engine: EndpointEngine, token: trio.lowlevel.TrioToken) -> None:
-    """In any thread, perhaps from garbage collection."""
+    """Schedule `engine.abandon`. The garbage collector may call this in any thread."""
     try:
         token.run_sync_soon(engine.abandon)
     except trio.RunFinishedError:

@@ -1,4 +1,4 @@
-"""What a client closes before itself: its producers and consumers, also those that are still being opened."""
+"""The endpoints that a client must close before itself, including those that are still opening."""
 
 from __future__ import annotations
 
@@ -18,23 +18,22 @@ RegistryState = Literal["open", "closing", "closed"]
 
 @final
 class EndpointRegistration:
-    """One child. `unregister` when it has closed by itself."""
+    """One endpoint's entry in the registry."""
 
     def __init__(self, children: EndpointRegistry, close: Callable[[], Awaitable[None]]) -> None:
         self._children = children
-        self._close = weakref.WeakMethod(close)  # a child that nobody has any more is no child
+        self._close = weakref.WeakMethod(close)  # weak, so that a dropped handle can be garbage collected
         self._opened = trio.Event()
         self._opening = trio.CancelScope()
 
     @property
     def is_alive(self) -> bool:
-        """Whether somebody still has the child."""
+        """Whether the endpoint is still referenced."""
         return self._close() is not None
 
     @contextmanager
     def opening(self) -> Generator[None, None, None]:
-        """The block in which the child is opened: a close of its parent waits for the end of it, and cancels it if it
-        takes too long. Raises ClientClosed then."""
+        """Wrap the opening of the endpoint. A closing client waits for this block, or cancels it with ClientClosed."""
         try:
             with self._opening:
                 yield
@@ -44,12 +43,12 @@ class EndpointRegistration:
             raise ClientClosed(self._children.name)
 
     def unregister(self) -> None:
-        """It has closed, and is none of the parent's any more. May be repeated."""
+        """Remove the entry. Idempotent."""
         self._children.forget(self)
 
-    async def close(self, timeout: float) -> None:
-        """Close the child, when it is opened. Raises what its own close raises."""
-        with trio.move_on_after(timeout) as waiting:
+    async def close(self, grace: float) -> None:
+        """Close the endpoint once it has opened, and propagate any error."""
+        with trio.move_on_after(grace) as waiting:
             await self._opened.wait()
         if waiting.cancelled_caught:
             self._opening.cancel()
@@ -61,10 +60,9 @@ class EndpointRegistration:
 
 @final
 class EndpointRegistry:
-    """The children of one parent, which go before it.
+    """The open endpoints of one client.
 
-    `close` closes all of them, at once, by the close that each has for everybody. If one fails, the others are closed
-    yet, the parent is not, and the next `close` tries only those that are left. No child can be added from then on.
+    `close` closes them concurrently and refuses new ones. If some fail, the next `close` retries only those.
     """
 
     def __init__(self, name: str) -> None:
@@ -77,10 +75,7 @@ class EndpointRegistry:
         return sum(registration.is_alive for registration in self._registrations)
 
     def register(self, close: Callable[[], Awaitable[None]]) -> EndpointRegistration:
-        """One more child, by its bound method `close`, which is held weakly. Before anything is done to make it.
-
-        Raises ClientClosed.
-        """
+        """Add an endpoint before opening it. `close` is a bound method and is held weakly. Raises ClientClosed."""
         if self.state != "open":
             raise ClientClosed(self.name)
         for dead in [registration for registration in self._registrations if not registration.is_alive]:
@@ -90,22 +85,22 @@ class EndpointRegistry:
         return registration
 
     def forget(self, registration: EndpointRegistration) -> None:
-        """It is no child any more."""
+        """Remove an entry."""
         self._registrations.pop(registration, None)
 
     def begin_closing(self) -> None:
         """Refuse new children."""
         self.state = "closing" if self.state == "open" else self.state
 
-    async def close(self, timeout: float) -> None:
-        """Close all children. Children that are being opened have so many seconds to be ready. Raises CloseFailed."""
+    async def close(self, grace: float) -> None:
+        """Close all endpoints, allowing those that are opening `grace` seconds to finish. Raises CloseFailed."""
         self.begin_closing()
         async with self._closing:
             failures: list[Exception] = []
 
             async def close(registration: EndpointRegistration) -> None:
                 try:
-                    await registration.close(timeout)
+                    await registration.close(grace)
                 except Exception as error:
                     failures.append(error)
                 else:

@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from ._settings import ChannelSettings
 
 _MAX_ALIASES: Final = 16
-_MAX_ID_DIGITS: Final = 19  # of a channel's id, at most
-_MAX_ATTEMPTS: Final = 8  # times that a channel may come and go while somebody joins it
+_MAX_ID_DIGITS: Final = 19
+_MAX_ATTEMPTS: Final = 8  # a join starts over whenever the channel changes under it
 
 
 async def join_channel(
@@ -56,8 +56,8 @@ async def join_channel(
 
     `member_ids` supplies the id of the member lease; by default it is random.
 
-    Raises ChannelNotFound (only by id), ChannelDiffers, ChannelBroken, ConsumerPresent, and what the stores raise. If
-    it raises, or is cancelled, nothing is held, and nothing stays without a lease.
+    Raises ChannelNotFound (only by id), ChannelDiffers, ChannelBroken, ConsumerPresent and store errors. After an error
+    or a cancellation no lease is renewed, and every key that was written is bound to a lease.
     """
     settings.check_ttl(stores.control.limits)
     settings.check_ttl(stores.payloads.limits)
@@ -82,12 +82,12 @@ async def join_channel(
 
 
 async def find_channel(stores: ClientContext, name: str) -> int | None:
-    """Which channel has a name. One that is not there any more is forgotten: somebody has deleted it by hand."""
+    """Return the id of a named channel, or None. A name whose channel was deleted is removed."""
     item = await stores.control.get(name_key(stores.cluster, name))
     if item is None:
         return None
     if not item.value.isdigit() or len(item.value) > _MAX_ID_DIGITS:
-        raise ChannelBroken(repr(name), f"{item.key!r} does not hold the id of a channel; delete or mend it")
+        raise ChannelBroken(repr(name), f"{item.key!r} does not contain a valid channel id")
     channel = int(item.value)
     if await stores.control.get(ChannelKeys.of(stores.cluster, channel).meta) is not None:
         return channel
@@ -96,7 +96,7 @@ async def find_channel(stores: ClientContext, name: str) -> int | None:
 
 
 class _JoinAttempt:
-    """One attempt to take part, and what it holds until it has succeeded."""
+    """One attempt to join, with the leases to release if it fails."""
 
     def __init__(
         self,
@@ -118,14 +118,14 @@ class _JoinAttempt:
         self._granted: list[tuple[LeaseStore, int]] = []
 
     def undo(self) -> None:
-        """Hold nothing more. What was granted is revoked by the lease manager."""
+        """Release all handles, and schedule the granted leases for revocation."""
         for handle in self._handles:
             handle.release()
         for store, lease in self._granted:
             self._stores.manager.leftovers.revoke(store, lease)
 
     async def make(self, name: str | None) -> ChannelMembership | None:
-        """Make the channel of a name, and take part. None if somebody else has made it meanwhile."""
+        """Create a channel and join it. Return None if another client created it first."""
         stores, control = self._stores, self._stores.control
         channel = await self._new_id(name)
         if channel is None:
@@ -184,7 +184,7 @@ class _JoinAttempt:
     # ---------------------------------------------------------------- steps
 
     async def _new_id(self, name: str | None) -> int | None:
-        """The id of a new channel. None if very many want one, and somebody has made that of the name meanwhile."""
+        """Allocate a channel id. Return None if the counter is contended and the name has been created meanwhile."""
         control, cluster = self._stores.control, self._stores.cluster
         try:
             return await IdAllocator(control, ids_name(cluster), lease=NO_LEASE, block=1).next()
@@ -203,8 +203,7 @@ class _JoinAttempt:
         compares: list[Compare],
         writes: list[Action],
     ) -> ChannelMembership | None:
-        """Write the record of the role, under a lease of its own, which is granted last: so that none of its time is
-        used up by what comes before."""
+        """Write the member's record. Its lease is granted last, so that earlier steps use none of its TTL."""
         lease = 0 if self._member_ids is None else next(self._member_ids)
         own = await self._grant(self._stores.control, meta.ttl, f"{self._role} of channel {channel}", lease=lease)
         member = f"{own.lease_id:016x}"
@@ -226,7 +225,7 @@ class _JoinAttempt:
         return ChannelMembership(self._stores, channel, keys, meta, self._role, member, self._record, revision, handles)
 
     async def _write(self, compares: list[Compare], writes: list[Action], key: str) -> int:
-        """The revision at which it was written; 0 if the store is other than it was."""
+        """Commit, and return the revision, or 0 if a compare failed."""
         try:
             return (await self._stores.control.commit(compares, writes)).revision
         except CompareFailed:
@@ -237,13 +236,13 @@ class _JoinAttempt:
         except (OutcomeUnknown, ServerError, StoreFull) as error:  # the commit may have been applied
             self._keep_shared_leases()
             unknown = error
-        item = await self._stores.control.get(key)  # which nobody else writes
+        item = await self._stores.control.get(key)  # only this attempt writes the key
         if item is None:
             raise unknown
         return item.create_revision
 
     def _keep_shared_leases(self) -> None:
-        """Others may be in the channel by now: only the lease of its own is revoked, the rest is left to the TTL."""
+        """Revoke only the member lease on failure, because other members may have joined the channel by now."""
         del self._granted[:-1]
 
     async def _check_consumer(self, channel: int, keys: ChannelKeys, meta: Meta) -> None:
@@ -251,7 +250,7 @@ class _JoinAttempt:
         owner = None if key is None else await self._stores.control.get(key)
         if owner is not None:
             item = await self._stores.control.get(keys.consumer(owner.value.decode()))
-            instance = "another" if item is None else read(MemberRecord, self._stores.control.uid, item).instance
+            instance = "another client" if item is None else read(MemberRecord, self._stores.control.uid, item).instance
             raise ConsumerPresent(str(channel), instance)
 
     async def _grant(
@@ -296,7 +295,7 @@ def wrong_payload_store(stores: ClientContext, channel: int, meta: Meta) -> Chan
 
 
 def _exclusive_key(keys: ChannelKeys, meta: Meta, role: RoleName) -> str | None:
-    """The claim without which one cannot take part."""
+    """Return the owner key that this role must claim in order to join, if there is one."""
     if role == "reader":
         return keys.owner(DEAD)
     return keys.owner(FIRST_SUB) if role == "consumer" and meta.kind == "mpsc" else None

@@ -1,25 +1,25 @@
-"""Where the state of channels stands in the coordination store, and which lease each key is bound to."""
+"""The key layout of channels in the coordination store, and the lease of each key."""
 
 from __future__ import annotations
 
 from typing import Final
-from urllib.parse import quote, unquote
+from urllib.parse import quote
 
 import attrs
 
 from leases import KeyRule, KeyTable
 
 SHARED: Final = "shared"
-"""The channel's own lease: kept by all who contribute to the channel. What is bound to it outlives a member."""
+"""The channel lease, which all members renew. Its keys outlive any one member."""
 
 MEMBER: Final = "member"
-"""The lease of one producer or consumer: what is bound to it goes with that one."""
+"""The lease of one producer or consumer. Its keys are deleted when that member leaves or dies."""
 
 DEAD: Final = "dead"
-"""The name of the sub-channel that dead letters are in."""
+"""The sub-channel that holds the dead letters."""
 
 PAGE_SIZE: Final = 4000
-"""Small records that are read by one call. Each call costs a store as much again for all that come after them."""
+"""Small records per range read. It is large because each read also costs time for all keys after the page."""
 
 
 @attrs.frozen
@@ -30,37 +30,37 @@ class ChannelKeys:
 
     @classmethod
     def of(cls, cluster: str, channel: int) -> ChannelKeys:
-        """The keys of a channel by its id."""
+        """Return the keys of the channel with this id."""
         return cls(f"channels/{cluster}/{channel}")
 
     @property
     def meta(self) -> str:
-        """What the channel is: its settings and leases."""
+        """The key of the channel's settings and lease ids."""
         return f"{self.root}/meta"
 
     @property
     def roster(self) -> str:
-        """The prefix of who takes part: sub-channels, their owners, producers, consumers."""
+        """The prefix of the member list: sub-channels, their owners, producers and consumers."""
         return f"{self.root}/roster/"
 
     def producer(self, member: str) -> str:
-        """The record of a producer."""
+        """Return the key of a producer's record."""
         return f"{self.root}/roster/producers/{member}"
 
     def consumer(self, member: str) -> str:
-        """The record of a consumer."""
+        """Return the key of a consumer's record."""
         return f"{self.root}/roster/consumers/{member}"
 
     def sub(self, sub: str) -> str:
-        """The record of a sub-channel: it takes messages as long as nobody has rewritten it."""
+        """Return the key of a sub-channel's record. Rewriting it fences the puts in flight."""
         return f"{self.root}/roster/subs/{sub}"
 
     def owner(self, sub: str) -> str:
-        """Who reads a sub-channel. The revision at which the key was written is the fencing token."""
+        """Return the key that names a sub-channel's consumer. Its revision is the fencing token."""
         return f"{self.root}/roster/owners/{sub}"
 
     def idle(self, sub: str) -> str:
-        """The key by which the owner of a sub-channel asks other consumers for messages."""
+        """Return the key with which a sub-channel's owner asks other consumers for messages."""
         return f"{self.root}/roster/idle/{sub}"
 
     @property
@@ -69,37 +69,37 @@ class ChannelKeys:
         return f"{self.root}/log/"
 
     def log(self, sub: str, producer: str = "") -> str:
-        """The prefix of the messages in a sub-channel, or of those that one producer has put there."""
+        """Return the prefix of a sub-channel's batches, optionally of one producer only."""
         return f"{self.root}/log/{sub}/{producer}/" if producer else f"{self.root}/log/{sub}/"
 
     def batch(self, sub: str, producer: str, first: int) -> str:
-        """Messages of a producer in a sub-channel, by the number of the first."""
+        """Return the key of the batch whose first message has the number `first`."""
         return f"{self.root}/log/{sub}/{producer}/{first:016x}"
 
     def offsets(self, sub: str, producer: str = "") -> str:
-        """How far a sub-channel's messages of a producer are done; without one, the prefix of all."""
+        """Return the key of a producer's offsets in a sub-channel, or without a producer the prefix of all."""
         return f"{self.root}/offsets/{sub}/{producer}"
 
     @property
     def room(self) -> str:
-        """The prefix of what counts for the capacity."""
+        """The prefix of the capacity counters."""
         return f"{self.root}/room/"
 
     def taken(self, scope: str) -> str:
-        """How many messages, and bytes, room was ever taken for: in the whole channel (`all`), or in a sub-channel."""
+        """Return the key that counts all capacity ever reserved, in the channel (`all`) or in a sub-channel."""
         return f"{self.root}/room/taken/{scope}"
 
     def spare(self, place: str) -> str:
-        """Room that was taken, and that nothing is in: anybody may use it."""
+        """Return the key of a block of reserved but unused capacity, which any producer may use."""
         return f"{self.root}/room/spare/{place}"
 
     def freed(self, sub: str) -> str:
-        """How many of a sub-channel, and bytes, are done."""
+        """Return the key that counts a sub-channel's finished messages and bytes."""
         return f"{self.root}/room/freed/{sub}"
 
     @property
     def dropped(self) -> str:
-        """How many dead letters were dropped, since there were too many."""
+        """The key that counts the dead letters dropped by the limit."""
         return f"{self.root}/dropped"
 
 
@@ -117,22 +117,12 @@ def producer_of(name: str) -> str:
 
 
 def name_key(cluster: str, name: str) -> str:
-    """The key that says which channel has a name. Any text may be a name: names never share a key, or a prefix."""
+    """Return the key that maps a name to a channel id. The name is escaped, so any string is valid."""
     return f"names/{cluster}/{quote(name, safe='')}"
 
 
-def names_prefix(cluster: str) -> str:
-    """The prefix of all names."""
-    return f"names/{cluster}/"
-
-
-def name_in(key: str) -> str:
-    """The name that a key of `name_key` is for."""
-    return unquote(key.rpartition("/")[2])
-
-
 def ids_name(cluster: str) -> str:
-    """The name of the counter of channel ids."""
+    """Return the name of the channel id counter."""
     return f"channels/{cluster}"
 
 
@@ -140,33 +130,33 @@ CHANNEL_KEYS: Final = KeyTable(
     rules=(
         KeyRule(
             "names/{cluster}/{name}",
-            holds="which channel has this name",
+            holds="the id of the channel with this name",
             leases=(SHARED,),
             owner=None,
-            operator="KvClient",  # if the channel is not there any more
-            loss="the name: who asks for it next makes another channel, and those that use the old one are not told",
+            operator="KvClient",  # if the channel no longer exists
+            loss="the name: the next open creates a new channel, and current members are not notified",
         ),
         KeyRule(
             "channels/{cluster}/{channel}/meta",
-            holds="what a channel is: its settings and its leases",
+            holds="the channel's settings and lease ids",
             leases=(SHARED,),
             owner=None,
             operator="KvClient",  # KvClient.delete
-            loss="nobody can join the channel any more; those that have go on",
+            loss="the ability to join; current members continue",
         ),
         KeyRule(
             "channels/{cluster}/{channel}/roster/producers/{lease}",
-            holds="a producer: who it is, and its weight",
+            holds="a producer's identity and weight",
             leases=(MEMBER,),
             owner="Producer",
-            loss="the producer: nothing that it puts is taken any more, and it closes",
+            loss="the producer: its puts are refused and it closes",
         ),
         KeyRule(
             "channels/{cluster}/{channel}/roster/consumers/{lease}",
             holds="a consumer",
             leases=(MEMBER,),
             owner="Consumer",
-            operator="Consumer",  # if it is stuck
+            operator="Consumer",  # evicts a stalled consumer
             loss="the consumer: it closes, and others take its sub-channels over",
         ),
         KeyRule(
@@ -175,19 +165,19 @@ CHANNEL_KEYS: Final = KeyTable(
             leases=(SHARED,),
             owner=None,
             operator="Consumer",
-            loss="nothing can be put there any more, and what is there is not read",
+            loss="the sub-channel: it is no longer written or read",
         ),
         KeyRule(
             "channels/{cluster}/{channel}/roster/owners/{sub}",
-            holds="which consumer reads a sub-channel",
+            holds="the consumer that owns a sub-channel",
             leases=(MEMBER,),
             owner="Consumer",
             operator="Consumer",
-            loss="the claim: another consumer reads on, and what the first has in hand is delivered again",
+            loss="the claim: another consumer takes over, and messages in flight are redelivered",
         ),
         KeyRule(
             "channels/{cluster}/{channel}/log/{sub}/{producer}/{first}",
-            holds="messages, or where they are in the payload store",
+            holds="a batch of messages or payload references",
             leases=(SHARED,),
             owner=None,
             operator="Consumer",
@@ -195,11 +185,11 @@ CHANNEL_KEYS: Final = KeyTable(
         ),
         KeyRule(
             "channels/{cluster}/{channel}/offsets/{sub}/{producer}",
-            holds="how far a producer's messages in a sub-channel are done",
+            holds="the offsets of a producer's messages in a sub-channel",
             leases=(SHARED,),
             owner=None,
             operator="Consumer",
-            loss="the counts of failed deliveries, and what is done of batches that are not done",
+            loss="the counts of failed deliveries, and the acknowledgments within unfinished batches",
         ),
         KeyRule(
             "channels/{cluster}/{channel}/log/{sub}/{producer}/{moved}/{first}",
@@ -227,7 +217,7 @@ CHANNEL_KEYS: Final = KeyTable(
         ),
         KeyRule(
             "channels/{cluster}/{channel}/room/taken/{scope}",
-            holds="for how many messages and bytes room was ever taken",
+            holds="the total capacity ever reserved, in messages and bytes",
             leases=(SHARED,),
             owner=None,
             operator="Consumer",
@@ -235,7 +225,7 @@ CHANNEL_KEYS: Final = KeyTable(
         ),
         KeyRule(
             "channels/{cluster}/{channel}/room/spare/{place}",
-            holds="for how many messages of these nothing was put yet",
+            holds="a block of reserved but unused capacity",
             leases=(SHARED,),
             owner=None,
             operator="Producer",
@@ -243,7 +233,7 @@ CHANNEL_KEYS: Final = KeyTable(
         ),
         KeyRule(
             "channels/{cluster}/{channel}/room/freed/{sub}",
-            holds="how many messages and bytes of a sub-channel are done",
+            holds="the finished messages and bytes of a sub-channel",
             leases=(SHARED,),
             owner=None,
             operator="Consumer",
@@ -251,7 +241,7 @@ CHANNEL_KEYS: Final = KeyTable(
         ),
         KeyRule(
             "channels/{cluster}/{channel}/dropped",
-            holds="how many dead letters were dropped, since there were too many",
+            holds="the number of dead letters dropped by the limit",
             leases=(SHARED,),
             owner=None,
             loss="the count",

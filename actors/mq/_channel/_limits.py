@@ -1,4 +1,4 @@
-"""How much a channel may put into one transaction, derived from the store's limits."""
+"""Transaction and read sizes, derived from the store's limits."""
 
 from __future__ import annotations
 

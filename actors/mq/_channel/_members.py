@@ -1,4 +1,4 @@
-"""Who takes part in a channel, as the store tells it: sub-channels, their owners, producers, consumers."""
+"""A live view of a channel's sub-channels, owners, producers and consumers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ R = TypeVar("R", MemberRecord, SubChannelRecord)
 
 @attrs.frozen
 class SubChannel:
-    """A sub-channel: `revision` is when its record was last written."""
+    """A sub-channel, with the revision of its record."""
 
     name: str
     revision: int
@@ -29,7 +29,7 @@ class SubChannel:
 
 @attrs.frozen
 class ChannelMember:
-    """A producer or consumer: `since` is the revision at which it came."""
+    """A producer or consumer that joined at revision `since`."""
 
     member: str
     since: int
@@ -42,9 +42,9 @@ def sub_order(sub: str) -> tuple[int, str]:
 
 
 class ChannelMembers:
-    """Follows a view of the roster's prefix. `on_change` is called after each change, in the hub's task.
+    """The decoded member list of a channel. `on_change` is called synchronously after each change.
 
-    A record that cannot be read is left out, and named in `damaged`: it troubles nobody else.
+    A corrupt record is listed in `damaged` and otherwise ignored.
     """
 
     def __init__(self, store: str, prefix: str, view: PrefixView) -> None:
@@ -71,11 +71,11 @@ class ChannelMembers:
 
     @property
     def is_over(self) -> bool:
-        """Whether the channel has ended: else it has a sub-channel."""
+        """Whether the channel is gone. A live channel always has a sub-channel."""
         return not self.subs and not self.damaged_subs
 
     def close(self) -> None:
-        """Hear nothing more."""
+        """Stop following the view."""
         self._leave()
 
     def _changed(self, changes: tuple[Change, ...], resynced: bool | None) -> None:

@@ -1,6 +1,7 @@
-"""What the keys of channels hold. Every record begins with the number of its format, and a newer one is refused.
+"""The stored records of channels. Each starts with its format number, and newer formats are refused.
 
-Records that people look at are JSON; those that are written for each group of messages are msgpack.
+Records that operators read are JSON; those written per batch are MessagePack. Optional fields may be appended without a
+new number, because readers ignore unknown fields.
 """
 
 from __future__ import annotations
@@ -70,7 +71,7 @@ class Meta(Struct, frozen=True, kw_only=True, forbid_unknown_fields=False):
 
 
 class MemberRecord(Struct, frozen=True, kw_only=True):
-    """A producer or a consumer."""
+    """The record of a producer or consumer."""
 
     format: int = FORMAT
     instance: str
@@ -79,14 +80,14 @@ class MemberRecord(Struct, frozen=True, kw_only=True):
 
 
 class SubChannelRecord(Struct, frozen=True, kw_only=True):
-    """A sub-channel. When it is `closing`, nothing is put there any more."""
+    """The record of a sub-channel. Producers do not write to one that is `closing`."""
 
     format: int = FORMAT
     closing: bool = False
 
 
 class DeliveryOptions(Struct, frozen=True, array_like=True):
-    """What is special about one message. Times are seconds since the epoch; 0 is none."""
+    """A message's priority, due time and expiry. Times are seconds since the epoch; 0 means none."""
 
     priority: int = 0
     due: float = 0.0
@@ -94,7 +95,7 @@ class DeliveryOptions(Struct, frozen=True, array_like=True):
 
 
 class Fate(Struct, frozen=True, array_like=True):
-    """Why a message is a dead letter, and what it was before."""
+    """The cause of a dead letter: the `reason`, its failed `deliveries`, and its original `producer` and `number`."""
 
     reason: str
     deliveries: int
@@ -103,7 +104,7 @@ class Fate(Struct, frozen=True, array_like=True):
 
 
 class PayloadRef(Struct, frozen=True, array_like=True):
-    """A message that is in the payload store, under `name`."""
+    """A reference to a message body in the payload store."""
 
     name: str
     size: int
@@ -120,10 +121,11 @@ class Origin(Struct, frozen=True, array_like=True):
 
 
 class Batch(Struct, array_like=True, gc=False):
-    """Messages that one producer has put at once: each here, or in the payload store. `before` are the bytes that it
-    had put into the sub-channel until then. Those without a name are in the payload store together, as `bundle`.
+    """Messages that one producer wrote to a sub-channel in one transaction.
 
-    `stream` is the first member id of a producer that has rejoined. Moved messages have `origins`, one per body.
+    `before` is the bytes that the producer had written there earlier. References with an empty name are parts of the
+    payload `bundle`. `stream` is the first member id of a producer that has rejoined. Moved messages have `origins`,
+    one per body.
     """
 
     format: int
@@ -139,14 +141,14 @@ class Batch(Struct, array_like=True, gc=False):
 
 
 class Offsets(Struct, array_like=True):
-    """How far a producer's messages in one sub-channel are done.
+    """The consumer's progress through one producer's messages in one sub-channel.
 
-    `next` is one more than the highest number that is done; `count` and `size` are messages and bytes that are. A
-    number below `handed` may have been handed over by a consumer that ended without a word. `done` are numbers that are
-    done in batches that are not. Of numbers that are not done, `failures` are how often a delivery has failed, and
-    `trials` how often one was begun to see whether the consumer survives it, which it has not. `put` and `put_size` are
-    the messages and bytes that had been put when it was written, as far as the consumer knew.
-    `due` holds the end of each nack delay, and `returns` counts deliveries that an orderly close cut short.
+    `next` is one more than the highest finished number, and `count` and `size` total the finished messages. `done`
+    lists the finished numbers within unfinished batches. `handed` is a high-water mark: a crashed consumer may have
+    delivered any lower number. `put` and `put_size` total the messages that the consumer had seen.
+
+    For unfinished messages, `failures` counts failed deliveries, `trials` counts deliveries as a suspect that the
+    consumer did not survive, `returns` counts those cut short by an orderly close, and `due` ends a nack delay.
     """
 
     format: int = FORMAT
@@ -164,7 +166,7 @@ class Offsets(Struct, array_like=True):
 
 
 class Total(Struct, array_like=True):
-    """Messages and bytes. With what is done in a sub-channel stands how many were in hand when it was written."""
+    """A counter of messages and bytes. A freed counter also records how many messages were in flight."""
 
     format: int = FORMAT
     count: int = 0
@@ -186,21 +188,21 @@ _PACKED: Final[dict[type[Any], msgspec.msgpack.Decoder[Any]]] = {
 
 
 def read(kind: type[R], store: str, item: KeyValue) -> R:
-    """What a key of a store holds. Raises NewerFormat, and RecordDamaged for what is no such record."""
+    """Decode a record. Raises NewerFormat or RecordDamaged."""
     decoder = _JSON.get(kind) or _PACKED[kind]
     try:
         record: R = decoder.decode(item.value)
     except msgspec.MsgspecError as error:
         _refuse_newer(kind, store, item)
-        raise RecordDamaged(store, item.key, f"it is no {kind.__name__.lower()} of a channel") from error
+        raise RecordDamaged(store, item.key, f"it is not a valid {kind.__name__} record") from error
     if record.format != FORMAT:
         _refuse_newer(kind, store, item)
-        raise RecordDamaged(store, item.key, f"there is no format {record.format}")
+        raise RecordDamaged(store, item.key, f"unknown format {record.format}")
     return record
 
 
 def _refuse_newer(kind: type[Any], store: str, item: KeyValue) -> None:
-    """A newer format may have any fields: only its number is sure to be there."""
+    """Raise NewerFormat if applicable, decoding only the format number because the other fields may differ."""
     try:
         if kind in _JSON:
             found = msgspec.json.decode(item.value, type=dict[str, Any]).get("format")
@@ -210,3 +212,8 @@ def _refuse_newer(kind: type[Any], store: str, item: KeyValue) -> None:
         return
     if isinstance(found, int) and found > FORMAT:
         raise NewerFormat(store, item.key, found, FORMAT)
+
+
+def size_of(body: bytes | PayloadRef) -> int:
+    """Return the bytes that a message counts toward the capacity."""
+    return len(body) if isinstance(body, bytes) else body.size

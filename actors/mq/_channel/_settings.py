@@ -1,4 +1,4 @@
-"""What a channel can be, and what is asked for when one is joined."""
+"""Channel settings and their validation."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import attrs
 
 from actors._supervision._backoff import is_number
 from actors.mq._errors import ChannelDiffers, SettingRefused
+from lifecycle._util._validation import is_integer
 
 from ._records import DeadLetterPolicy, Kind, Meta, Scope
 
@@ -31,29 +32,27 @@ FOREVER: Final = 100 * 365 * 86_400
 """The stored form of `retention=math.inf`, because a lease needs a finite TTL."""
 
 
-def check_integer(value: object, setting: str, least: int = 1) -> None:
-    """Raises SettingRefused if it is no whole number, or less than `least`; True is none."""
-    if not isinstance(value, int) or isinstance(value, bool):
-        raise SettingRefused(setting, value, "it is a whole number")
-    if value < least:
-        raise SettingRefused(setting, value, f"it is at least {least}")
+def check_integer(value: object, setting: str, minimum: int = 1) -> None:
+    """Raise SettingRefused unless `value` is an integer (not a bool) of at least `minimum`."""
+    if not is_integer(value, minimum):
+        raise SettingRefused(setting, value, f"it must be an integer of at least {minimum}")
 
 
 @attrs.frozen(kw_only=True)
 class ChannelSettings:
-    """What is asked of a channel. What is None is taken as the channel has it, or by default if the channel is made.
+    """The settings of a channel. None means the existing channel's value, or the default for a new channel.
 
     `retention` is how many seconds the channel and its messages are kept with no member (`math.inf`: until it is
-    deleted). It is a minimum: a larger value raises the retention of an existing channel, and a smaller one changes
-    nothing. `ttl` (seconds, default 90) is how long it takes to detect a dead member, and the shortest retention.
+    deleted). A larger value raises the retention of an existing channel, and a smaller one changes nothing. `ttl`
+    (seconds, default 90) is how long it takes to detect a dead member, and also the shortest retention.
 
-    `kind` is "mpmc" (default) or "mpsc". `capacity` is how many messages that are not done it takes
-    (default 65,536), `capacity_bytes` how many bytes (default: no limit), both in the whole channel, or, with
-    `scope="sub-channel"`, in each. After `max_deliveries` (default 10) that failed, a message is a dead letter.
-    Of these the channel keeps `max_dead_letters` (default 10,000); when there are more, `dead_letter_policy` says which
-    go: the oldest ("drop_oldest", the default), or those that have just come ("drop_newest").
+    `kind` is "mpmc" (default) or "mpsc". `capacity` limits the unacknowledged messages (default 65,536) and
+    `capacity_bytes` their size (default: no limit). With `scope="sub-channel"` both apply to each sub-channel.
 
-    Raises SettingRefused.
+    A message becomes a dead letter after `max_deliveries` failures (default 10). Beyond `max_dead_letters` (default
+    10,000), `dead_letter_policy` applies: "drop_oldest" (default) or "drop_newest".
+
+    Raises SettingRefused for an invalid value.
     """
 
     kind: Kind | None = None
@@ -71,41 +70,45 @@ class ChannelSettings:
         if retention is not None and retention != inf and not (is_number(retention) and retention > 0):
             raise SettingRefused("retention", retention, "it must be a positive number of seconds or math.inf")
         if self.kind is not None and self.kind not in get_args(Kind):
-            raise SettingRefused("kind", self.kind, "it is 'mpsc' or 'mpmc'")
+            raise SettingRefused("kind", self.kind, "it must be 'mpsc' or 'mpmc'")
         if self.scope is not None and self.scope not in get_args(Scope):
-            raise SettingRefused("scope", self.scope, "it is 'channel' or 'sub-channel'")
+            raise SettingRefused("scope", self.scope, "it must be 'channel' or 'sub-channel'")
         if self.dead_letter_policy is not None and self.dead_letter_policy not in get_args(DeadLetterPolicy):
-            raise SettingRefused("dead_letter_policy", self.dead_letter_policy, "it is 'drop_oldest' or 'drop_newest'")
+            raise SettingRefused(
+                "dead_letter_policy", self.dead_letter_policy, "it must be 'drop_oldest' or 'drop_newest'"
+            )
         for setting in ("ttl", "capacity", "capacity_bytes", "max_deliveries", "max_dead_letters"):
             if (value := getattr(self, setting)) is not None:
                 check_integer(value, setting)
 
     @classmethod
     def of(cls, settings: Mapping[str, Any]) -> ChannelSettings:
-        """Settings as they stand in a file. The mapping is left as it is. Raises SettingRefused also for a setting that
-        there is not."""
+        """Create settings from a mapping, such as a configuration file's.
+
+        Raises SettingRefused for unknown keys too.
+        """
         known = [field.name for field in attrs.fields(cls)]
         for setting, value in settings.items():
             if setting not in known:
-                raise SettingRefused(setting, value, f"there is no such setting; there are {', '.join(known)}")
+                raise SettingRefused(setting, value, f"unknown option; the valid ones are {', '.join(known)}")
         return cls(**settings)
 
     def check_ttl(self, limits: StoreLimits) -> None:
-        """Raises SettingRefused if the TTL is shorter than the store grants."""
+        """Raise SettingRefused if `ttl` or `retention` is outside the store's limits."""
         if self.ttl is not None:
             check_integer(self.ttl, "ttl", limits.min_ttl)
         if (stored_retention(self) or 0) > limits.max_ttl:
             raise SettingRefused("retention", self.retention, f"the store allows at most {limits.max_ttl} seconds")
 
     def check(self, channel: str, meta: Meta) -> None:
-        """Raises ChannelDiffers if a channel is not as it is asked for."""
+        """Raise ChannelDiffers if the stored channel has other settings."""
         for setting in attrs.fields(type(self)):
             asked, found = getattr(self, setting.name), getattr(meta, setting.name)
             if asked is not None and asked != found and setting.name != "retention":
                 raise ChannelDiffers(channel, setting.name, asked, found)
 
     def meta(self, name: str | None, shared_lease: int, payload_lease: int, payload_store: str, least_ttl: int) -> Meta:
-        """The record of a new channel."""
+        """Return the record of a new channel, with defaults filled in."""
         return Meta(
             kind=self.kind or MPMC,
             name=name,

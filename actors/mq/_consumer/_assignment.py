@@ -1,5 +1,8 @@
-"""Who reads which sub-channel. Every consumer decides by itself, by the same rule on the same roster, so that no two
-want the same; where their rosters differ for a reader, the store lets one of them have it."""
+"""The assignment of sub-channels to consumers.
+
+Every consumer applies the same rule to the same member list, so no coordinator is needed. If their lists differ
+briefly, compare-and-swap decides.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,7 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class Assignment:
-    """What a consumer is to do: `claim` sub-channels that have no owner, `create` new ones of these names, and give up
-    so many (`surplus`) of its own, so that others get theirs."""
+    """One consumer's next steps: sub-channels to `claim` or `create`, and how many to release (`surplus`)."""
 
     claim: tuple[str, ...] = ()
     create: tuple[str, ...] = ()
@@ -23,11 +25,11 @@ class Assignment:
 
 
 def assign(member: str, consumers: Sequence[str], owners: Mapping[str, str | None], taken: int = 0) -> Assignment:
-    """The share of one consumer.
+    """Return one consumer's assignment.
 
-    `consumers` are all, in the order in which they came; `owners` are the sub-channels in their order, each with its
-    owner or None; `taken` is the highest number that a sub-channel ever had as its name. Each consumer gets as many as
-    any other, or one more; if there are fewer sub-channels than consumers, those without one make one of their own.
+    `consumers` is in join order, `owners` maps each sub-channel to its owner or None, and `taken` is the highest
+    sub-channel number in use. Shares differ by at most one. If there are too few sub-channels, each consumer without
+    one creates one.
     """
     if member not in consumers:
         return Assignment()
@@ -35,7 +37,7 @@ def assign(member: str, consumers: Sequence[str], owners: Mapping[str, str | Non
     has = Counter(owner for owner in owners.values() if owner is not None)
     wanted = max(len(owners), len(consumers))
     least, rest = divmod(wanted, len(consumers))
-    # Those that have most get the odd ones, so that nothing moves without need.
+    # The remainder goes to those that already own the most, which minimizes handovers.
     ranked = sorted(consumers, key=lambda one: -has[one])
     quota = {one: least + (index < rest) for index, one in enumerate(ranked)}
     missing = [str(taken + index) for index in range(1, len(consumers) - len(owners) + 1)]

@@ -1,4 +1,4 @@
-"""What waits in one sub-channel, and what is in hand: which message is next, and what is to be written about it."""
+"""The delivery state of one sub-channel: waiting messages, messages in flight, and settlements to write."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from actors.mq._channel._records import Batch
 
 MARK_AHEAD: Final = 256
-"""So many numbers of a producer are marked as handed over at once, before the first of them is."""
+"""The high-water mark advances by this many messages at a time, so that most deliveries need no write."""
 
 MAX_RETRIES_IN_PLACE: Final = 256
 MAX_DONE_IN_PLACE: Final = 4096
@@ -33,8 +33,7 @@ counts, a message that is nacked with a delay moves to a new batch, so that the 
 
 @attrs.frozen
 class BacklogLimits:
-    """At max_keys `window` messages are in hand at a time; each is to be settled within `ack_within` seconds; after
-    `max_deliveries` that failed it is a dead letter. About `resident` waiting messages are kept in memory."""
+    """Limits on messages in flight (`window`), seconds to settle one, failures, and waiting messages in memory."""
 
     window: int = 256
     ack_within: float = 1800.0
@@ -43,18 +42,16 @@ class BacklogLimits:
 
 
 class Backlog:
-    """The messages of one sub-channel, for the consumer that owns it. Plain: it is told what happens, and the time.
+    """The messages of one sub-channel, as seen by its owner. Sans-I/O; times are passed in.
 
-    Of one producer, messages of one priority come in order; producers take turns by their weights; higher priorities
-    come first. A message whose delivery has failed comes again before the later ones of its producer, or after the
-    pause that was asked for.
+    Higher priorities go first, producers alternate by weight, and each producer's messages stay in order. A failed
+    message returns to its position, or waits for its nack delay.
 
-    Before a message is handed over, its number is below what is stored as `Offsets.handed`: so after a crash it is
-    known which messages may have been the cause. These suspects are then handed over one at a time, each counted
-    before. So a message that ends every consumer becomes a dead letter, and none that was only near it does.
+    A message is delivered only if its number is below the stored mark `Offsets.handed`. After a crash, the messages
+    below the mark are *suspects*. They are delivered one at a time, and each such *trial* is recorded first, so a
+    poison message becomes a dead letter and its neighbors do not.
 
-    What is done is written in the order in which it was settled: so what is stored always is a state that was, whatever
-    part of it one transaction has room for.
+    Settlements are written in order, so the stored state is valid wherever a transaction ends.
     """
 
     def __init__(self, limits: BacklogLimits, sub: str = "1") -> None:
@@ -65,27 +62,27 @@ class Backlog:
         """Set when `take` has to wait for a settlement: the window is full, or a suspect is on trial."""
         self.has_skipped: bool = False
         """Set when `take` has expired, held or postponed a message, which may need a write or a timer."""
-        self.pages: dict[BacklogPage, None] = {}  # that are not loaded
+        self.pages: dict[BacklogPage, None] = {}  # not loaded yet
         self.stored: int = 0
         """How many settlements have been written; see `position`."""
         self.limits: BacklogLimits = limits
         self.producers: dict[str, ProducerProgress] = {}
         self.entries: dict[str, StoredBatch] = {}
-        self.in_flight: dict[UnackedMessage, None] = {}  # in the order of their deadlines
+        self.in_flight: dict[UnackedMessage, None] = {}  # ordered by deadline
         self.is_loaded: bool = False
-        """Whether all that was there when this consumer took over has arrived: nobody else had the rest in hand."""
-        self.freed: Total = Total()  # what was ever done, as it is to be written next
-        self.left: Total = Total()  # what is not settled
+        """Whether the initial scan is complete. Later batches cannot have been delivered by a previous owner."""
+        self.freed: Total = Total()  # all finished messages, as of the next commit
+        self.left: Total = Total()  # unsettled messages
         self.acked: int = 0
         self.expired: int = 0
         self.failed: int = 0
         self.dead: int = 0
         self.unwritten: int = 0
-        """How many batches are done that the store still has."""
+        """The number of finished batches that are still in the store."""
         self._queue: ReadyQueue = ReadyQueue()
-        self._trial: UnackedMessage | None = None  # the suspect that is tried
-        self._next_trial: UnackedMessage | None = None  # the same, while it may be handed over
-        self._suspects: list[UnackedMessage] = []  # those that wait until it is settled
+        self._trial: UnackedMessage | None = None  # the suspect on trial
+        self._next_trial: UnackedMessage | None = None  # the same, while it is ready for delivery
+        self._suspects: list[UnackedMessage] = []  # waiting for that trial to end
         self._settled: deque[UnackedMessage | ProducerProgress] = (
             deque()
         )  # finished messages, and the producers of failed ones, in order
@@ -93,15 +90,15 @@ class Backlog:
         self._forgotten: list[str] = []
         self._paged_out: int = 0  # messages that do not count as resident
         self._awaited: BacklogPage | None = None
-        self._changed: dict[ProducerProgress, None] = {}  # what else is to be written
-        self._held: list[UnackedMessage] = []  # messages that wait for that
-        self._unmarked: int = 0  # how many do, also of those that are being written about
+        self._changed: dict[ProducerProgress, None] = {}  # other offsets to write
+        self._held: list[UnackedMessage] = []  # waiting for their mark or trial to be written
+        self._unmarked: int = 0  # held messages, including those of the commit in flight
         self._failed_changes: OffsetCommit | None = None
 
-    # ---------------------------------------------------------------- what comes in
+    # ---------------------------------------------------------------- incoming batches
 
     def load(self, producer: str, offsets: Offsets) -> None:
-        """How far a producer's messages were done when this consumer took over."""
+        """Set a producer's offsets as the previous owner left them."""
         self.producers[producer] = ProducerProgress(producer, offsets)
 
     def arrived(self, key: str, producer: str, first: int, batch: Batch, now: float) -> None:
@@ -190,8 +187,7 @@ class Backlog:
         return items
 
     def vanished(self, key: str) -> None:
-        """A batch is no longer in the store. If it was not done, somebody has deleted it: what is left of it counts as
-        done when its turn comes."""
+        """Record a batch's deletion. Any unfinished messages in it are skipped when their turn comes."""
         entry = self.entries.pop(key, None)
         if entry is not None:
             entry.is_gone = True
@@ -312,13 +308,13 @@ class Backlog:
         self._paged_out += 1
         self._add_page(single, now)
 
-    # ---------------------------------------------------------------- handing over
+    # ---------------------------------------------------------------- delivery
 
     def take(self, now: float) -> UnackedMessage | None:
-        """The next message, in hand from now on; None if there is none, or none may be handed over now."""
+        """Return the next message and mark it in flight, or return None if none can be delivered now."""
         if self._unmarked or len(self.in_flight) >= self.limits.window:
             self.is_blocked = True
-            return None  # whose turn it is waits for its mark: if others went on, weights would not hold
+            return None  # all producers wait for a mark, or the weights would be skewed
         if self._next_trial is not None:
             trial, self._next_trial = self._next_trial, None
             if self._is_deliverable(trial, now):
@@ -337,7 +333,7 @@ class Backlog:
         return item
 
     def _is_deliverable(self, item: UnackedMessage, now: float) -> bool:
-        """Whether a message may be handed over. If not, it is done, or waits."""
+        """Return whether a message can be delivered now. If not, finish it or hold it."""
         if item.entry.is_gone:
             self._done(item)
             return False
@@ -350,7 +346,7 @@ class Backlog:
         if item.failures and self._has_failed(item):
             return False
         if item.is_suspect:
-            self._try(item)
+            self._begin_trial(item)
             return False
         progress = item.entry.progress
         if item.number >= progress.reached:
@@ -362,7 +358,7 @@ class Backlog:
         return True
 
     def _has_failed(self, item: UnackedMessage) -> bool:
-        """Whether it has failed so often that it is a dead letter, which it is then."""
+        """Dead-letter a message that has reached `max_deliveries`, and return whether it had."""
         if item.failures < self.limits.max_deliveries:
             return False
         item.reason = f"{item.failures} deliveries have failed"
@@ -372,17 +368,17 @@ class Backlog:
     # ---------------------------------------------------------------- settling
 
     def is_in_hand(self, item: UnackedMessage, attempt: int) -> bool:
-        """Whether this delivery of a message is the one that counts."""
+        """Return whether `attempt` is the message's current delivery."""
         return item.attempt == attempt and item in self.in_flight
 
     def ack(self, item: UnackedMessage) -> None:
-        """A message in hand is done."""
+        """Finish a message in flight."""
         del self.in_flight[item]
         self.acked += 1
         self._done(item)
 
     def nack(self, item: UnackedMessage, now: float, delay: float = 0.0) -> None:
-        """The delivery of a message in hand has failed. It comes again, in `delay` seconds at the earliest."""
+        """Record a failed delivery, and requeue the message after `delay` seconds."""
         del self.in_flight[item]
         self._fail(item)
         if item.entry.is_gone:
@@ -425,18 +421,18 @@ class Backlog:
         self._done(item)
 
     def requeue(self, item: UnackedMessage) -> None:
-        """A message in hand was not handed over after all: it comes again, and nothing has failed."""
+        """Requeue a message in flight without counting the delivery."""
         del self.in_flight[item]
         self._put_back(item)
 
     def dead_letter(self, item: UnackedMessage, reason: str) -> None:
-        """A message in hand can never be delivered: it is a dead letter."""
+        """Turn a message in flight into a dead letter."""
         del self.in_flight[item]
         item.reason = reason
         self._done(item)
 
     def extend(self, item: UnackedMessage, now: float) -> None:
-        """A message in hand has its whole time again."""
+        """Restart a message's ack timeout."""
         del self.in_flight[item]
         item.deadline = now + self.limits.ack_within
         self.in_flight[item] = None
@@ -470,22 +466,22 @@ class Backlog:
     # ---------------------------------------------------------------- time
 
     def next_time(self) -> float:
-        """When `advance` has something to do next."""
+        """Return the time of the next due message or ack timeout."""
         return min(self._queue.next_time(), next(iter(self.in_flight)).deadline if self.in_flight else inf)
 
     def advance(self, now: float) -> bool:
-        """What is due may be handed over, and what was in hand for too long comes again. Whether anything has moved."""
+        """Release due messages and nack those that timed out. Return whether there were any."""
         moved = self._queue.advance(now)
         while self.in_flight and (item := next(iter(self.in_flight))).deadline <= now:
             self.nack(item, now)
             moved = True
         return moved
 
-    # ---------------------------------------------------------------- what is to be written
+    # ---------------------------------------------------------------- commits
 
     @property
     def has_changes(self) -> bool:
-        """Whether there is something to be written."""
+        """Whether a commit is needed."""
         return bool(self._settled or self._changed or self._failed_changes or self._forgotten)
 
     @property
@@ -500,11 +496,11 @@ class Backlog:
 
     @property
     def awaits_commit(self) -> bool:
-        """Whether messages wait for it."""
+        """Whether delivery is waiting for the next commit."""
         return bool(self._held or (self._failed_changes is not None and self._failed_changes.held))
 
     def changes(self, max_keys: int, max_bytes: float = inf) -> OffsetCommit:
-        """What is to be written next, in about so many keys. `written` or `not_written` is called before the next."""
+        """Build the next commit, within about these limits. Call `written` or `not_written` before the next one."""
         changes, self._failed_changes = self._failed_changes or OffsetCommit(), None
         settled = self._settled
         while self._forgotten and changes.keys < max_keys:  # first, in case the producer has come back since
@@ -538,7 +534,7 @@ class Backlog:
         return changes
 
     def written(self, changes: OffsetCommit) -> None:
-        """It is stored."""
+        """Record that a commit was applied."""
         for progress, offsets in changes.producers:
             progress.marked = offsets.handed
         for entry in changes.entries:
@@ -548,15 +544,15 @@ class Backlog:
         self._release(changes.held)
 
     def not_written(self, changes: OffsetCommit) -> None:
-        """It is not, and is to be written again."""
+        """Record that a commit was not applied, so that the next one includes it."""
         self._failed_changes = changes
 
     def _assign_held(self, changes: OffsetCommit) -> None:
-        """Find out which messages need not wait once these changes are written."""
+        """Attach to the commit the held messages that it releases."""
         held, self._held = self._held, []
         for item in held:
             progress = item.entry.progress
-            # Nobody is to be suspected of the end of a trial who was settled before it: that is written first.
+            # Earlier settlements are written before a trial, so that a crash during it implicates only the suspect.
             if progress in changes.changed and not (item.is_suspect and self._settled):
                 changes.held.append(item)
             else:
@@ -565,8 +561,8 @@ class Backlog:
 
     # ---------------------------------------------------------------- suspects
 
-    def _try(self, item: UnackedMessage) -> None:
-        """Count the delivery of a suspect before it happens: nobody could do it afterwards."""
+    def _begin_trial(self, item: UnackedMessage) -> None:
+        """Record a suspect's trial before delivering it, because a crash would prevent that afterward."""
         if self._trial is not None:
             self._hold(item, self._suspects)
             return
@@ -586,7 +582,7 @@ class Backlog:
             self._changed[trial.entry.progress] = None
 
     def _clear(self, item: UnackedMessage) -> None:
-        """A suspect was settled by a consumer that has survived it."""
+        """Clear a suspect that the consumer has survived."""
         item.is_suspect = False
         item.entry.progress.suspects -= 1
         if self._trial is item:
@@ -594,17 +590,17 @@ class Backlog:
             suspects, self._suspects = self._suspects, []
             self._release(suspects)
 
-    # ---------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
     def _put_back(self, item: UnackedMessage) -> None:
-        """It comes again: in its place, or, if its trial has begun, next of all, since others wait for it."""
+        """Requeue a message in its position. One on trial goes first, because other suspects wait for it."""
         if item is self._trial:
             self._next_trial = item
         else:
             self._queue.put_back(item)
 
     def _hold(self, item: UnackedMessage, where: list[UnackedMessage]) -> None:
-        """It waits until its progress is written, or the suspect before it is settled."""
+        """Hold a message and its successors until its offsets are written or the current trial ends."""
         self._queue.hold(item)
         self._changed[item.entry.progress] = None
         where.append(item)

@@ -1,4 +1,4 @@
-"""A consumer, as its user has it."""
+"""The public consumer handle."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
 
 @final
 class Consumer(ChannelEndpoint):
-    """Gets messages out of a channel: `async for message in consumer`. Made by `KvClient.consumer`.
+    """A reader of a channel: `async for message in consumer`. Open it with `KvClient.consumer`.
 
-    Every message is to be settled (`message.ack()`). What is not when the consumer ends, comes again, to another one.
-    Any number of tasks may get at the same time: each message goes to one of them.
+    Settle each message with `ack` or `nack`; unsettled ones are redelivered after the consumer closes. Several tasks
+    may read concurrently, and each message goes to one of them.
     """
 
     def __init__(self, subscriber: ConsumerEngine) -> None:
@@ -36,25 +36,25 @@ class Consumer(ChannelEndpoint):
 
     @property
     def ref(self) -> Ref[GetMessage]:
-        """Its actor, for those who compose actors."""
-        assert self._actor is not None, "it is open"
+        """The consumer's actor, which accepts `GetMessage`."""
+        assert self._actor is not None, "open_() was called"
         return self._actor
 
     def snapshot(self) -> ConsumerSnapshot:
-        """What it has got, what became of it, and what waits in the sub-channels that it reads. Sync, and asks nobody;
-        also when it is closed."""
+        """Return the consumer's counters and backlog. Does no I/O, and works after closing."""
         return self._subscriber.snapshot()
 
     async def get(self) -> Message:
-        """The next message. Waits for one: bound it by a cancel scope; cancelled, it has taken none. Raises
-        ChannelClosed."""
+        """Wait for the next message. If cancelled, it takes none. Raises ChannelClosed."""
         message = await self._subscriber.receiver.get()
         self._subscriber.traffic.handled += 1
         return message
 
     def get_nowait(self) -> Message:
-        """The next message, if it is at hand. Sync. Raises NoMessage, ChannelClosed, and SettingRefused with
-        at-most-once delivery, which has to wait for the store."""
+        """Return the next message if one is available locally.
+
+        Raises NoMessage, ChannelClosed, or SettingRefused with at-most-once delivery, which must wait for the store.
+        """
         message = self._subscriber.receiver.take_nowait()
         if message is None:
             raise NoMessage(self._subscriber.membership.name)
@@ -62,8 +62,10 @@ class Consumer(ChannelEndpoint):
         return message
 
     async def get_many(self, most: int, *, linger: float = 0.0) -> list[Message]:
-        """Up to `most` messages: waits for the first, takes what else is there, and waits up to `linger` seconds for
-        more. Cancelled, it has taken none. Raises ChannelClosed."""
+        """Wait for one message, then up to `linger` seconds for more, and return at most `most`.
+
+        If cancelled, it takes none. Raises ChannelClosed.
+        """
         receiver = self._subscriber.receiver
         while True:
             messages = [await receiver.get(settle=False)]

@@ -1,4 +1,4 @@
-"""Keeps the dead letters of a channel within their limit."""
+"""Enforcement of a channel's dead-letter limit."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ if TYPE_CHECKING:
     from actors.mq._channel._membership import ChannelMembership
 
 MAX_DROPS: Final = 50
-"""Dead letters that one transaction drops."""
+"""Dead letters dropped per transaction."""
 
 MAX_CANDIDATES: Final = 1000
-"""The oldest ones are looked for when so many are gone."""
+"""Keys of droppable dead letters that are kept between scans."""
 
 
 class DeadLetterLimit:
-    """For a consumer that has written some: drops what is too many, by the channel's policy. Each is counted."""
+    """Drops and counts surplus dead letters according to the channel's policy."""
 
     def __init__(self, stores: ClientContext, membership: ChannelMembership) -> None:
         self.written: list[str] = []  # keys of the dead letters added since the limit was last enforced
         self._stores: ClientContext = stores
         self._membership: ChannelMembership = membership
         self._prefix: str = membership.keys.log(DEAD)
-        self._oldest: list[str] = []  # as they were at the last find_oldest, the first of them last
+        self._oldest: list[str] = []  # from the last scan, oldest last
 
     async def enforce(self) -> None:
         """Drop the surplus, if dead letters were `written`. After a store error the next call tries again."""
@@ -75,7 +75,7 @@ class DeadLetterLimit:
         return [item.key for item in reversed(found[:MAX_CANDIDATES])]
 
     async def _drop(self, dropped: Sequence[str]) -> list[str]:
-        """Raises CompareFailed if one of them is gone, or somebody else has counted meanwhile."""
+        """Delete dead letters and return their payload names. Raises CompareFailed after a concurrent change."""
         control, counter = self._stores.control, self._membership.keys.dropped
         item = await control.get(counter)
         revision = 0 if item is None else item.mod_revision
@@ -93,7 +93,7 @@ class DeadLetterLimit:
 
 
 def count_in(store: str, item: KeyValue) -> int:
-    """How many were dropped before. What is damaged begins anew: the limit holds all the same."""
+    """Decode the drop counter. A corrupt one restarts from zero, so that the limit is still enforced."""
     try:
         return read(Total, store, item).count
     except StoreError:
@@ -101,7 +101,7 @@ def count_in(store: str, item: KeyValue) -> int:
 
 
 def payloads_of(store: str, item: KeyValue) -> list[str]:
-    """What a dead letter has in the payload store; nothing is known of one that is damaged."""
+    """Return the payload names of a dead letter, or none if it is corrupt."""
     try:
         return [body.name for body in read(Batch, store, item).bodies if isinstance(body, PayloadRef)]
     except StoreError:

@@ -1,4 +1,4 @@
-"""A consumer's whole engine: its part in the channel, the sub-channels that it owns, and what it reads of them."""
+"""The consumer engine, which connects membership, rebalancing and delivery."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ if TYPE_CHECKING:
     from ._receiver import ConsumerOptions
 
 FINISH_WITHIN: Final = 2.0
-"""Seconds for writing what was settled, when the consumer ends."""
+"""Seconds allowed for writing pending settlements when a session ends."""
 
 
 class ConsumerEngine(EndpointEngine):
-    """Gets messages, by its `receiver`. See `EndpointEngine` for how it begins and ends."""
+    """The engine of a consumer. Its `receiver` and the tasks waiting on it outlive each session."""
 
     def __init__(
         self,
@@ -55,10 +55,10 @@ class ConsumerEngine(EndpointEngine):
         self.has_failed: bool = False
         """Whether the application is closing it because of an exception."""
         self.set_aside: Mapping[str, LeasesError] = {}
-        """Sub-channels that cannot be read here, and why."""
+        """Sub-channels with unreadable offsets, and their errors."""
 
     def snapshot(self) -> ConsumerSnapshot:
-        """Its numbers."""
+        """Return the consumer's counters."""
         return consumer_snapshot(self.membership, self.receiver, self.set_aside, self._stores.clock.now())
 
     @property

@@ -1,5 +1,4 @@
-"""What consumers do for a channel from time to time: forget who has gone, close what nobody needs, replace who is
-stuck."""
+"""Periodic maintenance by consumers: clean up after producers, remove surplus sub-channels, evict stalled peers."""
 
 from __future__ import annotations
 
@@ -24,13 +23,13 @@ if TYPE_CHECKING:
     from ._subchannel_reader import SubChannelReader
 
 IDLE_FOR: Final = 30.0
-"""Seconds for which a sub-channel that nobody needs has been empty before it is closed."""
+"""Seconds that a surplus sub-channel must be empty before it is closed."""
 
 _log = logging.getLogger("tenure.mq")
 
 
 class ChannelMaintenance:
-    """Runs beside a consumer's feeds. Nothing of it is urgent: what fails is tried again the next time."""
+    """A consumer's maintenance loop. A step that fails is retried in the next round."""
 
     def __init__(
         self,
@@ -47,14 +46,12 @@ class ChannelMaintenance:
         self._stall_after: float = stall_after
         self._every: float = min(IDLE_FOR, stall_after, membership.meta.ttl) / 3
         self._idle: dict[str, float] = {}
-        self._seen: dict[
-            str, tuple[int, float]
-        ] = {}  # of others' sub-channels: the last progress, and when it was seen
-        self._present: set[str] | None = None  # the producers that there were at the last look
-        self._departed: set[str] = set()  # those of which there may be payloads yet
+        self._seen: dict[str, tuple[int, float]] = {}  # by sub-channel: its last commit, and when that was seen
+        self._present: set[str] | None = None  # the producers of the previous round
+        self._departed: set[str] = set()  # producers that may have left payloads behind
 
     async def run(self) -> None:
-        """Look after the channel, until cancelled."""
+        """Run until cancelled."""
         retry = self._membership.retry("do maintenance")
         while True:
             await trio.sleep(self._every)
@@ -73,7 +70,7 @@ class ChannelMaintenance:
                 await self._forget_departed(feed)
                 await self._close_if_idle(feed)
 
-    # ---------------------------------------------------------------- producers that have gone
+    # ---------------------------------------------------------------- departed producers
 
     async def _forget_departed(self, feed: SubChannelReader) -> None:
         """Delete the offsets of finished producers that have left, and of finished moves."""
@@ -90,7 +87,7 @@ class ChannelMaintenance:
     async def _delete_departed_payloads(self) -> None:
         await self._membership.delete_orphans()
         present = set(self._roster.producers)
-        if self._present is None:  # some may have left when nobody was here to see it
+        if self._present is None:  # producers may have left while there was no consumer
             await revoke_retired_lease(self._stores, self._membership.meta)
             names = await self._stores.payloads.names(self._membership.meta.payload_lease)
             self._present = {name.partition("/")[0] for name in names}
@@ -101,10 +98,10 @@ class ChannelMaintenance:
             self._departed.discard(producer)
 
     async def _delete_payloads_of(self, producer: str) -> None:
-        """Payloads that a producer stored, and never put since it died, or that could not be deleted."""
+        """Delete a departed producer's payloads that no message refers to."""
         keys, control, payloads = self._membership.keys, self._stores.control, self._stores.payloads
         if await control.get(keys.producer(producer)) is not None:
-            return  # the roster does not show it yet
+            return  # the member list is lagging
         # All logs are read at one revision, because messages move between them.
         dead_letters = PrefixScan(control, keys.log(DEAD), pinned=True)
         subs = await control.range(keys.sub(""), keys_only=True)
@@ -121,11 +118,10 @@ class ChannelMaintenance:
         if names:
             await payloads.delete(lease, sorted(names))
 
-    # ---------------------------------------------------------------- sub-channels that nobody needs
+    # ---------------------------------------------------------------- surplus sub-channels
 
     async def _close_if_idle(self, feed: SubChannelReader) -> None:
-        """There are more sub-channels than consumers once some have left. An empty one is closed to producers first;
-        when it is empty then, it goes."""
+        """Remove an empty surplus sub-channel in two steps: close it to producers, then delete it if still empty."""
         sub, now = self._roster.subs.get(feed.sub), trio.current_time()
         if sub is None or not feed.backlog.is_empty or not self._is_surplus(feed):
             self._idle.pop(feed.sub, None)
@@ -148,7 +144,7 @@ class ChannelMaintenance:
                 feed.end()
 
     def _is_surplus(self, feed: SubChannelReader) -> bool:
-        """Whether the channel has enough others. The first is never closed, so that there always is one."""
+        """Return whether there are more sub-channels than consumers. A consumer always keeps its lowest one."""
         sub = self._roster.subs[feed.sub]
         open_subs = [one for one in self._roster.subs.values() if one.is_open]
         return not sub.is_open or (
@@ -157,11 +153,10 @@ class ChannelMaintenance:
             and feed.sub != min(self._receiver.feeds, key=int)
         )
 
-    # ---------------------------------------------------------------- consumers that are stuck
+    # ---------------------------------------------------------------- stalled consumers
 
     async def _evict_stalled(self) -> None:
-        """If this consumer has nothing to do, and another has had messages for long and done none of them, take its
-        place: it is closed, and learns of it."""
+        """While idle, evict any consumer that has a backlog and has written no offsets for `stall_after`."""
         if self._membership.only_sub is not None or any(
             feed.backlog.left.count for feed in self._receiver.feeds.values()
         ):
@@ -190,7 +185,7 @@ class ChannelMaintenance:
         except CompareFailed:
             return
         _log.warning(
-            "consumer %s of channel %s has done nothing for %g s, and was replaced",
+            "Evicted consumer %s of channel %s, which made no progress for %g s",
             stuck,
             self._membership.name,
             self._stall_after,

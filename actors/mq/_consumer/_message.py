@@ -1,4 +1,4 @@
-"""A message that was got from a channel."""
+"""A delivered message."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 
 class Message:
-    """A message in hand. Settle it once: `ack` when it is done, `nack` when it failed.
+    """A delivered message. Settle it once, with `ack` or `nack`.
 
-    One that is not settled when its consumer closes, or `ack_within` seconds after it was got, comes again. The
-    methods raise DeliveryOver if this delivery is not the one that counts any more.
+    It is redelivered if it is not settled within `ack_within` seconds or before its consumer closes. The methods raise
+    DeliveryOver once this delivery has ended.
     """
 
     __slots__ = ("_attempt", "_feed", "_item", "deliveries", "headers", "payload")
@@ -31,68 +31,73 @@ class Message:
         self._item = item
         self._attempt = item.attempt
         self.deliveries: int = item.deliveries
-        """How often it was delivered, this time included, as far as is known: more than 1 means that it may have been
-        handled before, wholly or in part."""
+        """The number of known deliveries, including this one. Above 1, it may have been partly or fully handled."""
         self.payload: Content = content.payload
-        """What was put: `bytes`, or a dictionary."""
+        """The message body: `bytes` or a dictionary."""
         self.headers: dict[str, Scalar] = content.headers
-        """What was given as headers."""
+        """The headers given to `put`."""
 
     def __repr__(self) -> str:
         return f"<Message {self.id}, delivery {self.deliveries}>"
 
     @property
     def feed(self) -> SubChannelReader:
-        """Where it comes from."""
+        """The reader of the sub-channel that delivered it."""
         return self._feed
 
     @property
     def is_in_hand(self) -> bool:
-        """Whether this delivery is the one that counts: it was not settled, and its time is not over."""
+        """Whether this delivery is still in flight: not settled, timed out or lost."""
         item, feed = self._item, self._feed
         return item.attempt == self._attempt and item in feed.backlog.in_flight and not feed.is_over
 
     @property
     def id(self) -> str:
-        """Names the message, and no other in its channel: the same at each delivery."""
+        """An id that is unique within the channel and the same for every delivery."""
         return self._item.id_in(self._feed.sub)
 
     @property
     def producer(self) -> str:
-        """The member that has put it. Messages of one producer, in one sub-channel, come in their order."""
+        """The member id of its producer."""
         return producer_of(self._item.entry.progress.producer)
 
     @property
     def put_at(self) -> float:
-        """When it was put, in seconds since the epoch by the clock of its producer."""
+        """The time of the put, in seconds since the epoch by the producer's clock."""
         return self._item.put_at
 
     @property
     def fate(self) -> Fate | None:
-        """Of a dead letter: why it is one, and what it was before. None of others."""
+        """The cause of a dead letter, or None for other messages."""
         return self._item.entry.fate
 
     async def ack(self) -> None:
-        """It is done. That is written within some milliseconds, together with others; if the process dies before, the
-        message comes again. `Consumer.flush` waits for it. No checkpoint."""
+        """Acknowledge the message. Not a checkpoint.
+
+        The ack is written within milliseconds, and a crash before that causes a redelivery. `Consumer.flush` waits for
+        the write.
+        """
         feed, item = self._in_hand()
         item.acked_by = current_task()
         feed.backlog.ack(item)
         feed.settled()
 
     async def nack(self, delay: float = 0.0) -> None:
-        """It failed, and comes again: at once, before the later ones of its producer, or in `delay` seconds. After
-        `max_deliveries` that failed it is a dead letter. No checkpoint."""
+        """Report a failed delivery. Not a checkpoint.
+
+        The message is redelivered after `delay` seconds, or with no delay before its producer's later messages. After
+        `max_deliveries` failures it becomes a dead letter.
+        """
         feed, item = self._in_hand()
         feed.nack(item, float(delay))
 
     def put_back(self) -> None:
-        """It was not looked at: it comes again, as if it had not been delivered. Sync."""
+        """Requeue the message without counting this delivery."""
         feed, item = self._in_hand()
         feed.put_back(item)
 
     def extend(self) -> None:
-        """Have the whole `ack_within` again, from now on. Sync."""
+        """Restart the `ack_within` timeout."""
         feed, item = self._in_hand()
         feed.extend(item)
 

@@ -1,4 +1,4 @@
-"""What is written about a sub-channel by one transaction."""
+"""The contents of one offset transaction."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ if TYPE_CHECKING:
 
 
 class OffsetCommit:
-    """Offsets, batches that are done, messages that are dead letters.
+    """The offsets, finished batches, dead letters and moves of one transaction.
 
-    `payloads` are to be deleted after that. `held` are messages that may be handed over then.
+    After it is applied, `payloads` can be deleted and the `held` messages can be delivered.
     """
 
     __slots__ = (
@@ -36,12 +36,12 @@ class OffsetCommit:
 
     def __init__(self) -> None:
         self.changed: dict[ProducerProgress, None] = {}
-        self.producers: list[tuple[ProducerProgress, Offsets]] = []  # what is to be stored of those
+        self.producers: list[tuple[ProducerProgress, Offsets]] = []  # the records to store
         self.entries: list[StoredBatch] = []
         self.dead: list[UnackedMessage] = []
         self.payloads: list[str] = []
         self.held: list[UnackedMessage] = []
-        self.items: list[UnackedMessage] = []  # all that it settles
+        self.items: list[UnackedMessage] = []  # the messages that it settles
         self.moved: list[UnackedMessage] = []
         self.routes: set[tuple[str, ProducerProgress]] = (
             set()
@@ -52,7 +52,7 @@ class OffsetCommit:
 
     @property
     def keys(self) -> int:
-        """How many keys are written or deleted."""
+        """The number of keys that it writes or deletes."""
         return len(self.changed) + len(self.entries) + len(self.dead) + len(self.forgotten) + 3 * len(self.routes)
 
     def add_producer(self, progress: ProducerProgress) -> None:
@@ -62,7 +62,7 @@ class OffsetCommit:
             self.size += MESSAGE_OVERHEAD + 5 * len(progress.done) + 20 * len(progress.failures)
 
     def add(self, item: UnackedMessage) -> None:
-        """A message is done, or a dead letter."""
+        """Include a finished, dead-lettered or moved message."""
         entry = item.entry
         entry.progress.finish(item)
         self.items.append(item)

@@ -1,4 +1,4 @@
-"""What is stored about a sub-channel's messages, and written by the consumer that owns it, and by no other."""
+"""The fenced writes of a sub-channel's owner."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from ._progress import UnackedMessage
 
 MAX_WRITES: Final = 100
-"""Keys that one transaction writes, about."""
+"""The approximate maximum of keys per transaction."""
 
 
 TAKEN_OVER: Final = "its sub-channel has a new owner, or its lease has ended"
@@ -51,24 +51,24 @@ class _Transaction(NamedTuple):
 
 
 class OffsetWriter:
-    """Writes what a `Backlog` has to say. Each transaction compares the owner's key, and what the one before has
-    written: so nothing is moved by a consumer that has lost the sub-channel, nor by a transaction that comes late.
+    """Commits the changes of a `Backlog`.
 
-    A transaction whose outcome is unknown is sent again unchanged until the outcome is known. It may create dead
-    letters or moved messages, which a rebuilt transaction would create a second time.
+    Each transaction compares the owner key and the revision of the previous commit, which fences both a former owner
+    and a delayed request. One whose outcome is unknown is resent unchanged until the outcome is known, because a
+    rebuilt one would create its dead letters and moved messages a second time.
     """
 
     def __init__(self, stores: ClientContext, membership: ChannelMembership, sub: str, token: int) -> None:
         self.lost: str = ""
-        """Why the sub-channel is lost; empty while it is not."""
+        """The reason that ownership was lost, or an empty string."""
         self._stores: ClientContext = stores
         self._membership: ChannelMembership = membership
         self._sub: str = sub
         self._owner: str = membership.keys.owner(sub)
         self._token: int = token
         self._freed: str = membership.keys.freed(sub)
-        self._revision: int = 0  # when what is freed was last written
-        self._dead: dict[UnackedMessage, int] = {}  # the numbers of those that are on their way to the dead letters
+        self._revision: int = 0  # of the last commit
+        self._dead: dict[UnackedMessage, int] = {}  # the numbers of uncommitted dead letters
         self._dead_limit: DeadLetterLimit = DeadLetterLimit(stores, membership)
         self._moves: MovePlanner = MovePlanner(membership, sub)
         self._unneeded: list[str] = []  # payloads of finished messages
@@ -152,14 +152,13 @@ class OffsetWriter:
             await self._membership.delete_orphans()
 
     async def give_up(self) -> None:
-        """Let others have the sub-channel. Everything must be written."""
+        """Release the sub-channel. Unwritten settlements are lost."""
         while not self.lost:
             if await self.commit((), [Delete(self._owner)]):
-                self.lost = "it was given up"
+                self.lost = "its sub-channel was released"
 
     async def commit(self, compares: Sequence[Compare], actions: Sequence[Action]) -> bool:
-        """Do something else that only the owner may do, if the compares hold too. Whether it was done; if that is
-        unknown, it is False."""
+        """Run another transaction, fenced by ownership. Return True only if it is known to be applied."""
         owned = Compare.unmodified(self._owner, self._token)
         try:
             await self._stores.control.commit([owned, *compares], actions, [Get(self._owner)])
@@ -171,7 +170,7 @@ class OffsetWriter:
             return True
         return False
 
-    # ---------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
     async def _plan(self, backlog: Backlog) -> _Transaction:
         changes = self._planning = backlog.changes(self._max_keys, self._stores.limits.size)
@@ -204,7 +203,7 @@ class OffsetWriter:
         return _Transaction(changes, moves, freed, compares, [Put(self._freed, freed, lease=lease), *actions])
 
     def _dead_letter(self, item: UnackedMessage) -> Put:
-        """The message moves, and its payload stays where it is."""
+        """Return the write of a dead letter. Its payload stays in place."""
         keys, member = self._membership.keys, self._membership.member
         if item not in self._dead:
             self._dead[item] = self._membership.dead_letters

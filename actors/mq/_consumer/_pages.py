@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from ._progress import BacklogPage, size_of
+from actors.mq._channel._records import size_of
+
+from ._progress import BacklogPage
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Large messages on their way from the payload store: several at once, and handed over in order."""
+"""Concurrent prefetching of payloads, with delivery in order."""
 
 from __future__ import annotations
 
@@ -21,14 +21,13 @@ if TYPE_CHECKING:
     from ._subchannel_reader import SubChannelReader
 
 MAX_FETCH_BYTES: Final = 1024 * 1024
-"""Bytes that one call fetches, unless a single message has more. Small ones come together, since a call costs more than
-they do; large ones side by side."""
+"""Bytes per fetch, unless one message is larger. Small payloads share a call; large ones are fetched concurrently."""
 
 Taken = tuple["SubChannelReader", "UnackedMessage"]
 
 
 class PrefetchEntry:
-    """A message that was taken, and is not handed over yet. `content` is there when it is fetched."""
+    """A message taken from the backlog but not yet delivered. `content` is set once it is fetched."""
 
     __slots__ = ("attempt", "content", "feed", "item")
 
@@ -40,20 +39,20 @@ class PrefetchEntry:
 
     @property
     def is_in_hand(self) -> bool:
-        """Whether its sub-channel still knows of it."""
+        """Whether the backlog still lists this attempt as in flight."""
         return self.item.attempt == self.attempt and self.item in self.feed.backlog.in_flight
 
     def extend(self) -> None:
-        """It has its whole time again."""
+        """Restart its ack timeout."""
         if self.is_in_hand:
             self.feed.extend(self.item)
 
 
 class Prefetcher:
-    """Takes messages ahead of those who ask, `ahead` of them, and fetches what is in the payload store.
+    """Takes up to `ahead` messages in advance and fetches their payloads.
 
-    Messages of one producer are handed over in their order; one that is slow to come holds up only those of its own
-    producer. `next_item` gives the next message; `on_ready` is called when one may be handed over.
+    A slow fetch delays only its own producer's messages. `next_item` supplies messages, and `on_ready` is called when
+    one may be deliverable.
     """
 
     def __init__(
@@ -71,29 +70,29 @@ class Prefetcher:
         self._nursery: trio.Nursery | None = None
 
     async def run(self) -> None:
-        """Fetch, until cancelled."""
+        """Run the fetch tasks until cancelled."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             self._on_ready()
             try:
                 while True:
                     await trio.sleep(self._ack_within / 2)
-                    for slot in self._slots:  # nobody has them yet, so nobody can be late
+                    for slot in self._slots:  # undelivered messages must not time out
                         slot.extend()
             finally:
                 self._nursery = None
 
     def take(self, waiters: int = 1) -> PrefetchEntry | None:
-        """The next message that is there, for one of so many who ask."""
+        """Return the next fetched message, and prefetch enough for `waiters` tasks."""
         slot = self._pop()
         self._fill(waiters)
         slot = slot or self._pop()
         if slot is not None:
-            slot.extend()  # the time that it was here does not count
+            slot.extend()  # the ack timeout starts at delivery
         return slot
 
     def close(self) -> None:
-        """What was taken ahead goes back."""
+        """Requeue all prefetched messages."""
         self._put_back(self._slots)
         self._slots = []
 
@@ -102,7 +101,7 @@ class Prefetcher:
         return sum(slot.feed is feed and slot.is_in_hand for slot in self._slots)
 
     def recall(self, feed: SubChannelReader, first: UnackedMessage | None = None) -> None:
-        """What was taken ahead goes back to a feed: all of it, or what is to come after a message that comes again."""
+        """Requeue a feed's prefetched messages: all, or those that must follow the redelivery of `first`."""
         recalled = [
             slot for slot in self._slots if slot.feed is feed and (first is None or (_follows(slot.item, first)))
         ]
@@ -110,7 +109,7 @@ class Prefetcher:
             self._slots = [slot for slot in self._slots if slot not in recalled]
             self._put_back(recalled)
 
-    # ---------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
     def _put_back(self, slots: list[PrefetchEntry]) -> None:
         for slot in reversed(slots):
@@ -130,7 +129,7 @@ class Prefetcher:
         return None
 
     def _fill(self, waiters: int) -> None:
-        """Take more. Small ones when half of those that were ahead are used up: so that they come together."""
+        """Prefetch more. For small messages, wait until half are used, so that fetches are batched."""
         few = waiters + (self._ahead + 1) // 2
         if self._nursery is None or (len(self._slots) >= few and few * self._slots[-1].item.size <= MAX_FETCH_BYTES):
             return
@@ -150,12 +149,12 @@ class Prefetcher:
                 self._nursery.start_soon(self._fetch, part)
 
     async def _fetch(self, part: list[PrefetchEntry]) -> None:
-        """Fetch messages of one producer by one call."""
+        """Fetch payloads of one producer in one call."""
         names = [slot.item.body.name for slot in part if isinstance(slot.item.body, PayloadRef)]
         found = await fetch_payloads(part[0].feed.membership, names)
         for slot, name in zip(part, names, strict=True):
             if slot not in self._slots:
-                continue  # it went back meanwhile
+                continue  # requeued during the fetch
             slot.content = content_of(slot.feed, slot.item, found.get(name)) if slot.is_in_hand else None
             if slot.content is None:
                 self._slots.remove(slot)
@@ -187,7 +186,7 @@ def _follows(item: UnackedMessage, first: UnackedMessage) -> bool:
 
 
 def _parts(group: list[PrefetchEntry]) -> Iterator[list[PrefetchEntry]]:
-    """What is to be fetched by one call each."""
+    """Split entries into fetches of at most `MAX_FETCH_BYTES`."""
     part: list[PrefetchEntry] = []
     size = 0
     for slot in group:
@@ -201,8 +200,7 @@ def _parts(group: list[PrefetchEntry]) -> Iterator[list[PrefetchEntry]]:
 
 
 def content_of(feed: SubChannelReader, item: UnackedMessage, parts: Parts | None) -> Unpacked | None:
-    """What a message holds. If that cannot be had any more the message is a dead letter, and the others go on; one that
-    is a dead letter already is empty then."""
+    """Deserialize a message, or dead-letter it and return None. An unreadable dead letter is delivered empty."""
     problem = "its payload is gone"
     if parts is not None:
         try:

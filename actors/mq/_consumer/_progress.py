@@ -1,4 +1,4 @@
-"""What one producer has put into one sub-channel, as its consumer sees it."""
+"""A consumer's in-memory records of producers, batches, messages and pages."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class BatchRecord(NamedTuple):
 
 
 class ProducerProgress:
-    """The messages of one producer, and how far they are done."""
+    """The delivery progress of one producer's messages in one sub-channel."""
 
     __slots__ = (
         "done", "failures", "indexed", "is_closed", "lanes", "marked", "next_batch", "offsets", "open_pages", "pages",
@@ -39,35 +39,32 @@ class ProducerProgress:
         self.failures: dict[int, int] = dict(self.offsets.failures)
         self.trials: dict[int, int] = dict(self.offsets.trials)
         self.suspect_below: int = self.offsets.handed
-        self.suspects: int = 0  # messages below it that nobody has tried since
-        self.marked: int = self.offsets.handed  # what is stored of `handed`
-        self.reached: int = self.offsets.next  # no higher number was ever to be handed over
+        self.suspects: int = 0  # suspects (and pages of them) that have not been cleared
+        self.marked: int = self.offsets.handed  # the stored high-water mark
+        self.reached: int = self.offsets.next  # one more than the highest number chosen for delivery
         self.lanes: dict[int, ProducerQueue] = {}  # by priority
         self.weight: int = 1
         self.is_closed: bool = False
         self.stream: str = producer  # the sessions of one producer have the same stream, and share their lanes
         self.rank: int = 0  # added to a message's number to order it within those lanes
-        self.pages: int = 0  # that are not loaded yet
+        self.pages: int = 0  # not loaded yet
         self.open_pages: dict[tuple[int, bool], BacklogPage] = {}  # those that may take the next batch, by category
         self.next_batch: int = 0  # the number that follows the last indexed batch
         self.indexed: int = 0  # how many batches were indexed
 
     def record_put(self, count: int, size: int) -> None:
-        """So many messages and bytes have been put in all."""
+        """Record the total messages and bytes that the producer has put."""
         offsets = self.offsets
         if count > offsets.put:
             offsets.put, offsets.put_size = count, size
 
     def failures_of(self, number: int) -> int:
-        """How many deliveries of a message have failed when it comes to this consumer.
-
-        Where a consumer has ended during a trial, the end that made the message a suspect counts too.
-        """
+        """Return a message's failed deliveries. After a failed trial, the crash that made it a suspect counts too."""
         trials = self.trials.get(number, 0)
         return self.failures.get(number, 0) + (trials + 1 if trials else 0)
 
     def count_trial(self, number: int, change: int) -> None:
-        """The delivery of a suspect is about to begin (1), or has not ended its consumer (-1)."""
+        """Record the start of a trial (1), or that the consumer survived it (-1)."""
         trials = self.trials.get(number, 0) + change
         if trials:
             self.trials[number] = trials
@@ -75,7 +72,7 @@ class ProducerProgress:
             del self.trials[number]
 
     def finish(self, item: UnackedMessage) -> None:
-        """A message is done, and the offsets are to say so. If it is the last of its batch, the batch goes with it."""
+        """Record a finished message in the offsets."""
         offsets, number = self.offsets, item.number
         if number >= offsets.next:
             offsets.next = number + 1
@@ -94,7 +91,7 @@ class ProducerProgress:
             self.done.difference_update(range(item.entry.first, item.entry.first + item.entry.count))
 
     def to_write(self, ahead: int) -> Offsets:
-        """The offsets as they are to be stored, with a mark that is well ahead of what is handed over next."""
+        """Return the offsets to store, with the high-water mark `ahead` of the next delivery."""
         offsets = self.offsets
         reached = max(offsets.next, self.reached)
         if self.is_closed:
@@ -108,7 +105,7 @@ class ProducerProgress:
 
 
 class StoredBatch(Struct, eq=False):
-    """A batch that is in the store. `left` messages of it are not settled."""
+    """A batch in the store, of which `left` messages are unsettled."""
 
     key: str
     progress: ProducerProgress
@@ -117,24 +114,24 @@ class StoredBatch(Struct, eq=False):
     left: int
     at: float
     fate: Fate | None
-    bundle: str = ""  # the payload that goes with it
-    is_gone: bool = False  # whether somebody else has deleted it
+    bundle: str = ""  # the payload to delete with it
+    is_gone: bool = False  # deleted by another client
 
 
 class UnackedMessage(Struct, eq=False):
-    """One message that is not done. `hand` counts how often it was handed over by this consumer."""
+    """An unfinished message. `attempt` counts its deliveries by this consumer."""
 
     entry: StoredBatch
     number: int
     body: bytes | PayloadRef
-    size: int  # its bytes, as they count for the capacity
+    size: int  # bytes counted toward the capacity
     traits: DeliveryOptions | None = None
-    failures: int = 0  # deliveries that have failed, as far as is known
-    is_suspect: bool = False  # whether a consumer has ended that may have had it in hand
-    is_last: bool = False  # whether all others of its batch were settled before
+    failures: int = 0  # known failed deliveries
+    is_suspect: bool = False  # a crashed consumer may have delivered it
+    is_last: bool = False  # the last of its batch to be settled
     attempt: int = 0
     deadline: float = 0.0
-    reason: str = ""  # why it is a dead letter
+    reason: str = ""  # set if it is becoming a dead letter
     returns: int = 0  # deliveries that an orderly close cut short
     origin: Origin | None = None  # set if it has moved, or is about to
     move_to: str = ""  # the sub-channel that it is about to move to
@@ -157,7 +154,7 @@ class UnackedMessage(Struct, eq=False):
 
     @property
     def put_at(self) -> float:
-        """When it was first put, in seconds since the epoch."""
+        """The time of its original put, in seconds since the epoch."""
         return self.entry.at if self.origin is None else self.origin.at
 
     def id_in(self, sub: str) -> str:
@@ -202,8 +199,3 @@ class BacklogPage(Struct, eq=False):
     def has_suspects(self) -> bool:
         """Whether the previous owner may have delivered some of its messages."""
         return self.inherited and self.number < self.progress.suspect_below
-
-
-def size_of(body: bytes | PayloadRef) -> int:
-    """The bytes of a message, as they count for the capacity."""
-    return len(body) if isinstance(body, bytes) else body.size

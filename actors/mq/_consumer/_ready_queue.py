@@ -1,4 +1,4 @@
-"""Messages that wait to be handed over, and which of them is next."""
+"""The delivery order of waiting messages."""
 
 from __future__ import annotations
 
@@ -16,23 +16,20 @@ if TYPE_CHECKING:
 
 
 class ReadyQueue:
-    """Of one producer, messages of one priority come in order; producers take turns by their weights; higher priorities
-    come first. What has a delay is in none of that until it is due."""
+    """A queue ordered by priority, then by producer weight, then by number. Delayed messages enter when due."""
 
     __slots__ = ("_last", "_later", "_order", "_turns", "delayed")
 
     def __init__(self) -> None:
-        self._turns: dict[int, StrideScheduler[ProducerQueue]] = {
-            0: StrideScheduler()
-        }  # by priority, the highest first
-        self._last: ProducerQueue | None = None  # whose turn it was
-        self._later: list[tuple[float, int, UnackedMessage | BacklogPage]] = []  # by when they are due
+        self._turns: dict[int, StrideScheduler[ProducerQueue]] = {0: StrideScheduler()}  # by priority, highest first
+        self._last: ProducerQueue | None = None  # the last one served
+        self._later: list[tuple[float, int, UnackedMessage | BacklogPage]] = []  # a heap by due time
         self._order: int = 0
         self.delayed: int = 0
-        """How many messages are not due yet."""
+        """The number of messages that are not due yet."""
 
     def add(self, item: UnackedMessage, now: float) -> None:
-        """A message has arrived, after all others of its producer."""
+        """Append a new message to its producer's queue."""
         traits, progress = item.traits, item.entry.progress
         if traits is not None or item.failures:
             due = due_time(item)
@@ -45,9 +42,9 @@ class ReadyQueue:
             lane.queue()
 
     def take(self) -> UnackedMessage | BacklogPage | None:
-        """Take the next message out."""
+        """Remove and return the next message or page."""
         if self._last is not None and self._last.ready:
-            self._last.queue()  # only now: its producer may have to wait for what was taken
+            self._last.queue()  # not earlier, because the caller may have put it on hold
         for turns in self._turns.values():
             lane = turns.take()
             if lane is not None:
@@ -77,7 +74,7 @@ class ReadyQueue:
             lane.queue()
 
     def put_back(self, item: UnackedMessage | BacklogPage) -> None:
-        """It comes again, in its place: before all that its producer has put later."""
+        """Insert a message or page at its position in its producer's order."""
         lane = self._lane(item)
         ready, position = lane.ready, _position(item)
         if not ready or _position(ready[-1]) < position:
@@ -87,11 +84,11 @@ class ReadyQueue:
         lane.queue()
 
     def hold(self, item: UnackedMessage | BacklogPage) -> None:
-        """A message that was taken out has to wait for something, and the later ones with it, until `resume`."""
+        """Pause the queue that `item` was taken from, until `resume`."""
         self._lane(item).waits += 1
 
     def resume(self, item: UnackedMessage | BacklogPage) -> None:
-        """The later ones need not wait for it any more."""
+        """Undo one `hold`."""
         lane = self._lane(item)
         lane.waits -= 1
         lane.queue()
@@ -99,17 +96,17 @@ class ReadyQueue:
     # ---------------------------------------------------------------- time
 
     def postpone(self, item: UnackedMessage | BacklogPage, due: float) -> None:
-        """It does not come before it is due."""
+        """Keep a message or page out of the queue until `due`."""
         self._order += 1
         heappush(self._later, (due, self._order, item))
         self._count_delayed(item, 1)
 
     def next_time(self) -> float:
-        """When the next message is due that is not yet."""
+        """Return the earliest due time of a delayed message."""
         return self._later[0][0] if self._later else inf
 
     def advance(self, now: float) -> bool:
-        """It is so late now. Whether anything is due by that."""
+        """Enqueue everything that is due, and return whether there was anything."""
         moved = False
         while self._later and self._later[0][0] <= now:
             item = heappop(self._later)[2]
@@ -118,7 +115,7 @@ class ReadyQueue:
             moved = True
         return moved
 
-    # ---------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
     def _count_delayed(self, item: UnackedMessage | BacklogPage, sign: int) -> None:
         if isinstance(item, BacklogPage):
@@ -139,7 +136,7 @@ class ReadyQueue:
 
 
 class ProducerQueue:
-    """The messages of one producer that have the same priority, in their order. They take turns with other lanes."""
+    """One producer's messages of one priority, in order."""
 
     __slots__ = ("is_queued", "progress", "ready", "turn", "turns", "waits")
 
@@ -148,16 +145,16 @@ class ProducerQueue:
         self.turns: StrideScheduler[ProducerQueue] = turns
         self.turn: float = 0.0
         self.ready: deque[UnackedMessage | BacklogPage] = deque()
-        self.is_queued: bool = False  # whether it is in the rotation
-        self.waits: int = 0  # for how many of its messages the later ones have to wait
+        self.is_queued: bool = False  # whether it is in the scheduler
+        self.waits: int = 0  # the number of holds
 
     @property
     def weight(self) -> int:
-        """The producer's."""
+        """The producer's weight."""
         return self.progress.weight
 
     def queue(self) -> None:
-        """Have a turn, if there is something to give."""
+        """Enter the scheduler, unless the queue is empty, held or already there."""
         if self.ready and not self.waits and not self.is_queued:
             self.is_queued = True
             self.turns.put(self)

@@ -1,4 +1,4 @@
-"""Which sub-channels a consumer owns: it claims its share, gives up what others are due, and reads what it has."""
+"""Rebalancing: claim, create and release sub-channels as consumers come and go."""
 
 from __future__ import annotations
 
@@ -45,13 +45,13 @@ _log = logging.getLogger("tenure.mq")
 
 
 class Rebalancer:
-    """Keeps a consumer's share of a channel's sub-channels, and runs a feed for each. `run` until cancelled."""
+    """Maintains a consumer's share of the sub-channels, and runs a reader for each."""
 
     def __init__(
         self, stores: ClientContext, membership: ChannelMembership, roster: ChannelMembers, receiver: MessageReceiver
     ) -> None:
         self.set_aside: dict[str, LeasesError] = {}
-        """Sub-channels that could not be read, and why. They trouble nobody else."""
+        """Sub-channels with unreadable offsets, and their errors."""
         self._stores: ClientContext = stores
         self._membership: ChannelMembership = membership
         self._roster: ChannelMembers = roster
@@ -61,14 +61,14 @@ class Rebalancer:
         self._create_at: float = inf
 
     def wake(self) -> None:
-        """The roster has changed."""
+        """Schedule a check of the assignment."""
         self._needs_check = True
         self._wakeup.unpark_all()
 
     async def run(self, view: PrefixView) -> None:
-        """Keep the share, as the roster's `view` tells it. Returns only if an exclusive sub-channel is lost."""
+        """Follow the member list until cancelled, or until an exclusive sub-channel is lost."""
         if self._membership.only_sub is not None:
-            await self._read_only(self._membership.only_sub)
+            await self._read_exclusive(self._membership.only_sub)
             return
         retry = self._membership.retry("claim a sub-channel")
         async with trio.open_nursery() as nursery:
@@ -88,14 +88,14 @@ class Rebalancer:
                     self._needs_check = True
                     await view.until(partial(_has_reached, revision=revision))
 
-    # ---------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
-    async def _read_only(self, sub: str) -> None:
-        """Read a sub-channel that was claimed when the channel was joined: without it there is nothing to do."""
+    async def _read_exclusive(self, sub: str) -> None:
+        """Read the one sub-channel that was claimed on joining."""
         await self._read(self._receiver.open_feed(self._membership, sub, self._membership.created))
 
     async def _step(self, nursery: trio.Nursery) -> int:
-        """Do one thing that is due. The revision at which it was done, or 0 if nothing is due."""
+        """Take one step toward the assignment. Return the revision of a successful claim, or 0."""
         member, roster = self._membership.member, self._roster
         subs = sorted((sub for sub in roster.subs if sub not in self.set_aside), key=sub_order)
         share = assign(
@@ -124,13 +124,12 @@ class Rebalancer:
         return 0
 
     def _owner_of(self, sub: str) -> str | None:
-        """Who reads a sub-channel. What this consumer has itself, it knows better than the roster, which may show one
-        that it has just given up, or one whose claim was done and never answered: that is claimed again."""
+        """Return a sub-channel's owner. One that the member list shows as ours counts only if we are reading it."""
         owner = self._roster.owners.get(sub)
         return None if owner == self._membership.member and sub not in self._receiver.feeds else owner
 
     async def _claim(self, nursery: trio.Nursery, sub: str, *, is_new: bool) -> int:
-        """Become the owner of a sub-channel that has none. The store decides between several who try."""
+        """Claim an unowned sub-channel by compare-and-swap. Return the fencing token, or 0."""
         membership = self._membership
         keys, meta = membership.keys, membership.meta
         owner = keys.owner(sub)
@@ -146,14 +145,14 @@ class Rebalancer:
         except CompareFailed as error:
             revision = self._claimed_before(error.answers)
             if not revision:
-                await trio.sleep(0.02)  # the roster is about to say who was faster
+                await trio.sleep(0.02)  # let the watch report the winner
                 self._needs_check = True
                 return 0
         nursery.start_soon(self._own, self._receiver.open_feed(membership, sub, revision))
         return revision
 
     def _claimed_before(self, answers: Sequence[object]) -> int:
-        """Whether the owner is this consumer, by a transaction whose answer was lost."""
+        """Return the revision of an earlier claim of ours whose reply was lost, or 0."""
         item = answers[0]
         mine = self._membership.member.encode()
         return item.mod_revision if isinstance(item, KeyValue) and item.value == mine else 0
@@ -166,7 +165,7 @@ class Rebalancer:
             self.wake()
 
     async def _read(self, feed: SubChannelReader) -> None:
-        """Read a sub-channel to the end of owning it. Cancelled, the feed stays: its consumer finishes it."""
+        """Read a sub-channel while it is owned. If cancelled, the feed stays registered for the engine to finish."""
         try:
             await feed.run()
         except StoreError as error:

@@ -1,4 +1,4 @@
-"""Gets messages for a consumer out of the sub-channels that it owns."""
+"""Delivery of messages from all the sub-channels that a consumer owns."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
     from ._prefetch import Taken
 
 YIELD_EVERY: Final = 16
-"""Messages that are handed over without giving other tasks a turn."""
+"""Deliveries between full checkpoints."""
 
 Delivery = Literal["at-least-once", "at-most-once"]
 
 
 @attrs.frozen(kw_only=True)
 class ConsumerOptions:
-    """How a consumer reads; see `KvClient.consumer`."""
+    """A consumer's validated options; see `KvClient.open_consumer`."""
 
     prefetch: int = 16
     window: int = 256
@@ -50,13 +50,13 @@ class ConsumerOptions:
             check_integer(getattr(self, setting), setting, least)
         for setting in ("ack_within", "stall_after"):
             if not is_number(getattr(self, setting)) or getattr(self, setting) <= 0:
-                raise SettingRefused(setting, getattr(self, setting), "it is a number of seconds, more than 0")
+                raise SettingRefused(setting, getattr(self, setting), "it must be a positive number of seconds")
         if self.delivery not in get_args(Delivery):
-            raise SettingRefused("delivery", self.delivery, "it is 'at-least-once' or 'at-most-once'")
+            raise SettingRefused("delivery", self.delivery, "it must be 'at-least-once' or 'at-most-once'")
 
 
 class MessageReceiver:
-    """Takes messages from any number of feeds, in turn. `run` is needed where payloads are not at hand."""
+    """Takes messages from a consumer's feeds in round-robin order."""
 
     def __init__(self, stores: ClientContext, options: ConsumerOptions) -> None:
         self.feeds: dict[str, SubChannelReader] = {}
@@ -66,7 +66,7 @@ class MessageReceiver:
         self.ran_empty: bool = False
         """Set when the application asked for a message in vain although its window had space."""
         self.got: int = 0
-        self.past: Tally = Tally()  # of feeds that have ended
+        self.past: Tally = Tally()  # totals of the feeds that have ended
         self._stores: ClientContext = stores
         self._lost_ack: str = ""  # the id of a message whose ack was lost, until a flush has reported it
         self._lost_acks: WeakKeyDictionary[trio.lowlevel.Task, str] = WeakKeyDictionary()  # the same, by acking task
@@ -75,8 +75,8 @@ class MessageReceiver:
         self._turn: int = 0
         self._calls: int = 0
         self._ready: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
-        self._settled: set[Message] = set()  # and not handed over
-        self._kept: list[Message] = []  # those of them that come again, since whoever waited was cancelled
+        self._settled: set[Message] = set()  # at-most-once: acknowledged but not yet delivered
+        self._kept: list[Message] = []  # those of them whose getter was cancelled
         payloads, control = stores.payloads, stores.control
         self._control: InstantStore | None = control if isinstance(control, InstantStore) else None
         self._instant: InstantPayloads | None = payloads if isinstance(payloads, InstantPayloads) else None
@@ -85,7 +85,7 @@ class MessageReceiver:
     # ---------------------------------------------------------------- feeds
 
     def open_feed(self, membership: ChannelMembership, sub: str, token: int) -> SubChannelReader:
-        """A feed for a sub-channel that is owned since the revision `token`. Whoever opens it runs it."""
+        """Create the feed of a sub-channel claimed at revision `token`. The caller runs it."""
         options = self._options
         resident = max(BacklogLimits().resident, 2 * (options.window + options.prefetch))
         limits = BacklogLimits(options.window, options.ack_within, membership.meta.max_deliveries, resident)
@@ -97,14 +97,14 @@ class MessageReceiver:
         return feed
 
     def drop_feed(self, feed: SubChannelReader) -> None:
-        """It has ended."""
+        """Remove a feed that has ended, keeping its counters."""
         if self.feeds.get(feed.sub) is feed:
             del self.feeds[feed.sub]
             self.past.add(feed.backlog)
             self._order = list(self.feeds.values())
 
     def update_members(self, roster: ChannelMembers, revision: int) -> None:
-        """The roster has changed: sub-channels may have other owners, and producers other weights."""
+        """Apply changes of sub-channel ownership and producer weights."""
         self.activity.set()
         for feed in self._order:
             if feed.token <= revision and roster.owners.get(feed.sub) != feed.membership.member:
@@ -115,7 +115,7 @@ class MessageReceiver:
                     progress.weight = present.role.weight
 
     def wake(self) -> None:
-        """There may be something to get."""
+        """Wake one waiting getter."""
         self.activity.set()
         if self._ready:
             self._ready.unpark()
@@ -164,8 +164,7 @@ class MessageReceiver:
     # ---------------------------------------------------------------- getting
 
     async def get(self, *, settle: bool = True) -> Message:
-        """The next message. Waits for one; cancelled, it has taken none. Raises ChannelClosed. Without `settle`, the
-        caller calls that."""
+        """Wait for the next message; see `Consumer.get`. With `settle=False` the caller must call `settle`."""
         self._calls += 1
         if self._calls % YIELD_EVERY:
             await trio.lowlevel.checkpoint_if_cancelled()
@@ -178,7 +177,7 @@ class MessageReceiver:
                 return message
 
     def take(self) -> Message | None:
-        """The next message, if there is one at hand. Raises ChannelClosed."""
+        """Return the next message if one is available. Raises ChannelClosed."""
         if self.closed is not None:
             raise attrs.evolve(self.closed)
         if self._kept:
@@ -189,7 +188,7 @@ class MessageReceiver:
         if message is not None:
             self.got += 1
             if self._ready:
-                self._ready.unpark()  # there may be more, for the next who waits
+                self._ready.unpark()  # the next waiter may find one too
         elif not self.ran_empty and self._has_space():
             self.ran_empty = True
             self.activity.set()
@@ -199,14 +198,17 @@ class MessageReceiver:
         return self._take_now() if self._instant is not None else self._take_fetched()
 
     def take_nowait(self) -> Message | None:
-        """As `take`, for somebody who cannot wait. Raises SettingRefused with at-most-once delivery."""
+        """Call `take`, but raise SettingRefused with at-most-once delivery."""
         if self._options.delivery == "at-most-once":
-            raise SettingRefused("delivery", "at-most-once", "with it, a message can only be waited for: await get()")
+            raise SettingRefused("delivery", "at-most-once", "get_nowait() does not support it; use `await get()`")
         return self.take()
 
     async def settle(self, messages: Sequence[Message]) -> Sequence[Message]:
-        """With at-most-once delivery, write that messages are done before anybody has them; those of which it is
-        written. Cancelled, they come again, here."""
+        """Return the messages that may be delivered.
+
+        With at-most-once delivery, these are the ones whose acks it has written. If cancelled, it keeps them all for
+        this consumer's next get.
+        """
         if self._options.delivery == "at-least-once":
             return messages
         for message in messages:
@@ -223,7 +225,7 @@ class MessageReceiver:
         return [message for message in settled if message.feed in written]
 
     def put_back(self, messages: Sequence[Message]) -> None:
-        """Nobody has got these messages after all: they come again, before others."""
+        """Requeue messages that never reached the application."""
         for message in reversed(messages):
             if message.is_in_hand:
                 message.put_back()
@@ -231,10 +233,10 @@ class MessageReceiver:
                 self._kept.append(message)
         self.wake()
 
-    # ---------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
     def _next_item(self) -> Taken | None:
-        """The next message of the feed whose turn it is."""
+        """Take a message from the next feed that has one."""
         now, order = self._stores.clock.now(), self._order
         for _ in order:
             self._turn += 1

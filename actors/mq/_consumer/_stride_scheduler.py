@@ -1,4 +1,4 @@
-"""Whose turn it is: fair by weight, over those that have something to give."""
+"""Weighted fair scheduling."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import Generic, Protocol, TypeVar
 
 
 class Schedulable(Protocol):
-    """Something that takes turns. `turn` belongs to the rotation that it is in."""
+    """A source that takes turns. The scheduler owns `turn`."""
 
     turn: float
 
     @property
     def weight(self) -> int:
-        """How many turns it gets where one of weight 1 gets one. May change at any time."""
+        """Its turns for each turn of a source of weight 1. It may change at any time."""
         ...
 
 
@@ -21,10 +21,10 @@ T = TypeVar("T", bound=Schedulable)
 
 
 class StrideScheduler(Generic[T]):
-    """Gives turns in proportion to weights, spread evenly (stride scheduling, Waldspurger and Weihl, 1995).
+    """Stride scheduling (Waldspurger and Weihl, 1995): evenly spread turns in proportion to weight.
 
-    Who has had a turn, or has nothing to give, is not in it: put it back when it has. Nobody saves up turns meanwhile.
-    A turn costs the logarithm of the number of takers.
+    A source leaves the scheduler when it is taken, and accumulates no credit until it is put back. Each turn is O(log
+    n).
     """
 
     __slots__ = ("_added", "_heap", "_now")
@@ -35,13 +35,13 @@ class StrideScheduler(Generic[T]):
         self._added = 0
 
     def put(self, source: T) -> None:
-        """It has something to give. It must not be in the rotation already."""
+        """Add a source that is not in the scheduler."""
         self._added += 1
         turn = source.turn if source.turn > self._now else self._now
         heappush(self._heap, (turn, self._added, source))
 
     def take(self) -> T | None:
-        """Whose turn it is; it is out of the rotation then. None if nobody is in it."""
+        """Remove and return the next source, or return None if there is none."""
         if not self._heap:
             return None
         turn, _, source = heappop(self._heap)

@@ -1,4 +1,4 @@
-"""One sub-channel in the hands of the consumer that owns it: what is put there comes in, what is done is written."""
+"""The read and commit loop of one owned sub-channel."""
 
 from __future__ import annotations
 
@@ -25,17 +25,14 @@ if TYPE_CHECKING:
     from ._progress import UnackedMessage
 
 WRITE_WITHIN: Final = 0.005
-"""Seconds after which it is written that messages are done, at the latest: so many share one transaction."""
+"""Seconds that a settlement may wait, so that many share one transaction."""
 
 WRITE_AT: Final = 64
-"""So many batches that are done are written at once."""
+"""This many finished batches trigger a commit immediately."""
 
 
 class SubChannelReader:
-    """Reads one sub-channel while it is owned. `run` it; then `take` messages, and settle them in the `backlog`.
-
-    `on_ready` is called when there may be something to take, or the feed has ended.
-    """
+    """The feed of one owned sub-channel. `on_ready` is called when a message may be available or the feed ends."""
 
     def __init__(
         self,
@@ -49,7 +46,7 @@ class SubChannelReader:
     ) -> None:
         self.sub: str = sub
         self.token: int = token
-        """The revision since which it is owned."""
+        """The fencing token: the revision of the claim."""
         self.backlog: Backlog = Backlog(limits, sub)
         self.membership: ChannelMembership = membership
         self.is_over: bool = False
@@ -67,8 +64,8 @@ class SubChannelReader:
         self._written: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._is_writing: bool = False
         self._wanted: int = 0  # the backlog position that a flush waits for
-        self._is_idle: bool = False  # whether it waits for anything to happen
-        self._wake_by: float = inf  # until when, at most
+        self._is_idle: bool = False  # whether the loop sleeps with nothing to write
+        self._wake_by: float = inf  # the wall-clock time of its timer
 
     @property
     def delivered(self) -> int:
@@ -135,16 +132,16 @@ class SubChannelReader:
         self._changed()
 
     def dead_letter(self, item: UnackedMessage, reason: str) -> None:
-        """A message in hand can never be delivered."""
+        """Turn a message in flight into a dead letter."""
         self.backlog.dead_letter(item, reason)
         self.settled()
 
     def extend(self, item: UnackedMessage) -> None:
-        """A message in hand has its whole time again."""
+        """Restart a message's ack timeout."""
         self.backlog.extend(item, self._stores.clock.now())
 
     async def flush(self) -> bool:
-        """Return when all that was settled is written, or the sub-channel is lost: then it is False. A checkpoint."""
+        """Wait until all settlements so far are written. Return False if the sub-channel is lost first."""
         wanted = self._wanted = self.backlog.position
         if self.backlog.stored >= wanted or self.is_over:
             await trio.lowlevel.checkpoint()
@@ -158,11 +155,11 @@ class SubChannelReader:
         await self._writer.clean_up()
 
     async def give_up(self) -> None:
-        """Let others have a sub-channel that cannot be read here. Nothing is written about its messages."""
+        """Release an unreadable sub-channel without writing offsets."""
         await self._writer.give_up()
 
     async def commit(self, compares: Sequence[Compare], actions: Sequence[Action]) -> bool:
-        """Do something that only the owner of the sub-channel may do; see `OffsetWriter.commit`."""
+        """Run a transaction fenced by ownership; see `OffsetWriter.commit`."""
         return not self.is_over and await self._writer.commit(compares, actions)
 
     def leave(self) -> None:

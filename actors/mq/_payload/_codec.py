@@ -1,4 +1,4 @@
-"""What a message carries, as bytes and back: small values in one head, large ones beside it and not copied."""
+"""Serialize and deserialize a message's payload and headers."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ else:
     Buffer = object  # Python 3.11 has no type for it
 
 FORMAT = 1
-"""The number of the form in which heads are written."""
+"""The format number of payload heads."""
 
 Headers: TypeAlias = Mapping[str, Scalar]
 """Message headers: a flat mapping of names to scalars."""
@@ -44,11 +44,11 @@ Payload: TypeAlias = Buffer | Mapping[str, Scalar | Buffer | Tensor]
 
 
 Content: TypeAlias = "bytes | dict[str, Scalar | Buffer]"
-"""What a payload is when it comes out: `bytes`, or a dictionary, whose arrays are `memoryview` or numpy arrays."""
+"""A deserialized payload: `bytes`, or a dictionary whose arrays are `memoryview` or NumPy arrays."""
 
 
 class Packed(Struct, frozen=True):
-    """A payload to be stored: its head, and the buffers that belong to it, in this order."""
+    """A serialized payload: its head and its out-of-band buffers, in order."""
 
     head: bytes
     buffers: tuple[bytes | memoryview, ...] = ()
@@ -58,13 +58,13 @@ class Packed(Struct, frozen=True):
 
     @property
     def size(self) -> int:
-        """The bytes in all. A head that says no more than how long the one buffer is does not count."""
+        """The total bytes, not counting a head that only gives the length of a single buffer."""
         size = sum(map(len, self.buffers))
         return size if len(self.buffers) == 1 and len(self.head) <= PLAIN_HEAD else size + len(self.head)
 
 
 class Unpacked(Struct, frozen=True):
-    """What a message carried."""
+    """A deserialized payload with its headers."""
 
     payload: Content
     headers: dict[str, Scalar]
@@ -73,12 +73,12 @@ class Unpacked(Struct, frozen=True):
 class _Head(Struct, array_like=True, forbid_unknown_fields=True):
     format: int
     payload: bytes | int | dict[str, Entry]
-    """Bytes, or the size of the buffer that has them, or a mapping."""
+    """Inline bytes, the size of their out-of-band buffer, or a mapping."""
     headers: dict[str, ScalarEntry] = field(default_factory=dict)
 
 
 class _Numbered(Struct, array_like=True):
-    """What heads of every format begin with."""
+    """The prefix that the heads of all formats share."""
 
     format: int
 
@@ -90,14 +90,13 @@ _UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 
 
 def pack(payload: Payload, headers: Headers | None = None) -> Packed:
-    """Make a payload and its headers ready to be stored.
+    """Serialize a payload and its headers. Raises PayloadRefused, which names the offending value.
 
-    A payload is bytes, in any buffer of them, or a flat mapping of `str` to bool, int, float, str, bytes and arrays. An
-    array is any buffer of numbers that lie one after the other, an array of numpy, or, in a program that has imported
-    numpy, a tensor that numpy can read. Ints have at most 64 bits. Headers are such a mapping without arrays.
+    A payload is a bytes-like object, or a flat mapping of `str` to bool, int (up to 64 bits), float, str, bytes and
+    arrays. An array is a contiguous numeric buffer, a NumPy array or, if NumPy is imported, a tensor that it can read.
+    Headers are such a mapping without arrays.
 
-    Values of `OUT_OF_BAND` bytes and more are not copied: leave them as they are until the payload is stored. Raises
-    PayloadRefused, which names the value.
+    Values of at least `OUT_OF_BAND` bytes are not copied, and must not change until the payload is stored.
     """
     if type(payload) is bytes and not headers and len(payload) < OUT_OF_BAND:
         return Packed(_encode((FORMAT, payload)))
@@ -108,19 +107,18 @@ def pack(payload: Payload, headers: Headers | None = None) -> Packed:
 
 
 def unpack(head: bytes | memoryview, buffers: Sequence[bytes | memoryview] = ()) -> Unpacked:
-    """What was packed: each value of the type that it had, and the same to the last bit.
+    """Deserialize a payload exactly. Invalid input raises only PayloadDamaged.
 
-    Arrays are read-only, and large ones lie on the buffers given here. An array of numpy is one again if this program
-    has imported numpy. Any other is a `memoryview` of the same format and shape; only that one without elements has the
-    shape (0,), and that without numpy float16 shows as its bits, format "H", and a complex number as two floats, in one
-    dimension more. Raises PayloadDamaged, and nothing else, whatever the bytes are.
+    Arrays are read-only, and large ones share memory with `buffers`. A NumPy array comes back as one if NumPy is
+    imported. Other arrays are `memoryview`s of the same format and shape, except that an empty one has shape (0,),
+    float16 appears as format "H", and a complex number appears as two floats in an extra dimension.
     """
     try:
         known = _decode(head)
     except _UNREADABLE as error:
-        raise _foreign(head) from error
+        raise _unreadable_head(head) from error
     if known.format != FORMAT:
-        raise _foreign(head)
+        raise _unreadable_head(head)
     body = known.payload
     if type(body) is bytes and not known.headers and not buffers:
         return Unpacked(body, {})
@@ -143,10 +141,10 @@ def _write_bytes(payload: object, buffers: Buffers) -> bytes | int:
         return put_aside(payload, buffers)
     try:
         layout, data = flatten(payload)
-    except UnsupportedValue as unfit:
-        raise PayloadRefused(None, unfit.problem) from unfit
+    except UnsupportedValue as error:
+        raise PayloadRefused(None, error.problem) from error
     if layout.element != "B" or len(layout.shape) != 1:
-        raise PayloadRefused(None, 'it is an array, and no plain bytes; send it in a mapping, such as {"array": ...}')
+        raise PayloadRefused(None, 'an array must be in a mapping, such as {"array": ...}')
     return put_aside(data, buffers)
 
 
@@ -157,22 +155,22 @@ def _write_all(
     for key, value in values.items():
         try:
             if type(key) is not str:
-                raise UnsupportedValue(f"its key is a {type(key).__name__}; keys are str")
+                raise UnsupportedValue(f"keys must be str, not {type(key).__name__}")
             encoded(key)
             entries[key] = entry = write(value, buffers)
             if place == "headers" and isinstance(entry, ArrayEntry):
-                raise UnsupportedValue("it is an array; send it in the payload")
-        except UnsupportedValue as unfit:
-            raise PayloadRefused(key, unfit.problem, place) from unfit
+                raise UnsupportedValue("headers cannot contain an array; put it in the payload")
+        except UnsupportedValue as error:
+            raise PayloadRefused(key, error.problem, place) from error
     return entries
 
 
-def _foreign(head: bytes | memoryview) -> PayloadDamaged:
-    """Why a head cannot be read: it may be that of a newer program."""
+def _unreadable_head(head: bytes | memoryview) -> PayloadDamaged:
+    """Return the error for an unreadable head, which may have a newer format."""
     try:
         number = _decode_number(head).format
     except _UNREADABLE:
         number = 0
     if number <= FORMAT:
-        return PayloadDamaged("its head is damaged, or was not written by a channel")
-    return PayloadDamaged(f"it has format {number}, and this program reads {FORMAT}; update the program", number)
+        return PayloadDamaged("its header is corrupt or was not written by a channel")
+    return PayloadDamaged(f"it has format {number}, but this version reads {FORMAT}; upgrade Tenure", number)

@@ -1,4 +1,4 @@
-"""The values of a flat mapping as the head of a payload has them: themselves, or what to make of a buffer beside it."""
+"""The encoding of mapping values in a payload's head: inline, or as a reference to an out-of-band buffer."""
 
 from __future__ import annotations
 
@@ -12,29 +12,30 @@ if TYPE_CHECKING:
     from _typeshed import ReadableBuffer as Buffer
 
 PLAIN_HEAD = 12
-"""The most bytes that the head of a payload has which is nothing but large `bytes`."""
+"""The maximum head size of a payload that consists of one large `bytes` value."""
 
 OUT_OF_BAND = 16 * 1024
-"""Values of so many bytes and more are buffers of their own, beside the head."""
+"""Values of at least this many bytes are stored as separate buffers."""
 
 Scalar: TypeAlias = bool | int | float | str | bytes
+"""A header value, or a non-array value of a mapping payload."""
 Buffers: TypeAlias = list[bytes | memoryview]
 
 
 class BytesEntry(msgspec.Struct, array_like=True, tag=0, forbid_unknown_fields=True):
-    """Bytes, or the size of the buffer that has them."""
+    """Inline bytes, or the size of their buffer."""
 
     data: bytes | int
 
 
 class TextEntry(msgspec.Struct, array_like=True, tag=1, forbid_unknown_fields=True):
-    """The size of the buffer that has a long text in UTF-8."""
+    """The size of the buffer that holds a long UTF-8 string."""
 
     data: int
 
 
 class ArrayEntry(msgspec.Struct, array_like=True, tag=2, forbid_unknown_fields=True):
-    """An array: its bytes, or the size of the buffer that has them."""
+    """An array's layout, with its inline bytes or the size of their buffer."""
 
     data: bytes | int
     layout: Layout
@@ -45,15 +46,15 @@ Entry: TypeAlias = ScalarEntry | ArrayEntry
 
 
 def write(value: object, buffers: Buffers) -> Entry:
-    """The entry of a value; if it is large, its bytes are added to `buffers`. Raises Unfit."""
-    # By the very type: a value of a subclass would not come back as what it was.
+    """Encode a value, appending large data to `buffers`. Raises UnsupportedValue."""
+    # Exact types only: an instance of a subclass would not round-trip.
     if type(value) is str:
         return _write_text(value, buffers)
     if type(value) is bool or type(value) is float:
         return value
     if type(value) is int:
         if not -(1 << 63) <= value < 1 << 64:
-            raise UnsupportedValue("it is an int of more than 64 bits; send it as text")
+            raise UnsupportedValue("the integer exceeds 64 bits; use a string")
         return value
     if type(value) is bytes:
         return BytesEntry(put_aside(value, buffers))
@@ -62,26 +63,26 @@ def write(value: object, buffers: Buffers) -> Entry:
 
 
 def read(entry: Entry, buffers: Buffers) -> Scalar | Buffer:
-    """The value of an entry; a large one is taken from the end of `buffers`. Raises Torn."""
+    """Decode an entry, popping large data from `buffers`. Raises CorruptPayload."""
     if isinstance(entry, ArrayEntry):
         return restore(entry.layout, take(entry.data, buffers))
     return read_scalar(entry, buffers)
 
 
 def read_scalar(entry: ScalarEntry, buffers: Buffers) -> Scalar:
-    """As `read`, where there are no arrays."""
+    """Decode an entry that is not an array."""
     if isinstance(entry, BytesEntry):
         return bytes(take(entry.data, buffers))
     if isinstance(entry, TextEntry):
         try:
             return str(take(entry.data, buffers), "utf-8")
         except UnicodeDecodeError as error:
-            raise CorruptPayload("a text is not UTF-8") from error
+            raise CorruptPayload("a string is not valid UTF-8") from error
     return entry
 
 
 def put_aside(data: bytes | memoryview, buffers: Buffers) -> bytes | int:
-    """What stands for bytes in the head: themselves, or their number if they go to `buffers`."""
+    """Return small data as bytes; append large data to `buffers` and return its size."""
     if len(data) < OUT_OF_BAND:
         return bytes(data)
     buffers.append(data)
@@ -89,25 +90,23 @@ def put_aside(data: bytes | memoryview, buffers: Buffers) -> bytes | int:
 
 
 def take(data: bytes | int, buffers: Buffers) -> bytes | memoryview:
-    """The bytes that something in the head stands for. Raises Torn."""
+    """Reverse `put_aside`. Raises CorruptPayload."""
     if not isinstance(data, int):
         return data
     if not buffers:
         raise CorruptPayload("a buffer is missing")
     buffer = buffers.pop()
     if len(buffer) != data:
-        raise CorruptPayload(f"a buffer has {len(buffer)} bytes, and not {data}")
+        raise CorruptPayload(f"a buffer has {len(buffer)} bytes instead of {data}")
     return buffer
 
 
 def encoded(text: str) -> bytes:
-    """A text in UTF-8. Raises Unfit."""
+    """Encode a string as UTF-8. Raises UnsupportedValue."""
     try:
         return text.encode()
     except UnicodeEncodeError:
-        raise UnsupportedValue(
-            "it is text with half a surrogate pair, which UTF-8 does not have; send it as bytes"
-        ) from None
+        raise UnsupportedValue("the string has an unpaired surrogate, which UTF-8 cannot encode; use bytes") from None
 
 
 def _write_text(text: str, buffers: Buffers) -> str | TextEntry:

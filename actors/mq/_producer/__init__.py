@@ -1,1 +1,6 @@
-"""Producer."""
+"""The producer side of a channel.
+
+The `ProducerEngine` serializes messages and stores large payloads. The `MessageSender` queues them in the sans-I/O
+`SendBuffer`, which plans batches. A `GroupCommitter` writes the batches of all of a client's producers in one
+transaction, and each `CommitTracker` reports the outcome, resolving lost replies so that nothing is stored twice.
+"""

@@ -1,4 +1,4 @@
-"""One producer's part in the transactions that put its messages: what it gives, and what has come of it."""
+"""Track the outcome of one producer's writes, and wake the tasks that wait for them."""
 
 from __future__ import annotations
 
@@ -38,17 +38,16 @@ GONE: Final = "its member lease has expired, or its record was deleted"
 
 @attrs.frozen
 class Bundled:
-    """Payloads that hold the messages of a write_batch, and what is written then, by the index of the action."""
+    """Bundle payloads, and the batch writes that replace the original ones, by action index."""
 
     parts: dict[str, Parts]
     writes: dict[int, Put]
 
 
 class CommitTracker:
-    """Gives write_batches to a `GroupCommitter`, or puts them at once where that can be done. Those who wait for their messages are
-    told when they are put.
+    """One producer's write in flight, whether through a `GroupCommitter` or directly to an embedded store.
 
-    `on_gone` is called with the reason when nothing can be put any more, `on_work` when the send loop has work.
+    `on_gone` is called with the reason when the session cannot continue, and `on_work` when the send loop has work.
     """
 
     def __init__(
@@ -59,7 +58,7 @@ class CommitTracker:
         self.put: int = 0
         self.put_bytes: int = 0
         self.is_in_doubt: bool = False
-        """Whether nobody knows what became of the last transaction."""
+        """Whether the outcome of the last transaction is unknown."""
         self._stores: ClientContext = stores
         self._membership: ChannelMembership = membership
         self._buffer: SendBuffer = buffer
@@ -69,16 +68,16 @@ class CommitTracker:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a transaction is on its way, or was when the producer ended."""
+        """Whether a transaction is in flight or unresolved."""
         return self._in_flight is not None
 
     @property
     def has_waiting(self) -> bool:
-        """Whether messages wait to be put."""
+        """Whether messages are queued."""
         return bool(self._buffer.waiting)
 
     def send_now(self, store: InstantStore) -> None:
-        """Put what waits, in the task that brought it, as far as it can be done without waiting."""
+        """Write queued messages synchronously, as far as the embedded store allows."""
         reads: Sequence[Get] = ()
         while (write_batch := self._buffer.plan(self._stores.clock.now())) is not None:
             try:
@@ -92,17 +91,17 @@ class CommitTracker:
                     answers = dict(zip(keys, error.answers, strict=True))
                     self._learn(write_batch, answers)
                     self._capacity.on_conflict(write_batch.compares, answers)
-                reads = (Get(self._membership.key),)  # from now on, ask what is there
+                reads = (Get(self._membership.key),)  # read the compared keys on the next failure
                 continue
             except StoreError:
-                result = None  # the producer's loop will meet the same, and knows what to do
+                result = None  # the send loop will get the same error, and handles it
             if result is None:
                 self._buffer.requeue(write_batch)
                 return
             self._done(write_batch, result.revision)
 
     async def set_weight(self, weight: int) -> None:
-        """Write the producer's record anew, with another weight. Raises what the store raises."""
+        """Rewrite the producer's record with a new weight. Raises store errors."""
         membership = self._membership
         membership.record = replace(membership.record, weight=weight)
         self._buffer.weight = weight
@@ -113,15 +112,15 @@ class CommitTracker:
             return
         self._buffer.revision = max(self._buffer.revision, result.revision)
 
-    # ---------------------------------------------------------------- on the way
+    # ---------------------------------------------------------------- transactions
 
     def prepare(self, now: float, reservation: CapacityReservation) -> WriteBatch | None:
-        """What the next transaction is to put for it; None if there is no capacity for anything."""
+        """Plan this producer's part of the next transaction, or return None if nothing fits."""
         self._in_flight = self._buffer.plan(now, reservation)
         return self._in_flight
 
     def unprepare(self, write_batch: WriteBatch) -> None:
-        """It was not put, and is planned anew."""
+        """Requeue the messages of a write that was not applied."""
         self._in_flight = None
         self._requeue(write_batch)
 
@@ -138,7 +137,7 @@ class CommitTracker:
         await self._membership.delete_orphans()
 
     def bundle(self, write_batch: WriteBatch, max_bytes: int) -> Bundled:
-        """Of its batches, those with more than so many bytes for the control store as payloads."""
+        """Convert the batches with more than `max_bytes` of inline bodies to bundles."""
         found = Bundled({}, {})
         for index, batch in enumerate(write_batch.batches):
             write = write_batch.actions[index]
@@ -149,16 +148,16 @@ class CommitTracker:
                 found.writes[index] = Put(write.key, encode_packed(batch), lease=write.lease)
         return found
 
-    # Of each of these a producer hears nothing if it has found out for itself: it has ended meanwhile.
+    # These callbacks ignore a write that the producer has already resolved itself, while closing.
 
     def on_committed(self, write_batch: WriteBatch, revision: int) -> None:
-        """It was put."""
+        """Handle an applied write."""
         if self._in_flight is write_batch:
             self._in_flight = None
             self._done(write_batch, revision)
 
     def on_not_applied(self, write_batch: WriteBatch, answers: Mapping[str, Answer], gone: str = "") -> None:
-        """It was not put, since the store holds other than was known; or since all is `gone`."""
+        """Requeue a write that was not applied. `answers` are the compared keys; `gone` ends the session."""
         if self._in_flight is write_batch:
             self.unprepare(write_batch)
             if gone:
@@ -181,20 +180,20 @@ class CommitTracker:
         self._buffer.waiting.clear()
 
     def on_outcome_unknown(self, write_batch: WriteBatch) -> None:
-        """Nobody knows whether it was put."""
+        """Mark a write as in doubt, for the send loop to resolve."""
         if self._in_flight is write_batch:
             self.is_in_doubt = True
             self.on_work()
 
     async def settle(self) -> None:
-        """Find out what became of the last transaction, however long the store cannot tell."""
+        """Resolve the last transaction, retrying until the store responds."""
         write_batch = self._in_flight
         if write_batch is not None:
             await self._settle(write_batch)
         self.is_in_doubt = False
 
     def _learn(self, write_batch: WriteBatch, answers: Mapping[str, Answer]) -> None:
-        """Take the store as it is."""
+        """Update the known revisions after a failed compare."""
         for compare in write_batch.compares:
             answer = answers[compare.key]
             item = answer if isinstance(answer, KeyValue) else None
@@ -210,10 +209,10 @@ class CommitTracker:
                 self._buffer.avoid(compare.key.rpartition("/")[2], revision)
 
     async def _settle(self, write_batch: WriteBatch) -> None:
-        """A transaction has no answer: find out whether it was done, and see to it that it is not done later.
+        """Determine whether an unanswered transaction was applied, and prevent it from being applied later.
 
-        The latter by writing the producer's own record anew, which every transaction compares. A batch that is not
-        there may be done with already: then its consumer has counted it.
+        Rewriting the producer's record fences it, because every put compares that record. A missing batch may already
+        have been consumed, in which case the offsets show it.
         """
         batch, offsets, first = self._buffer.evidence(write_batch)
         retry, reads = self._membership.retry("determine the outcome of a put"), [Get(batch), Get(offsets)]
@@ -256,20 +255,20 @@ class CommitTracker:
         membership = self._membership
         return Put(membership.key, encode_json(membership.record), lease=membership.lease)
 
-    # ---------------------------------------------------------------- those who wait
+    # ---------------------------------------------------------------- waiters
 
     async def finish(self) -> None:
-        """The producer was ended, perhaps in the middle of a transaction: find out what has become of it."""
+        """Resolve the transaction that was in flight when the session ended."""
         await self.settle()
 
     def abandon(self) -> None:
-        """Nobody will find out any more: those who wait are told that it is unknown."""
+        """Fail an unresolved write with an unknown outcome."""
         if self._in_flight is not None:
             self._fail(self._in_flight)
             self._in_flight = None
 
     def refuse(self, message: PendingMessage, error: Exception) -> None:
-        """A message is not put, or nobody knows: tell whoever waits for it."""
+        """Fail a message and wake its waiter."""
         message.error = error
         _wake(message)
 

@@ -1,4 +1,4 @@
-"""A producer's whole engine: its part in the channel, what it wants to put, and the loop that puts it."""
+"""The producer engine, which serializes messages, stores their payloads and runs the send loop."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from actors.mq._payload._codec import pack
 from actors.mq._stats._local import ProducerSnapshot
 from leases import InstantPayloads, InstantStore, LeaseNotFound, LeasesError, ValueTooLarge
 from lifecycle._util._background import running
+from lifecycle._util._validation import is_integer
 
 from ._group_commit import GroupCommitter
 from ._send_buffer import PendingMessage, SendBuffer
@@ -33,12 +34,12 @@ if TYPE_CHECKING:
     from leases.payload import Parts
 
 FINISH_WITHIN: Final = 1.0
-"""Seconds for finding out what became of a message that was on its way when the producer ended."""
+"""Seconds allowed for resolving a put in flight when the producer closes."""
 
 
 @attrs.frozen
 class Outgoing:
-    """A message to be put, and what is special about it; see `Producer.put`."""
+    """A message with its options, for `Producer.put_many` and `PutMessages`; see `Producer.put`."""
 
     payload: Payload
     headers: Headers | None = None
@@ -47,20 +48,20 @@ class Outgoing:
     priority: int = 0
 
     def traits(self, now: float) -> DeliveryOptions | None:
-        """What the consumer must know before it reads the message; None for most. Raises SettingRefused."""
+        """Return its delivery options as of `now`, or None if all are defaults. Raises SettingRefused."""
         return delivery_options(self.ttl, self.delay, self.priority, now)
 
 
 def delivery_options(ttl: float | None, delay: float, priority: int, now: float) -> DeliveryOptions | None:
-    """What the consumer must know of a message before it reads it; None for most. Raises SettingRefused."""
+    """Validate delivery options and make their times absolute. Return None for the defaults."""
     if ttl is None and delay == 0 and priority == 0:
         return None
     if not is_number(delay) or delay < 0:
-        raise SettingRefused("delay", delay, "it is a number of seconds, 0 or more")
+        raise SettingRefused("delay", delay, "it must be a non-negative number of seconds")
     if ttl is not None and (not is_number(ttl) or ttl <= 0):
-        raise SettingRefused("ttl", ttl, "it is a number of seconds, more than 0")
-    check_integer(priority, "priority", -1000)
-    check_integer(-priority, "priority", -1000)
+        raise SettingRefused("ttl", ttl, "it must be a positive number of seconds")
+    if not is_integer(priority, -1000, 1000):
+        raise SettingRefused("priority", priority, "it must be an integer from -1000 to 1000")
     return DeliveryOptions(priority, now + delay if delay else 0.0, 0.0 if ttl is None else now + ttl)
 
 

@@ -1,6 +1,6 @@
-"""Takes messages to the store: those of all producers that one client has in a channel, by one transaction at a time.
+"""Group commit for all the producers that one client has in a channel.
 
-Each for itself, they would enable_blocks for the channel's capacity, and all but one would try in vain.
+They share one transaction because separate ones would conflict on the capacity keys.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from leases import (
     StoreBusy,
     StoreUnavailable,
 )
+from lifecycle._util._backoff import backoff_delay
 
 if TYPE_CHECKING:
     from actors.mq._channel._client_context import ClientContext
@@ -34,14 +35,14 @@ if TYPE_CHECKING:
 
 MIN_CONFLICT_DELAY: Final = 0.01
 MAX_CONFLICT_DELAY: Final = 1.0
-"""Seconds that a client lets others put their messages, at max_bytes: as many as the store takes, and more each time."""
+"""Bounds, in seconds, of the backoff after conflicts. It starts at the store's latency."""
 
 REFRESH_INTERVAL: Final = 1.0
-"""Seconds between two looks at what was freed, at least."""
+"""The minimum seconds between reads of the capacity counters."""
 
 
 class CommitGroup:
-    """What one transaction carries: write_batches of several producers, and the capacity that they take together."""
+    """The writes of several producers in one transaction, and their combined capacity reservation."""
 
     def __init__(self, capacity: CapacityTracker) -> None:
         self.write_batches: dict[CommitTracker, WriteBatch] = {}
@@ -52,7 +53,7 @@ class CommitGroup:
         self._weight: int = 0
 
     def add(self, tracker: CommitTracker, now: float) -> bool:
-        """Take what a producer has to put. False if that does not go together with the rest."""
+        """Add a producer's queued messages. Return False if they do not fit this transaction."""
         write_batch = tracker.prepare(now, self.reservation)
         if write_batch is None:
             return True
@@ -68,7 +69,7 @@ class CommitGroup:
         return True
 
     def _fits(self, write_batch: WriteBatch) -> bool:
-        """Whether there is capacity for it in the transaction, and it knows the same sub-channels as the rest."""
+        """Return whether a write fits the size limits and expects the same sub-channel revisions as the others."""
         compares = self._compares
         return (
             self._weight + write_batch.weight <= self._limits.size
@@ -78,7 +79,7 @@ class CommitGroup:
         )
 
     def transaction(self) -> tuple[list[Compare], list[Action]]:
-        """What it compares and writes."""
+        """Return the compares and actions."""
         compares, actions = self.reservation.plan()
         for write_batch in self.write_batches.values():
             actions += write_batch.actions
@@ -86,8 +87,7 @@ class CommitGroup:
 
 
 class GroupCommitter:
-    """Carries the messages of producers that share what is known of the capacity. Whoever has the `lock` calls `commit`, for
-    all."""
+    """Commits for the producers that share one capacity view. The holder of `lock` commits for all of them."""
 
     def __init__(self, stores: ClientContext, membership: ChannelMembership) -> None:
         keys, meta = membership.keys, membership.meta
@@ -95,33 +95,33 @@ class GroupCommitter:
         self._retry = membership.retry("put messages")
         self.lock: trio.Lock = trio.Lock()
         self.followers: int = 0
-        """How many replace_all to it that the capacity is known."""
+        """The number of senders that are watching the capacity counters."""
         self._stores: ClientContext = stores
         self._lease: int = meta.payload_lease
         self._prefix: str = keys.room
-        self._ready: dict[CommitTracker, None] = {}  # those that have messages; who has waited longest comes first
-        self._stuck_at: int = -1  # what was known of the capacity when there was none for anybody
+        self._ready: dict[CommitTracker, None] = {}  # producers with queued messages, longest waiting first
+        self._stuck_at: int = -1  # the capacity version at which nothing fit
         self._next_refresh: float = 0.0
-        self._has_refreshed: bool = isinstance(stores.control, InstantStore)  # there, trying costs nothing
-        self._conflicts: int = 0  # times in a row that others were faster
+        self._has_refreshed: bool = isinstance(stores.control, InstantStore)  # conflicts are cheap there
+        self._conflicts: int = 0  # consecutive
 
     def add(self, tracker: CommitTracker) -> None:
-        """A producer has something to put."""
+        """Register a producer that has queued messages."""
         self._ready[tracker] = None
 
     def retry(self) -> None:
-        """There are new messages, or new places for them: so something may be put even if the capacity is as it was."""
+        """Allow another attempt at the same capacity, because messages or sub-channels have changed."""
         self._stuck_at = -1
 
     @property
     def is_stuck(self) -> bool:
-        """Whether nothing can be put, as long as nothing changes."""
+        """Whether nothing fit at the last attempt and nothing has changed since."""
         return self._stuck_at == self.capacity.version
 
     async def commit(self) -> bool:
-        """Attempt one transaction. False if there is nothing that can be put.
+        """Attempt one transaction, and return False if nothing fits.
 
-        What became of it is told to each tracker. Cancelled, and without an answer, each finds it out for itself.
+        Each tracker is told the outcome. After a cancellation or a lost reply, each resolves its own write.
         """
         await self._refresh_capacity()
         group = self._next_group()
@@ -147,12 +147,12 @@ class GroupCommitter:
 
     @property
     def _is_due(self) -> bool:
-        """Whether it is time for a refresh_capacity, and nobody does it anyway."""
+        """Whether the capacity counters should be read now."""
         wanted = self.capacity.is_low or self._conflicts > 1
         return wanted and not self.followers and trio.current_time() >= self._next_refresh
 
     async def _refresh_capacity(self) -> None:
-        """What others have taken shows when a transaction fails. What was freed does not: ask for it in good time."""
+        """Read the counters if due. A conflict reveals other clients' reservations, but not freed capacity."""
         capacity = self.capacity
         if self._has_refreshed and not capacity.is_stale and not self._is_due:
             return
@@ -166,14 +166,13 @@ class GroupCommitter:
                 items += page.items
         except LeasesError as error:
             self._retry.warn(error)
-            return  # it will be found out by trying
+            return  # a failed compare will correct the view
         capacity.replace_all(items, page.revision)
 
     # ---------------------------------------------------------------- on the delay
 
     async def _bundle(self, group: CommitGroup) -> None:
-        """Store messages that are too many for the control store in the payload store, together. If that cannot be done
-        now, they go as they are."""
+        """Move large batches of small messages to the payload store. If that fails, they stay inline."""
         max_bytes = self._stores.inline_batch
         if max_bytes is None:
             return
@@ -236,23 +235,22 @@ class GroupCommitter:
     async def _refused(
         self, group: CommitGroup, compares: list[Compare], answers: dict[str, Answer], took: float
     ) -> None:
-        """The store was other than was known, and has said so in so many seconds."""
+        """Handle a failed compare, which `took` this many seconds."""
         for tracker, write_batch in group.write_batches.items():
             tracker.on_not_applied(write_batch, answers)
         if self.capacity.on_conflict(compares, answers):
             await self._back_off(took)
 
     async def _back_off(self, took: float) -> None:
-        """Others were faster. The first time shows what they have written; after a second time there are many of them,
-        and whoever waits for a while lets them get on."""
+        """Back off after every second conflict. The first may only mean a stale view; a second means contention."""
         self.capacity.enable_blocks()
         self._conflicts += 1
         if self._conflicts % 2 == 0:
-            delay = max(took, MIN_CONFLICT_DELAY) * 2 ** (self._conflicts // 2 - 1)
-            await trio.sleep(self._stores.random.uniform(0.0, min(delay, MAX_CONFLICT_DELAY)))
+            delay = backoff_delay(self._conflicts // 2, max(took, MIN_CONFLICT_DELAY), MAX_CONFLICT_DELAY)
+            await trio.sleep(self._stores.random.uniform(0.0, delay))
 
     def _mark_in_doubt(self, group: CommitGroup) -> None:
-        """Nobody knows whether it was done."""
+        """Report an unknown outcome to every producer in the group."""
         self.capacity.forget()
         for tracker, write_batch in group.write_batches.items():
             tracker.on_outcome_unknown(write_batch)

@@ -1,4 +1,4 @@
-"""A producer, as its user has it."""
+"""The public producer handle."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ DRAIN_WITHIN: Final = 5.0
 
 @final
 class Producer(ChannelEndpoint):
-    """Puts messages into a channel. Made by `KvClient.producer`.
+    """A writer to a channel. Open it with `KvClient.producer`.
 
-    Any number of tasks may put at the same time: what waits together is written together, in one transaction.
+    Several tasks may put concurrently; their messages share transactions.
     """
 
     def __init__(self, publisher: ProducerEngine) -> None:
@@ -38,22 +38,24 @@ class Producer(ChannelEndpoint):
 
     @property
     def ref(self) -> Ref[PutMessages]:
-        """Its actor, for those who compose actors."""
-        assert self._actor is not None, "it is open"
+        """The producer's actor, which accepts `PutMessages`."""
+        assert self._actor is not None, "open_() was called"
         return self._actor
 
     @property
     def weight(self) -> int:
-        """How many of its messages a busy consumer takes for each one of a producer of weight 1."""
+        """The number of its messages that a busy consumer takes for each one from a producer of weight 1."""
         return self._publisher.weight
 
     def snapshot(self) -> ProducerSnapshot:
-        """What it has put, and what waits. Sync, and asks nobody; also when it is closed."""
+        """Return the producer's counters. Does no I/O, and works after closing."""
         return self._publisher.snapshot()
 
     async def set_weight(self, weight: int) -> None:
-        """Have another weight from now on, also for what waits already. Raises SettingRefused, ChannelClosed, and what
-        the store raises. A checkpoint."""
+        """Change the weight, also for messages already put. A checkpoint.
+
+        Raises SettingRefused, ChannelClosed and store errors.
+        """
         await self._publisher.set_weight(weight)
 
     async def put(
@@ -65,24 +67,23 @@ class Producer(ChannelEndpoint):
         delay: float = 0.0,
         priority: int = 0,
     ) -> None:
-        """Put a message: `bytes`, or a flat mapping of text to scalars, bytes and arrays.
+        """Store a message: `bytes`, or a flat mapping of strings to scalars, bytes and arrays.
 
-        When it returns, the message is in the channel, once, and will be delivered. It waits while the channel, or the
-        payload store, is full, and while a store cannot be reached: bound it by a cancel scope. A put that is cancelled
-        says what has become of the message: the `trio.Cancelled` has a `PutInterrupted` as its `__cause__`.
+        When it returns, the message is stored exactly once. It waits while the channel or a store is full or
+        unreachable, so use a cancel scope for a timeout. If cancelled, the `PutInterrupted` in the exception's
+        `__cause__` says whether the message may have been stored. A checkpoint.
 
-        `ttl`: seconds after which nobody wants it any more. `delay`: seconds until it may be delivered. `priority`:
-        from -1000 to 1000; higher ones are delivered first, 0 is normal. Messages of one producer, one priority and one
-        sub-channel are delivered in their order, unless they have a delay.
+        The message is dropped after `ttl` seconds, and not delivered before `delay` seconds. `priority` ranges from
+        -1000 to 1000, highest first. Undelayed messages of one producer, priority and sub-channel stay in order.
 
         Raises ChannelClosed, PayloadRefused, PayloadTooLarge, SettingRefused, and store errors that need an operator
-        (such as LoginRefused or PermissionRefused). Other store errors are logged and retried. A checkpoint.
+        (such as LoginRefused or PermissionRefused). Other store errors are logged and retried.
         """
         await self._publisher.put_one(payload, headers, ttl, delay, priority)
         self._publisher.traffic.handled += 1
 
     async def put_many(self, messages: Iterable[Outgoing | bytes]) -> None:
-        """Put messages, in their order, together: a call for each is slower. See `put`."""
+        """Store messages in order, faster than separate calls; see `put`. After an error, some may be stored."""
         outgoing = [message if isinstance(message, Outgoing) else Outgoing(message) for message in messages]
         await self._publisher.put(outgoing)
         self._publisher.traffic.handled += len(outgoing)

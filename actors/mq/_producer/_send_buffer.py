@@ -1,4 +1,4 @@
-"""What a producer wants to put: where each message goes, what is written for it, and what has come of it."""
+"""A producer's queue of unsent messages, and the planning of their batches."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ if TYPE_CHECKING:
     from leases import Action
 
 MAX_MESSAGES: Final = 1024
-"""Messages in one transaction."""
+"""Messages per transaction."""
 
 MAX_TARGETS: Final = 32
-"""Sub-channels that one transaction writes to."""
+"""Sub-channels per transaction."""
 
 HEADROOM: Final = 8192
-"""Messages that there is capacity for, if the capacity is plenty."""
+"""The free capacity, in messages, that deferred writes to an embedded store require."""
 
 HEADROOM_BYTES: Final = 64 * 1024 * 1024
 """The same in bytes."""
@@ -39,7 +39,7 @@ PendingState = Literal["waiting", "sent", "put", "withdrawn"]
 
 
 class PendingMessage:
-    """One message on its way into a channel."""
+    """A message that is not stored yet."""
 
     __slots__ = ("body", "error", "size", "state", "task", "traits")
 
@@ -49,39 +49,36 @@ class PendingMessage:
         self.size: int = len(body) if isinstance(body, bytes) else body.size
         self.state: PendingState = "waiting"
         self.error: Exception | None = None
-        self.task: trio.lowlevel.Task | None = None  # who waits for it
+        self.task: trio.lowlevel.Task | None = None  # the task that waits for it
 
     @property
     def is_unsent(self) -> bool:
-        """Whether it is sure that it was not put, and will not be."""
+        """Whether it is certain that the message has not been stored."""
         return self.state in ("waiting", "withdrawn")
 
 
 class WriteBatch:
-    """What is put by one transaction, and how the transaction is to be written."""
+    """One producer's part of a transaction."""
 
     __slots__ = ("actions", "batches", "compares", "counts", "payloads", "pending", "reservation", "sizes", "weight")
 
     def __init__(self) -> None:
         self.pending: list[PendingMessage] = []
-        self.counts: dict[str, int] = {}  # messages for each sub-channel
-        self.sizes: dict[str, int] = {}  # and their bytes
-        self.weight: int = 0  # those bytes that the transaction itself carries
-        self.reservation: CapacityReservation | None = (
-            None  # the capacity that it takes, if it has a transaction for itself
-        )
+        self.counts: dict[str, int] = {}  # messages by sub-channel
+        self.sizes: dict[str, int] = {}  # bytes by sub-channel
+        self.weight: int = 0  # bytes in the transaction itself
+        self.reservation: CapacityReservation | None = None  # set unless it is part of a group
         self.batches: list[Batch] = []
         self.compares: list[Compare] = []
         self.actions: list[Action] = []
-        self.payloads: list[str] = []  # what was stored for it
+        self.payloads: list[str] = []  # the names of its bundles
 
 
 class SendBuffer:
-    """The messages of one producer that are not put yet, in order. Plain: it plans transactions, and is told how they
-    went.
+    """The unsent messages of one producer, in order. Sans-I/O.
 
-    Messages take turns over the sub-channels that somebody reads, or over all if nobody reads any. Each producer
-    numbers its messages anew in every sub-channel, and numbers are given when they are put: so there are no holes.
+    Messages go to the consumers' sub-channels in round-robin order. They are numbered per sub-channel at commit time,
+    so the numbers have no gaps.
     """
 
     def __init__(
@@ -90,8 +87,7 @@ class SendBuffer:
         self.waiting: deque[PendingMessage] = deque()
         self.weight: int = weight
         self.revision: int = 0
-        """When the producer's own record was last written. Every transaction compares it: so nothing is put by a
-        producer that is gone, or by a transaction that arrives after it was given up."""
+        """The revision of the producer's record. Comparing it fences departed producers and delayed requests."""
         self.stream: str = ""
         """The first member id of a producer that has rejoined; consumers keep its messages in order."""
         self._keys = keys
@@ -104,10 +100,10 @@ class SendBuffer:
         self._sizes: dict[str, int] = {}
         self._targets: list[SubChannel] = []
         self._avoided: dict[str, int] = {}
-        self._turn = crc32(member.encode())  # not all begin with the same sub-channel
+        self._turn = crc32(member.encode())  # producers start at different sub-channels
 
     def update_targets(self) -> None:
-        """The roster has changed: look at it anew."""
+        """Choose the target sub-channels from the current member list."""
         subs = [
             sub for sub in self._roster.subs.values() if sub.is_open and self._avoided.get(sub.name) != sub.revision
         ]
@@ -123,12 +119,12 @@ class SendBuffer:
 
     @property
     def has_target(self) -> bool:
-        """Whether there is a sub-channel to put messages into."""
+        """Whether any sub-channel accepts messages."""
         return bool(self._targets)
 
     @property
     def has_headroom(self) -> bool:
-        """Whether the capacity is so large that what all producers hold back for a reader does not matter."""
+        """Whether so much capacity is free that deferred writes are sure to fit."""
         if not self._capacity.is_limited:
             return True
         count, size = min(self._capacity.left(sub.name) for sub in self._targets)
@@ -141,8 +137,7 @@ class SendBuffer:
         return [Compare.unmodified(self._role, self.revision), *compares]
 
     def plan(self, now: float, reservation: CapacityReservation | None = None) -> WriteBatch | None:
-        """The next transaction; None if nothing waits, or the channel has no capacity for what is next. If it is to be a
-        part of one, `reservation` is the capacity that this takes."""
+        """Plan the next write, or return None if nothing fits. Pass the `reservation` if it is part of a group."""
         if not self.waiting or not self._targets:
             return None
         write_batch = WriteBatch()
@@ -163,24 +158,24 @@ class SendBuffer:
         return write_batch
 
     def _left(self, reservation: CapacityReservation) -> dict[str, tuple[float, float]] | None:
-        """The capacity there is, by scope; None if there is no limit."""
+        """Return the free capacity by scope, or None if it is unlimited."""
         capacity = self._capacity
         subs = self._targets if capacity.per_sub else self._targets[:1]
         return {capacity.scope(sub.name): reservation.left(sub.name) for sub in subs} if capacity.is_limited else None
 
     def reads(self, write_batch: WriteBatch) -> list[Get]:
-        """What to read if the transaction finds the store other than it should be; for `refused`."""
+        """Return the reads that explain a failed compare."""
         return [Get(compare.key) for compare in write_batch.compares]
 
     def avoid(self, sub: str, revision: int) -> None:
-        """The store has another record of a sub-channel than the roster of this revision: wait for news of it."""
+        """Skip a sub-channel until the member list shows a newer record than `revision`."""
         self._avoided[sub] = revision
         self.update_targets()
 
-    # ---------------------------------------------------------------- how it went
+    # ---------------------------------------------------------------- outcomes
 
     def put(self, write_batch: WriteBatch, revision: int) -> None:
-        """The transaction was done."""
+        """Record that a write was applied."""
         for sub, count in write_batch.counts.items():
             self._numbers[sub] = self._numbers.get(sub, 0) + count
             self._sizes[sub] = self._sizes.get(sub, 0) + write_batch.sizes[sub]
@@ -190,24 +185,23 @@ class SendBuffer:
             message.state = "put"
 
     def evidence(self, write_batch: WriteBatch) -> tuple[str, str, int]:
-        """What shows whether a transaction was done: the key of a batch of it, that of the offsets which say so when it
-        is done with, and the number of its first message."""
+        """Return a batch key, its offsets key and its first number, which together show whether a write was applied."""
         sub = next(iter(write_batch.counts))
         first = self._numbers.get(sub, 0)
         return self._keys.batch(sub, self._member, first), self._keys.offsets(sub, self._member), first
 
     def requeue(self, write_batch: WriteBatch) -> None:
-        """It was not done: the messages wait again, before all others."""
+        """Return the messages of an unapplied write to the front of the queue."""
         for message in reversed(write_batch.pending):
             message.state = "waiting"
             self.waiting.appendleft(message)
 
-    # ---------------------------------------------------------------- inside
+    # ---------------------------------------------------------------- internals
 
     def _choose(
         self, write_batch: WriteBatch, reservation: CapacityReservation
     ) -> list[tuple[SubChannel, list[PendingMessage]]]:
-        """Take messages that there is capacity for out of those that wait, each for the sub-channel whose turn it is."""
+        """Take the queued messages that fit, and assign each to a sub-channel."""
         chosen: dict[str, tuple[SubChannel, list[PendingMessage]]] = {}
         if len(self._targets) == 1 and self._take_all(write_batch, reservation):
             return [(self._targets[0], write_batch.pending)]
@@ -250,7 +244,7 @@ class SendBuffer:
     def _next(
         self, message: PendingMessage, left: dict[str, tuple[float, float]] | None, among: Container[str] | None = None
     ) -> SubChannel | None:
-        """The next sub-channel with capacity for it; of these, if any are named."""
+        """Return the next sub-channel (optionally one of `among`) that has capacity for the message."""
         targets = self._targets
         for _ in targets:
             self._turn += 1
@@ -281,5 +275,5 @@ class SendBuffer:
         write_batch.counts[name] = len(pending)
         write_batch.sizes[name] = size
         write_batch.compares.append(Compare.unmodified(keys.sub(name), sub.revision))
-        write_batch.batches.append(batch)  # its action has the same index
+        write_batch.batches.append(batch)  # at the same index as its action
         write_batch.actions.append(Put(keys.batch(name, self._member, first), encode_packed(batch), lease=self._lease))

@@ -1,4 +1,4 @@
-"""Puts a producer's messages into its channel: many at once, one transaction after the other."""
+"""A producer's send loop, which batches messages and keeps one transaction in flight."""
 
 from __future__ import annotations
 
@@ -22,24 +22,23 @@ if TYPE_CHECKING:
     from ._send_buffer import PendingMessage, SendBuffer
 
 MAX_WAITING: Final = 65_536
-"""Messages of one producer that may wait to be put, over all tasks that put them."""
+"""Queued messages per producer, beyond which further puts wait."""
 
 YIELD_EVERY: Final = 16
-"""Messages that are put without giving other tasks a lock, where the store is at hand."""
+"""Synchronous puts to an embedded store between full checkpoints."""
 
 MAX_DEFERRED: Final = 64
-"""Messages of one producer that are written together, where the store is at hand."""
+"""Messages whose write to an embedded store may be deferred, so that they share a batch."""
 
 MAX_DEFERRED_BYTES: Final = 256 * 1024
-"""The same in bytes, for those that are put at once, where bytes are limited."""
+"""The bytes of one deferred put, if the channel has `capacity_bytes`."""
 
 WATCH_CAPACITY_FOR: Final = 5.0
-"""Seconds for which a channel that was full is watched."""
+"""Seconds that the capacity counters stay watched after the channel was full."""
 
 
 class MessageSender:
-    """Takes messages from those who put them, and has the `CommitTracker` commit out what the `SendBuffer` plans. `run` is the
-    producer's loop."""
+    """Queues messages for one session and drives their commits. `run` is the send loop."""
 
     def __init__(
         self, stores: ClientContext, membership: ChannelMembership, buffer: SendBuffer, committer: GroupCommitter
@@ -56,30 +55,30 @@ class MessageSender:
         self._tracker.on_gone = self.close
         self._tracker.on_work = self._wake_loop
         self._instant: InstantStore | None = stores.control if isinstance(stores.control, InstantStore) else None
-        self._is_deferring: bool = False  # whether messages wait that are as good as put
-        self._calls: int = 0  # messages that were put without waiting
+        self._is_deferring: bool = False  # whether puts have returned whose write is deferred
+        self._calls: int = 0  # synchronous puts
 
     @property
     def put(self) -> int:
-        """How many messages were put."""
+        """The number of messages stored."""
         return self._tracker.put
 
     @property
     def put_bytes(self) -> int:
-        """How many bytes they had."""
+        """The bytes of the messages stored."""
         return self._tracker.put_bytes
 
     @property
     def waiting(self) -> int:
-        """How many messages wait to be put."""
+        """The number of queued messages."""
         return len(self._buffer.waiting)
 
-    # ---------------------------------------------------------------- those who put
+    # ---------------------------------------------------------------- callers
 
     async def send(self, pending: Sequence[PendingMessage]) -> None:
-        """Put messages, in their order; return when the last is put. Raises ChannelClosed.
+        """Queue messages and wait until the last is stored. Raises ChannelClosed.
 
-        Cancelled, those that are not on their way are not put; the cause of the cancellation says which it was.
+        Cancellation withdraws the unsent ones, and its `__cause__` reports the outcome.
         """
         waiting = self._buffer.waiting
         while len(waiting) >= MAX_WAITING and self.closed is None:
@@ -105,7 +104,7 @@ class MessageSender:
                 if not self._calls % YIELD_EVERY:
                     await trio.lowlevel.cancel_shielded_checkpoint()
                 return
-            if last.error is not None:  # closed by what it found
+            if last.error is not None:  # the attempt closed the session
                 raise last.error
         else:
             waiting.extend(pending)
@@ -115,7 +114,7 @@ class MessageSender:
         last.task = trio.lowlevel.current_task()
 
         def abort(_raise_cancel: object) -> trio.lowlevel.Abort:
-            last.task = None  # at once: before it runs again, the answer may be there
+            last.task = None  # now, because the reply may arrive before the task runs again
             return trio.lowlevel.Abort.SUCCEEDED
 
         try:
@@ -126,7 +125,7 @@ class MessageSender:
             raise last.error
 
     def _may_defer(self, store: InstantStore, pending: Sequence[PendingMessage]) -> bool:
-        """Whether messages are as good as put, since they are written, with others, before anybody looks."""
+        """Return whether the write can be deferred: it is sure to succeed, and runs before the store's next use."""
         if not store.is_at_hand or len(pending) > MAX_DEFERRED:
             return False
         if self._membership.meta.capacity_bytes is not None and sum(one.size for one in pending) > MAX_DEFERRED_BYTES:
@@ -143,13 +142,13 @@ class MessageSender:
         return True
 
     def catch_up(self) -> None:
-        """Write what is held back."""
+        """Write the deferred messages."""
         if self._is_deferring and self._instant is not None:
             self._is_deferring = False
             self._tracker.send_now(self._instant)
 
     def _withdraw(self, pending: Sequence[PendingMessage]) -> str:
-        """Nobody waits any more: put what was not sent no more. What is known of them all."""
+        """Remove a cancelled put's unsent messages, and return its outcome."""
         waiting = [message for message in pending if message.state == "waiting"]
         for message in waiting:
             self._buffer.waiting.remove(message)
@@ -163,13 +162,13 @@ class MessageSender:
         self._work.unpark_all()
 
     def wake(self) -> None:
-        """The roster has changed, or something is to be put."""
+        """React to a change of the member list."""
         self._buffer.update_targets()
         self._committer.retry()
         self._work.unpark_all()
 
     def close(self, reason: str) -> None:
-        """Take no messages any more. Those that wait are not put, and their senders are told."""
+        """Refuse further messages, and fail the queued ones."""
         if self.closed is not None:
             return
         self.catch_up()
@@ -180,14 +179,14 @@ class MessageSender:
         self.on_closed(reason)
 
     async def run(self) -> None:
-        """Put what waits, until `close`."""
+        """Send queued messages until `close`."""
         while self.closed is None:
             await self._send_until_full()
             if self.closed is None:
                 await self._send_watching_capacity()
 
     async def _send_until_full(self) -> None:
-        """Until the channel is full, as far as is known."""
+        """Send until the channel appears full."""
         while self.closed is None:
             if await self._send_next():
                 continue
@@ -196,7 +195,7 @@ class MessageSender:
             await self._work.park()
 
     async def _send_watching_capacity(self) -> None:
-        """Follow what is freed, until nobody has had to wait for it for a while."""
+        """Send while watching the capacity counters, until no put has had to wait for a while."""
         capacity = self._committer.capacity
         async with self._stores.hub.view(self._membership.keys.room) as view:
 
@@ -204,7 +203,7 @@ class MessageSender:
                 if resynced is None:
                     capacity.follow(changes)
                 else:
-                    if resynced:  # revisions begin anew
+                    if resynced:  # the store's revisions have restarted
                         capacity.forget()
                     capacity.replace_all(view.items.values(), view.revision)
                 self._work.unpark_all()
@@ -225,7 +224,7 @@ class MessageSender:
                 leave()
 
     async def _send_next(self) -> bool:
-        """One transaction, if there is something that can be put."""
+        """Attempt one transaction. Return False if there is nothing that can be sent."""
         if self._tracker.is_in_doubt:
             await self._tracker.settle()
             return True
@@ -243,27 +242,26 @@ class MessageSender:
         return True
 
     def _put_now(self) -> bool:
-        """Put what waits, if the store is at hand. Whether anything was."""
+        """Write synchronously if the store is embedded. Return whether anything was stored."""
         before = self._tracker.put
         if self._instant is not None and self._instant.is_at_hand and not self._tracker.is_busy:
             self._tracker.send_now(self._instant)
         return self._tracker.put > before
 
     async def set_weight(self, weight: int) -> None:
-        """Write the producer's record anew, with another weight. Raises ChannelClosed, and what the store raises."""
+        """Rewrite the producer's record with a new weight. Raises ChannelClosed and store errors."""
         if self.closed is not None:
             raise self.closed
         await self._tracker.set_weight(weight)
 
-    # ---------------------------------------------------------------- the end
+    # ---------------------------------------------------------------- closing
 
     async def finish(self) -> None:
-        """The loop was ended, perhaps in the middle of a transaction: find out what has become of it."""
+        """Resolve the transaction that was in flight when the loop stopped."""
         await self._tracker.finish()
 
     def abandon(self) -> None:
-        """Nobody will find out any more: those who wait are told that it is unknown. What was on its way until now, and
-        is known not to have been put, is refused."""
+        """Fail all remaining messages: an unresolved write as unknown, and requeued ones as not put."""
         self._tracker.abandon()
         if self.closed is not None:
             self._tracker.refuse_waiting(self.closed)

@@ -1,4 +1,4 @@
-"""What the producers and consumers of one client have done for each channel, also those that have closed."""
+"""Per-channel counters of one client, including its closed producers and consumers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class CountedEndpoint(Protocol):
-    """A producer or a consumer, as far as its numbers go. `on_closed` is called when they are final."""
+    """A producer or consumer with counters. `on_closed` is called when they are final."""
 
     is_closed: bool
     on_closed: Callable[[], None]
@@ -27,8 +27,7 @@ class CountedEndpoint(Protocol):
 
 @attrs.define
 class ChannelCounters:
-    """Numbers of one channel. The first ones only grow; those from `waiting` on are how it is now. Sizes in bytes, the
-    age in seconds."""
+    """One channel's counters, followed from `waiting` on by its gauges. Sizes are in bytes and ages in seconds."""
 
     put: int = 0
     put_size: int = 0
@@ -47,7 +46,7 @@ class ChannelCounters:
     dropped: int = 0
 
     def add(self, seen: ProducerSnapshot | ConsumerSnapshot) -> None:
-        """Count what a producer, or a consumer, has done."""
+        """Add an endpoint's counters."""
         if isinstance(seen, ProducerSnapshot):
             self.put += seen.put
             self.put_size += seen.size
@@ -59,7 +58,7 @@ class ChannelCounters:
         self.dead += seen.dead
 
     def add_present(self, seen: ProducerSnapshot | ConsumerSnapshot) -> None:
-        """Count also where it stands."""
+        """Add an open endpoint's counters and gauges."""
         self.add(seen)
         if isinstance(seen, ProducerSnapshot):
             self.producers += 1
@@ -74,7 +73,7 @@ class ChannelCounters:
 
 
 class ClientCounters:
-    """The numbers of a client, by the labels of its channels. What has closed is remembered as sums."""
+    """A client's counters by channel label. Closed endpoints are kept as totals."""
 
     def __init__(self) -> None:
         self._names = LabelLimiter()
@@ -82,18 +81,18 @@ class ClientCounters:
         self._past: dict[str, ChannelCounters] = {}
 
     def label_of(self, channel: int, name: str | None) -> str:
-        """What a channel is called, the first ones for good; one that has no name by its id."""
+        """Return a channel's metric label: its name or id, subject to the label limit."""
         return self._names.of(str(channel) if name is None else name)
 
     def follow(self, engine: CountedEndpoint) -> None:
-        """Count a producer, or a consumer, that has been opened."""
+        """Start counting a newly opened endpoint."""
         self._engines[engine] = None
         engine.on_closed = lambda: self._ended(engine)
-        if engine.is_closed:  # already: a lease was lost at once
+        if engine.is_closed:  # it lost its lease immediately
             self._ended(engine)
 
     def channels(self) -> dict[str, ChannelCounters]:
-        """The numbers as they are now."""
+        """Return the current counters."""
         found = {label: attrs.evolve(past) for label, past in self._past.items()}
         for engine in self._engines:
             seen = engine.snapshot()
@@ -102,6 +101,6 @@ class ClientCounters:
 
     def _ended(self, engine: CountedEndpoint) -> None:
         del self._engines[engine]
-        engine.on_closed = lambda: None  # it may be closed again
+        engine.on_closed = lambda: None  # close() may be called again
         seen = engine.snapshot()
         self._past.setdefault(self.label_of(seen.channel, seen.name), ChannelCounters()).add(seen)

@@ -1,4 +1,4 @@
-"""Reads from a store what there is of channels. Nothing is written, and no lease is held."""
+"""Build channel snapshots from a store, without writing or holding a lease."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from ._log_range import LogRange
 
-_MAX_ATTEMPTS: Final = 3  # times that the past of a store may be forgotten while it is read
+_MAX_ATTEMPTS: Final = 3  # a compaction during a read restarts it
 
 
 async def channels(
@@ -32,11 +32,10 @@ async def channels(
     payload: str | PayloadStore | CoordinationStore | None = None,
     cluster: str = "default",
 ) -> tuple[ChannelSnapshot, ...]:
-    """What there is of channels in a store: of those that are named, by text or id, or of all, in the order of their
-    ids. For programs that take part in none; see `KvClient.channels` for what it costs.
+    """Return snapshots of the `wanted` channels (names or ids), or of all by id, without opening a client.
 
-    `control` and `cluster` are those of `open_kv_client`. If `payload` is given too, it is said what is there. Raises
-    ChannelNotFound, and what the stores raise. Cancelled, it leaves nothing behind.
+    `control` and `cluster` are as for `open_kv_client`. With `payload`, snapshots include that store's usage. See
+    `KvClient.channels` for the cost. Raises ChannelNotFound and store errors. Safe to cancel.
     """
     async with open_store(control) as store, AsyncExitStack() as stack:
         payloads = None if payload is None else await stack.enter_async_context(open_payloads(payload))
@@ -45,7 +44,7 @@ async def channels(
 
 
 class ChannelInspector:
-    """Looks at the channels of a cluster. `now` gives the time of day; `payloads` is asked too, if it is given."""
+    """Reads the channels of one cluster. `now` returns wall-clock time, and `payloads` is optional."""
 
     def __init__(
         self, store: CoordinationStore, cluster: str, now: Callable[[], float], payloads: PayloadStore | None = None
@@ -56,22 +55,22 @@ class ChannelInspector:
         self._payloads: PayloadStore | None = payloads
 
     async def channels(self) -> list[ChannelSnapshot]:
-        """All channels, in the order of their ids."""
+        """Return all channels, ordered by id."""
         snapshots = [await self._channel(channel) for channel in sorted(await self._ids())]
         return [snapshot for snapshot in snapshots if snapshot is not None]
 
     async def channel(self, target: str | int) -> ChannelSnapshot:
-        """The channel of a name, or of an id. Raises ChannelNotFound."""
+        """Return one channel by name or id. Raises ChannelNotFound."""
         channel = target if isinstance(target, int) else await self._named(target)
         snapshot = None if channel is None else await self._channel(channel)
         if snapshot is None:
             raise ChannelNotFound(str(target) if isinstance(target, int) else repr(target))
         return snapshot
 
-    # ---------------------------------------------------------------- which there are
+    # ---------------------------------------------------------------- lookup
 
     async def _ids(self) -> list[int]:
-        """One call for each channel: all keys of one are passed over at once."""
+        """List the channel ids, skipping over each channel's keys in one call."""
         prefix, found = f"channels/{self._cluster}/", list[int]()
         page = await self._store.range(prefix, limit=1, keys_only=True)
         while page.items:
@@ -85,14 +84,14 @@ class ChannelInspector:
         item = await self._store.get(name_key(self._cluster, name))
         return int(item.value) if item is not None and item.value.isdigit() else None
 
-    # ---------------------------------------------------------------- one of them
+    # ---------------------------------------------------------------- snapshots
 
     async def _channel(self, channel: int) -> ChannelSnapshot | None:
-        """None if it has gone."""
+        """Return a channel's snapshot, or None if it no longer exists."""
         for _ in range(_MAX_ATTEMPTS - 1):
             try:
                 return await self._read(channel)
-            except Compacted:  # the reader that was looked at is forgotten: look at another one
+            except Compacted:  # retry at a newer revision
                 continue
         return await self._read(channel)
 
@@ -125,7 +124,7 @@ class ChannelInspector:
         )
 
     async def _stored(self, meta: Meta) -> PayloadUsage | None:
-        """None if nobody is to be asked, or the channel's payloads are elsewhere."""
+        """Return the channel's payload usage, or None unless its payload store was given."""
         if self._payloads is None:
             return None
         try:
@@ -139,7 +138,7 @@ class ChannelInspector:
 
 
 class _Roster:
-    """Who takes part, as the roster's keys say."""
+    """A decoded member list."""
 
     def __init__(self, reader: RevisionReader, keys: ChannelKeys, items: Iterable[KeyValue]) -> None:
         self.subs: dict[str, bool] = {}
@@ -162,7 +161,7 @@ class _Roster:
 
 
 class _Totals:
-    """What was ever put, and what is done, as the keys of the room say. Where room was taken ahead, nothing is yet."""
+    """The decoded capacity counters."""
 
     def __init__(self, reader: RevisionReader, keys: ChannelKeys, items: Iterable[KeyValue]) -> None:
         self.taken: list[Total] = []
@@ -176,11 +175,11 @@ class _Totals:
                 self.taken.append(total)
             elif item.key.startswith(keys.spare("")):
                 self.spare.append(total)
-            elif item.key != keys.freed(DEAD):  # dead letters were counted as done when they became such
+            elif item.key != keys.freed(DEAD):  # dead letters use no capacity
                 self.freed[item.key.removeprefix(keys.freed(""))] = total
 
     def left(self) -> tuple[int, int]:
-        """Messages and bytes that are not done."""
+        """Return the unfinished messages and bytes."""
         freed = [*self.freed.values(), *self.spare]
         count = sum(total.count for total in self.taken) - sum(total.count for total in freed)
         size = sum(total.size for total in self.taken) - sum(total.size for total in freed)
@@ -190,7 +189,7 @@ class _Totals:
 async def _subs(
     reader: RevisionReader, keys: ChannelKeys, roster: _Roster, room: _Totals, now: float
 ) -> tuple[SubChannelSnapshot, ...]:
-    """The sub-channels, in their order."""
+    """Return snapshots of the sub-channels, in order."""
     offsets, found = await _offsets(reader, f"{keys.root}/offsets/"), list[SubChannelSnapshot]()
     for name, is_open in sorted(roster.subs.items(), key=lambda sub: (len(sub[0]), sub[0])):
         log, owner = await read_log(reader, keys.log(name)), roster.owners.get(name)
@@ -210,7 +209,7 @@ async def _subs(
 
 
 async def _offsets(reader: RevisionReader, prefix: str) -> dict[str, dict[str, Offsets]]:
-    """What is stored about each producer in each sub-channel."""
+    """Return the offsets by sub-channel and producer."""
     found: dict[str, dict[str, Offsets]] = {}
     for item in await reader.items(prefix):
         sub, _, producer = item.key.removeprefix(prefix).partition("/")
@@ -227,7 +226,7 @@ def _rows(log: Mapping[str, LogRange], offsets: Mapping[str, Offsets]) -> Iterab
             assert logged is not None, "it is in one of them"
             yield OffsetSnapshot(producer, logged.put, logged.first, logged.size - logged.before)
             continue
-        # Of what was put, the last may be done already, and gone from the log.
+        # The newest batches may already be finished and deleted.
         put, size = max((stored.put, stored.put_size), (0, 0) if logged is None else (logged.put, logged.size))
         yield OffsetSnapshot(producer, put, stored.count, size - stored.size)
 
@@ -257,7 +256,7 @@ def _oldest(log: Mapping[str, LogRange], now: float) -> float | None:
 async def _dead_letters(
     reader: RevisionReader, keys: ChannelKeys, owner: str | None, now: float
 ) -> DeadLettersSnapshot:
-    """Each is a key of its own."""
+    """Summarize the dead letters, each of which is one key."""
     item = await reader.get(keys.dropped)
     total = None if item is None else reader.read(Total, item)
     dropped = 0 if total is None else total.count

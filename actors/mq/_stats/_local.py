@@ -1,4 +1,4 @@
-"""What producers and consumers know of themselves: plain numbers, for which nobody is asked."""
+"""Snapshots of a producer's or consumer's local counters."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class ProducerSnapshot:
-    """Where a producer stands. It has put `put` messages of `size` bytes, and `waiting` more wait to be put. `closed`
-    says why it takes none any more; None while it does."""
+    """A producer's counters: `put` messages of `size` bytes are stored, and `waiting` are queued.
+
+    `closed` is the reason that it closed, or None.
+    """
 
     channel: int
     name: str | None
@@ -30,8 +32,10 @@ class ProducerSnapshot:
 
 @attrs.frozen
 class FeedSnapshot:
-    """What a consumer has of one sub-channel: `messages` of `size` bytes that are not done, `in_hand` of them in hand.
-    `oldest` is for how many seconds the first of them has been in the channel; None if there is none."""
+    """A consumer's backlog in one sub-channel: `messages` of `size` bytes, of which `in_hand` are in flight.
+
+    `oldest` is the age of the oldest in seconds, or None.
+    """
 
     sub: str
     messages: int
@@ -42,10 +46,11 @@ class FeedSnapshot:
 
 @attrs.frozen
 class ConsumerSnapshot:
-    """Where a consumer stands. Of the messages that it has got, `acked` are done; `failed` deliveries have failed,
-    `expired` messages were too old to be handed over, and `dead` became dead letters. `feeds` are the sub-channels that
-    it reads, `set_aside` those that it cannot read, with the reason. `closed` says why it hands nothing over any more;
-    None while it does."""
+    """A consumer's counters: messages delivered (`got`), `acked`, `failed`, `expired` and dead-lettered (`dead`).
+
+    `in_hand` are in flight. `feeds` are the sub-channels that it reads, and `set_aside` maps unreadable ones to their
+    errors. `closed` is the reason that it stopped delivering, or None.
+    """
 
     channel: int
     name: str | None
@@ -61,7 +66,7 @@ class ConsumerSnapshot:
 
 
 class Tally:
-    """What became of messages, summed up over sub-channels."""
+    """Counters of message outcomes, summed over sub-channels."""
 
     __slots__ = ("acked", "dead", "expired", "failed")
 
@@ -72,7 +77,7 @@ class Tally:
         self.dead: int = 0
 
     def add(self, part: Backlog | Tally) -> None:
-        """Count what was counted there too."""
+        """Add the counters of `part`."""
         self.acked += part.acked
         self.failed += part.failed
         self.expired += part.expired
@@ -82,7 +87,7 @@ class Tally:
 def consumer_snapshot(
     membership: ChannelMembership, receiver: MessageReceiver, set_aside: Mapping[str, Exception], now: float
 ) -> ConsumerSnapshot:
-    """The numbers of a consumer at this time of day."""
+    """Return a consumer's counters at the wall-clock time `now`."""
     tally = Tally()
     tally.add(receiver.past)
     for feed in receiver.feeds.values():

@@ -1,4 +1,4 @@
-"""How much is in the log of a sub-channel, told by the first and the last batch of each producer."""
+"""Measure a sub-channel's backlog from each producer's first and last batch."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from actors.mq._channel._records import Batch
-from actors.mq._consumer._progress import size_of
+from actors.mq._channel._records import Batch, size_of
 
 from ._revision_reader import LAST
 
@@ -17,13 +16,16 @@ if TYPE_CHECKING:
     from ._revision_reader import RevisionReader
 
 MAX_NUMBER: Final = 2**60 - 1
-"""The highest number that a batch can have."""
+"""The highest batch number that the search considers."""
 
 
 @attrs.frozen
 class LogRange:
-    """What a producer has in a log. All before its number `first` is done, and had `before` bytes; the first batch was
-    put `at` this time. In all it has put `put` messages of `size` bytes."""
+    """The extent of one producer's batches.
+
+    The oldest starts at number `first`, after `before` bytes, and was put at time `at`. In total the producer has put
+    `put` messages of `size` bytes.
+    """
 
     first: int
     before: int
@@ -33,10 +35,9 @@ class LogRange:
 
 
 async def read_log(reader: RevisionReader, prefix: str) -> dict[str, LogRange]:
-    """What each producer has in the log with this prefix.
+    """Return the extent of each producer's batches under `prefix`, in up to about 2 log n calls per producer.
 
-    That is one call for each of them, and if it has many batches there, some more: about twice the logarithm of their
-    number at most. A producer of which the first or the last batch is damaged is missing.
+    A producer whose first or last batch is corrupt is omitted.
     """
     found: dict[str, LogRange] = {}
     page = await reader.page(prefix, limit=2)
@@ -65,12 +66,11 @@ def _range_of(reader: RevisionReader, first: KeyValue, last: KeyValue) -> LogRan
 
 
 async def _last(reader: RevisionReader, own: str, known: KeyValue) -> KeyValue | None:
-    """The last batch of a producer, of which one is known. It looks behind ever higher numbers until nothing is there,
-    and then between; None if a key on the way is damaged."""
+    """Find a producer's last batch by exponential and then binary search. Return None if a key is corrupt."""
     page = await reader.page(own, limit=1, after=known.key, keys_only=True)
     if not page.items:
         return known
-    step = max(0, page.count - 3)  # the last is there if each batch has one message, and none between is done
+    step = max(0, page.count - 3)  # close, if the batches are consecutive single messages
     low, high = _number(reader, known), None
     while low is not None and low != high:
         at = min(low + step, MAX_NUMBER) if high is None else (low + high) // 2
@@ -86,9 +86,9 @@ async def _last(reader: RevisionReader, own: str, known: KeyValue) -> KeyValue |
 
 
 def _number(reader: RevisionReader, item: KeyValue) -> int | None:
-    """The number of the first message of a batch."""
+    """Parse the first message number from a batch's key."""
     try:
         return int(item.key.rpartition("/")[2], 16)
     except ValueError:
-        reader.damaged[item.key] = "it is no key of messages: it does not end with a number"
+        reader.damaged[item.key] = "invalid batch key: it does not end with a number"
         return None

@@ -1,4 +1,4 @@
-"""Metrics for Prometheus about channels. Needs the extra `metrics`."""
+"""Prometheus metrics for channels. Requires the `metrics` extra."""
 
 from __future__ import annotations
 
@@ -18,40 +18,37 @@ if TYPE_CHECKING:
     from ._snapshots import ChannelSnapshot
 
 EVENTS: Final = ("put", "got", "done", "failed", "expired", "dead")
-"""What can become of a message: values of the label `event`, and fields of `ChannelCounters`."""
+"""Message outcomes: the values of the `event` label, and fields of `ChannelCounters`."""
 
 _CHANNEL: Final = {"channel": NAMES}
 _VIEW: Final = {**_CHANNEL, "view": ("client", "store")}
 _ROLE: Final = {**_VIEW, "role": ("producer", "consumer")}
 
 METRICS: Final = (
-    Metric("tenure_channels_messages", "counter", "What became of messages, here.", {**_CHANNEL, "event": EVENTS}),
-    Metric("tenure_channels_put_bytes", "counter", "Bytes of the messages that were put here.", _CHANNEL),
-    Metric("tenure_channels_waiting", "gauge", "Messages that wait here to be put.", _CHANNEL),
-    Metric("tenure_channels_backlog", "gauge", "Messages that are not done.", _VIEW),
-    Metric("tenure_channels_backlog_bytes", "gauge", "Bytes that they have.", _VIEW),
-    Metric("tenure_channels_oldest_seconds", "gauge", "For how long the first of them has been there.", _VIEW),
-    Metric("tenure_channels_in_hand", "gauge", "Messages in the hands of consumers.", _VIEW),
+    Metric("tenure_channels_messages", "counter", "Messages by outcome.", {**_CHANNEL, "event": EVENTS}),
+    Metric("tenure_channels_put_bytes", "counter", "Bytes put by this client.", _CHANNEL),
+    Metric("tenure_channels_waiting", "gauge", "Messages queued in this client's producers.", _CHANNEL),
+    Metric("tenure_channels_backlog", "gauge", "Unacknowledged messages.", _VIEW),
+    Metric("tenure_channels_backlog_bytes", "gauge", "Bytes of unacknowledged messages.", _VIEW),
+    Metric("tenure_channels_oldest_seconds", "gauge", "Age of the oldest unacknowledged message.", _VIEW),
+    Metric("tenure_channels_in_hand", "gauge", "Messages in flight.", _VIEW),
     Metric("tenure_channels_members", "gauge", "Producers and consumers.", _ROLE),
-    Metric("tenure_channels_dead_letters", "gauge", "Dead letters that nobody has read, in the store.", _CHANNEL),
-    Metric("tenure_channels_dropped_dead_letters", "gauge", "Dead letters that were too many, and are lost.", _CHANNEL),
+    Metric("tenure_channels_dead_letters", "gauge", "Dead letters in the store.", _CHANNEL),
+    Metric("tenure_channels_dropped_dead_letters", "gauge", "Dead letters dropped by the limit.", _CHANNEL),
 )
-"""Every metric there is. `view` is *client* for what this client has, and *store* for all that a survey has found."""
+"""All channel metrics. `view` is "client" for this client's share, and "store" for the snapshots given to `show`."""
 
 
 @final
 class ChannelMetrics(Collector):
-    """The numbers of a client's channels as metrics. No more than 200 channels have labels of their own, the first that
-    were used; all others are *other*.
+    """A Prometheus collector for a client's channels. After the first 200, channels share the label "other".
 
-    What its producers and consumers know is told without asking a store. Give `show` the result of `client.channels()`
-    from time to time, and what the whole channels have is told too.
+    It reports local counters without I/O; they never decrease when endpoints close. Pass the result of
+    `client.channels()` to `show` periodically to report whole channels too.
 
-    Make it in the client's own thread; to be read in any: a registry of another thread waits for that one to answer,
-    and gets nothing once it is over. Counters never go down, whoever closes.
-
-    Registers itself nowhere: `page` is its own, `registry.register(metrics)` gives it to a registry. Raises
-    `MetricsUnavailable` where prometheus-client is not installed.
+    Create it in the client's thread. A scrape from another thread waits for that one, and is empty after its Trio run
+    has ended. Serve `page`, or call `registry.register(metrics)`. Raises `MetricsUnavailable` if prometheus-client is
+    not installed.
     """
 
     def __init__(self, client: KvClient) -> None:
@@ -60,7 +57,7 @@ class ChannelMetrics(Collector):
         self._shown: dict[str, ChannelCounters] = {}
 
     def show(self, channels: Iterable[ChannelSnapshot]) -> None:
-        """Tell what a survey has found, in place of the one before."""
+        """Report these snapshots, replacing the previous ones."""
         shown: dict[str, ChannelCounters] = {}
         for channel in channels:
             sums = shown.setdefault(self._figures.label_of(channel.id, channel.name), ChannelCounters())

@@ -1,4 +1,4 @@
-"""A store as it was at one revision."""
+"""Consistent reads at one store revision."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ if TYPE_CHECKING:
     from leases import CoordinationStore, KeyValue, Page
 
 LAST: Final = "\U0010ffff"
-"""Behind a prefix: comes after all keys that begin with that prefix."""
+"""Appended to a prefix, this sorts after all keys that have the prefix."""
 
 R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, Total)
 
 
 class RevisionReader:
-    """Reads from a store at the revision of its first read, and notes what cannot be read. It writes nothing."""
+    """Reads a store at the revision of its first read, and collects corrupt records."""
 
     def __init__(self, store: CoordinationStore) -> None:
         self.revision: int = 0
@@ -28,13 +28,13 @@ class RevisionReader:
         self._store: CoordinationStore = store
 
     async def page(self, prefix: str, *, limit: int = PAGE_SIZE, after: str = "", keys_only: bool = False) -> Page:
-        """Some of what a prefix holds; see `CoordinationStore.range`."""
+        """Read one page of a prefix; see `CoordinationStore.range`."""
         page = await self._store.range(prefix, limit=limit, after=after, keys_only=keys_only, revision=self.revision)
         self.revision = self.revision or page.revision
         return page
 
     async def items(self, prefix: str) -> list[KeyValue]:
-        """All that a prefix holds, read page by page."""
+        """Read a whole prefix."""
         page = await self.page(prefix)
         found = [*page.items]
         while page.more:
@@ -43,11 +43,11 @@ class RevisionReader:
         return found
 
     async def get(self, key: str) -> KeyValue | None:
-        """What a key held."""
+        """Read one key."""
         return await self._store.get(key, revision=self.revision)
 
     def read(self, kind: type[R], item: KeyValue) -> R | None:
-        """What a key holds; None if that is damaged."""
+        """Decode a record, or note it as corrupt and return None."""
         try:
             return read(kind, self._store.uid, item)
         except StoreError as error:
@@ -55,5 +55,5 @@ class RevisionReader:
             return None
 
     def report(self) -> tuple[DamagedRecord, ...]:
-        """What could not be read."""
+        """Return the corrupt records found so far."""
         return tuple(DamagedRecord(key, problem) for key, problem in self.damaged.items())

@@ -1,4 +1,4 @@
-"""What there is of channels in a store, as snapshots that hold no more than numbers and names."""
+"""Immutable snapshots of stored channels."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class MemberSnapshot:
-    """A producer or a consumer. `instance` is what its client is called, `since` when it came, in seconds since the
-    epoch."""
+    """A producer or consumer of the client `instance`, which joined at `since` (seconds since the epoch)."""
 
     member: str
     instance: str
@@ -24,8 +23,10 @@ class MemberSnapshot:
 
 @attrs.frozen
 class OffsetSnapshot:
-    """How far one producer's messages in a sub-channel are done: of `put` messages, `done`. `size` are the bytes of
-    those that are not. A moved message counts as done where it was, and as put where it is."""
+    """One producer's progress in a sub-channel: `done` of `put` messages are finished, and `size` bytes remain.
+
+    A moved message counts as done in its old sub-channel and as put in its new one.
+    """
 
     producer: str
     put: int
@@ -35,9 +36,11 @@ class OffsetSnapshot:
 
 @attrs.frozen
 class SubChannelSnapshot:
-    """A sub-channel: `messages` of `size` bytes are not done. `owner` is the member that reads it, None if nobody does;
-    `in_hand` messages it had in hand when it last wrote, which is some seconds ago at most. `oldest` is for how many
-    seconds the first message has been there. One that is not open takes no messages any more."""
+    """A sub-channel with `messages` unacknowledged messages of `size` bytes.
+
+    `owner` is its consumer's member id, or None. `in_hand` messages were in flight at the owner's last commit, up to
+    ten seconds ago. `oldest` is the age of the oldest in seconds. Producers write to it only while it `is_open`.
+    """
 
     name: str
     is_open: bool
@@ -51,8 +54,10 @@ class SubChannelSnapshot:
 
 @attrs.frozen
 class DeadLettersSnapshot:
-    """How many dead letters there are, and which member reads them, if any does. `oldest` is how many seconds ago the
-    first of them was put: the first of those that each consumer has given up. `dropped` were too many, and are lost."""
+    """A channel's dead letters: their number, their reader (`owner`), and how many the limit has `dropped`.
+
+    `oldest` is the greatest age in seconds among the first dead letters of each consumer.
+    """
 
     messages: int = 0
     oldest: float | None = None
@@ -62,7 +67,7 @@ class DeadLettersSnapshot:
 
 @attrs.frozen
 class DamagedRecord:
-    """A key that does not hold what it should. What it stands for is missing in the snapshot."""
+    """A corrupt key, whose contents are missing from the snapshot."""
 
     key: str
     problem: str
@@ -70,12 +75,11 @@ class DamagedRecord:
 
 @attrs.frozen
 class ChannelSnapshot:
-    """A channel as it was at one reader, the store's `revision`.
+    """A channel at one store `revision`.
 
-    `messages` of `size` bytes are not done, `in_hand` of them in the hands of consumers; `oldest` is for how many
-    seconds the first of them has been there, `age` for how many the channel has. None is what is not known, or what
-    there is not. Without `settings`, what the channel is cannot be read (see `damaged`), or somebody has deleted it.
-    `payloads` is what the payload store holds for it, if that was asked for.
+    `messages` of `size` bytes are unacknowledged, and `in_hand` of them are in flight. `oldest` is the age of the
+    oldest and `age` that of the channel, in seconds, or None if unknown. `settings` is None if the channel's record is
+    missing or corrupt (see `damaged`). `payloads` is the payload store's usage, if it was requested.
     """
 
     id: int

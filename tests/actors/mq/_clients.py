@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, Literal, get_args
+from urllib.parse import unquote
 
 import pytest
 import trio
@@ -130,6 +131,10 @@ class Shared:
     async def payload_names(self, endpoint: Producer | Consumer) -> list[str]:
         """The names of all payloads of a channel."""
         return sorted(await self.memory.names(lease_of_payloads(endpoint)))
+
+
+def name_in(key: str) -> str:
+    return unquote(key.rpartition("/")[2])
 
 
 def keys_of(endpoint: Producer | Consumer) -> ChannelKeys:

@@ -6,9 +6,17 @@ from typing import TYPE_CHECKING
 
 from msgspec import msgpack
 
-from actors.mq._channel._records import FORMAT, Batch, DeliveryOptions, Offsets, PayloadRef, Total, encode_packed
+from actors.mq._channel._records import (
+    FORMAT,
+    Batch,
+    DeliveryOptions,
+    Offsets,
+    PayloadRef,
+    Total,
+    encode_packed,
+    size_of,
+)
 from actors.mq._consumer._backlog import Backlog, BacklogLimits
-from actors.mq._consumer._progress import size_of
 
 if TYPE_CHECKING:
     from actors.mq._consumer._offset_commit import OffsetCommit

@@ -6,8 +6,10 @@ import pytest
 from hypothesis import given, strategies as st
 
 from actors.mq import CHANNEL_KEYS
-from actors.mq._channel._keys import DEAD, ChannelKeys, ids_name, moved_name, name_in, name_key, names_prefix
+from actors.mq._channel._keys import DEAD, ChannelKeys, ids_name, moved_name, name_key
 from leases import LEASE_KEYS, KeyNotInTable
+
+from ._clients import name_in
 
 KEYS = ChannelKeys.of("main", 7)
 MEMBER = f"{77:016x}"
@@ -80,5 +82,5 @@ def test_any_text_is_a_name_of_its_own(one: str, other: str) -> None:
     key = name_key("main", one)
     assert name_in(key) == one
     assert (name_key("main", other) == key) is (one == other)
-    assert "/" not in key.removeprefix(names_prefix("main"))
+    assert "/" not in key.removeprefix("names/main/")
     assert CHANNEL_KEYS.find(key).layout == "names/{cluster}/{name}"

@@ -8,11 +8,11 @@ import pytest
 import trio
 
 from actors.mq import ChannelBroken, open_kv_client
-from actors.mq._channel._keys import name_in, name_key
+from actors.mq._channel._keys import name_key
 from leases import NO_LEASE, StoreUnavailable
 from tests.leases._recording import Deleted, StoreLog, Written
 
-from ._clients import consume, keys_of, numbers, own_lease
+from ._clients import consume, keys_of, name_in, numbers, own_lease
 
 if TYPE_CHECKING:
     from actors.mq import Consumer, Producer
