@@ -76,7 +76,11 @@ async def open_kv_client(
         manager, hub = LeaseManager(name=f"kv {instance}", seed=seed), WatchHub(store, seed=seed)
         random = Random(None if seed is None else seed + 1)
         inline = min(inline, TransactionLimits.of(store.limits).size)
-        elsewhere = not isinstance(store, InstantStore) and not isinstance(payloads, CoordinatedPayloads)
+        elsewhere = (
+            not isinstance(store, InstantStore)
+            and payloads.uid != store.uid
+            and not isinstance(payloads, CoordinatedPayloads)
+        )
         together = INLINE_BATCH if elsewhere else None
         stores = ClientContext(
             store, payloads, manager, hub, WallClock.of_run(), cluster, instance, inline, together, random=random

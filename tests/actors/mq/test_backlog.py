@@ -205,7 +205,7 @@ def test_after_a_clean_end_the_next_consumer_goes_on_without_suspicion() -> None
     shelf.write_all(backlog)
     following = shelf.new_owner()
     assert numbers(shelf, following) == [5, 6, 7, 8, 9]
-    assert [item.deliveries for item in following.in_hand] == [2, 1, 1, 1, 1]
+    assert [item.deliveries for item in following.in_flight] == [2, 1, 1, 1, 1]
 
 
 def test_a_suspect_that_fails_without_ending_its_consumer_has_failed_once() -> None:
