@@ -1,7 +1,11 @@
-"""Tubes: a work-queue server that any beanstalkd client can use, built from actors.
+"""A beanstalkd-compatible work queue, built from actors.
 
-`TubeServer` is the actor: give it to a supervisor, or run `tenure tubes`. `TubeClient` is a client on Trio, of this
-server or any beanstalkd. `TubeWorker` runs a handler for each job of a tube.
+Run the `TubeServer` actor under a supervisor, or run `tenure tubes`. `TubeClient` is a Trio client for this server or
+beanstalkd. `TubeWorker` runs a handler for each job of a tube.
+
+Tubes are sharded into slots by a hash of their name. Each slot has one owner actor (`_owner`), which holds a sans-I/O
+job store (`_jobs`) and, with a data directory (`_datadir`), a write-ahead log (`_wal`). Each connection has a session
+actor (`_frontend`), which parses commands and routes them to the owners.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""A client on Trio, over a socket or a stream in memory."""
+"""A beanstalk protocol client for Trio streams.
+
+The client is written here because `TubeWorker` and `TubeMetrics` need calls that Trio can cancel, and tests need
+in-memory streams on a virtual clock. A blocking client in a thread offers neither.
+"""
 
 from __future__ import annotations
 
@@ -16,22 +20,22 @@ if TYPE_CHECKING:
     from typing import Self
 
 AT_ONCE = 65536
-"""Bytes that are asked of the stream in one go."""
+"""Maximum bytes per read."""
 
 _WITH_BODY = (b"RESERVED ", b"FOUND ", b"OK ")
 
 
-# ---------------------------------------------------------------- what a server says no with
+# ---------------------------------------------------------------- error replies
 
 
 @attrs.define(eq=False)
 class TubeRefused(TubesError):
-    """The server has not done what it was asked. Replies that a program may expect have classes of their own."""
+    """An error reply from the server. Replies that callers commonly handle have their own subclasses."""
 
     command: str
-    """The line that was sent."""
+    """The command line that was sent."""
     reply: str
-    """The word that came back: `BAD_FORMAT`, `OUT_OF_MEMORY`, ..."""
+    """The server's status word, such as `BAD_FORMAT` or `OUT_OF_MEMORY`."""
 
     word: ClassVar[str] = ""
 
@@ -40,47 +44,47 @@ class TubeRefused(TubesError):
 
 
 class TubeNotFound(TubeRefused):
-    """There is no such job or tube, or the job is not the client's."""
+    """The job or tube does not exist, or the job is not in a state that allows this client's command."""
 
     word = "NOT_FOUND"
 
 
 class TubeTimedOut(TubeRefused):
-    """No job has come in time."""
+    """No job became ready before the reserve timeout."""
 
     word = "TIMED_OUT"
 
 
 class TubeDeadlineSoon(TubeRefused):
-    """There is no job, and one that the client has is about to be taken back: touch it, or finish it."""
+    """No job is ready, and one of the client's reservations is about to expire. Touch or finish that job."""
 
     word = "DEADLINE_SOON"
 
 
 class TubeNotIgnored(TubeRefused):
-    """It is the only tube that the client watches."""
+    """The client tried to ignore the only tube that it watches."""
 
     word = "NOT_IGNORED"
 
 
 class TubeJobTooBig(TubeRefused):
-    """The job has more bytes than the server takes."""
+    """The job body exceeds the server's maximum job size."""
 
     word = "JOB_TOO_BIG"
 
 
 class TubeDraining(TubeRefused):
-    """The server takes no new jobs any more."""
+    """The server is in drain mode and refuses new jobs."""
 
     word = "DRAINING"
 
 
 @attrs.define(eq=False)
 class TubeDisconnected(TubesError):
-    """The server has ended the connection before it has answered."""
+    """The server closed the connection before its reply was complete. The command may have been executed."""
 
     received: bytes
-    """What had come of the answer."""
+    """The partial reply."""
 
     def __str__(self) -> str:
         return f"the server has closed the connection; of its answer there is {self.received!r}"
@@ -96,7 +100,7 @@ _REFUSALS: dict[str, type[TubeRefused]] = {
 
 @attrs.frozen
 class TubeJob:
-    """A job as a client sees it."""
+    """The ID and body of a reserved or peeked job."""
 
     id: int
     body: bytes
@@ -104,16 +108,18 @@ class TubeJob:
 
 @final
 class TubeClient:
-    """Speaks with a tube server, or any beanstalkd, over one stream: `async with TubeClient(stream) as client`.
+    """A connection to a tube server or beanstalkd: `async with TubeClient(stream) as client`.
 
-    A method sends one command and waits for its reply; what is no success is raised as `TubeRefused`. Times are whole
-    seconds, names are text. It is for one task at a time: another gets `trio.BusyResourceError`. A call that is
-    cancelled, or fails on the way, closes the connection, since a reply to it could still come: the server gives back
-    what the client had reserved.
+    Each method sends a command and waits for the reply. Error replies raise `TubeRefused` or a subclass, and a lost
+    connection raises `TubeDisconnected`. Durations are integer seconds, and `number` is a job ID. Concurrent calls
+    raise `trio.BusyResourceError`.
+
+    Cancellation or an I/O failure closes the connection, because a late reply would be mistaken for the next one. The
+    server then releases the client's reserved jobs.
     """
 
     def __init__(self, stream: trio.abc.Stream, *, largest: int = LARGEST_JOB) -> None:
-        """`largest` is how many bytes the body of a reply may have: more raise ValueError."""
+        """Take ownership of `stream`. A reply body of more than `largest` bytes makes its call raise ValueError."""
         self._stream = stream
         self._largest = largest
         self._received = bytearray()
@@ -121,7 +127,10 @@ class TubeClient:
 
     @classmethod
     async def connect(cls, address: str, *, largest: int = LARGEST_JOB) -> Self:
-        """Connect to `HOST:PORT` or `unix:PATH`, the forms in which a server says where it listens. Raises OSError."""
+        """Connect to `HOST:PORT` or `unix:PATH`.
+
+        Raises OSError if the connection fails, and ValueError for an invalid address.
+        """
         if address.startswith("unix:"):
             return cls(await trio.open_unix_socket(address.removeprefix("unix:")), largest=largest)
         host, _, port = address.rpartition(":")
@@ -136,16 +145,16 @@ class TubeClient:
         await self.aclose()
 
     async def aclose(self) -> None:
-        """End the connection: the server gives back what the client had reserved. Always closes, also if cancelled."""
+        """Close the connection, even if cancelled. The server releases the client's reserved jobs."""
         await self._stream.aclose()
 
-    # ---------------------------------------------------------------- bytes
+    # ---------------------------------------------------------------- raw I/O
 
     async def exchange(self, data: bytes, replies: int = 1) -> list[bytes]:
-        """Send bytes as they are, and return so many replies as they come, each with its body and its last CRLF.
+        """Send raw protocol bytes and return the next `replies` replies, each with its body and final CRLF.
 
-        Several commands may be sent at once, or pieces of one, with `replies=0`. Nothing is raised for a refusal.
-        Raises `TubeDisconnected` if the server ends the connection first.
+        `data` may hold several pipelined commands or, with `replies=0`, part of one. Error replies are returned, not
+        raised. Raises `TubeDisconnected` if the server closes the connection first.
         """
         if self._is_busy:
             raise trio.BusyResourceError("another task waits for an answer to this client")
@@ -164,7 +173,7 @@ class TubeClient:
                 await trio.aclose_forcefully(self._stream)
 
     async def _send_and_receive(self, data: bytes, replies: int) -> list[bytes]:
-        """Both at once: a server may want to be read before it reads on."""
+        """Send and receive concurrently: the server may stop reading until its replies are consumed."""
         failure: Exception | None = None
         found: list[bytes] = []
         async with trio.open_nursery() as nursery:
@@ -183,7 +192,7 @@ class TubeClient:
         try:
             await self._stream.send_all(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass  # who reads the replies finds out, and says it
+            pass  # the receiving task detects and reports the failure
 
     async def _reply(self) -> bytes:
         received = self._received
@@ -210,7 +219,7 @@ class TubeClient:
         self._received += data
 
     async def _ask(self, line: str, expected: str, body: bytes | None = None) -> tuple[list[str], bytes]:
-        """The words behind the expected one, and the body of the reply."""
+        """Send a command and return the arguments and body of its reply, whose status must be `expected`."""
         data = line.encode() + b"\r\n"
         (reply,) = await self.exchange(data if body is None else data + body + b"\r\n")
         head, _, rest = reply.partition(b"\r\n")
@@ -230,101 +239,126 @@ class TubeClient:
     # ---------------------------------------------------------------- producers
 
     async def use(self, tube: str) -> None:
-        """Put jobs into this tube from now on."""
+        """Select the tube for later put, kick and peek commands."""
         await self._ask(f"use {tube}", "USING")
 
     async def put(self, body: bytes, *, priority: int = 1024, delay: int = 0, ttr: int = 60) -> int:
-        """Put a job into the used tube; returns its id. The least priority number comes first."""
+        """Add a job to the used tube and return its ID.
+
+        Args:
+            body: The job's payload.
+            priority: From 0 to 2**32 - 1. Jobs with lower values are reserved first.
+            delay: Seconds until the job becomes ready.
+            ttr: Time to run: seconds until a reservation expires and the job is redelivered.
+
+        Raises:
+            TubeJobTooBig: `body` exceeds the server's maximum job size.
+            TubeDraining: The server is in drain mode.
+            TubeRefused: The server is out of memory or disk space, or an argument is out of range.
+        """
         (number,), _ = await self._ask(f"put {priority} {delay} {ttr} {len(body)}", "INSERTED", body)
         return int(number)
 
     # ---------------------------------------------------------------- workers
 
     async def watch(self, tube: str) -> int:
-        """Reserve from this tube too; returns how many are watched."""
+        """Add `tube` to the watch list and return the number of watched tubes."""
         return await self._ask_for_number(f"watch {tube}", "WATCHING")
 
     async def ignore(self, tube: str) -> int:
-        """Reserve from this tube no more; returns how many are watched. `TubeNotIgnored` for the last one."""
+        """Remove `tube` from the watch list and return the number left. Raises `TubeNotIgnored` for the last tube."""
         return await self._ask_for_number(f"ignore {tube}", "WATCHING")
 
-    async def reserve(self, timeout: int | None = None) -> TubeJob:  # noqa: ASYNC109 (the server keeps the time)
-        """Take the next job, and wait for one so long at most: else `TubeTimedOut`, or `TubeDeadlineSoon`."""
+    async def reserve(self, timeout: int | None = None) -> TubeJob:  # noqa: ASYNC109 (a server-side timeout)
+        """Reserve the next job from the watched tubes, waiting up to `timeout` seconds (None: indefinitely).
+
+        Raises `TubeTimedOut` on timeout, and `TubeDeadlineSoon` if no job is ready and one of this client's
+        reservations expires within a second.
+        """
         return await self._ask_for_job("reserve" if timeout is None else f"reserve-with-timeout {timeout}", "RESERVED")
 
     async def reserve_job(self, number: int) -> TubeJob:
-        """Take this job, in whatever tube it is."""
+        """Reserve a job by ID, in any tube. Raises `TubeNotFound` if it is missing or already reserved."""
         return await self._ask_for_job(f"reserve-job {number}", "RESERVED")
 
     async def delete(self, number: int) -> None:
-        """Remove a job that the client has, or nobody."""
+        """Delete a job. Raises `TubeNotFound` if it is missing or reserved by another client."""
         await self._ask(f"delete {number}", "DELETED")
 
     async def release(self, number: int, *, priority: int = 1024, delay: int = 0) -> None:
-        """Give a reserved job back."""
+        """Requeue a job with a new `priority`, after `delay` seconds.
+
+        Raises `TubeNotFound` unless this client has reserved it.
+        """
         await self._ask(f"release {number} {priority} {delay}", "RELEASED")
 
     async def bury(self, number: int, *, priority: int = 1024) -> None:
-        """Put a reserved job aside until it is kicked."""
+        """Bury a job with a new `priority`, so that it is not delivered until kicked.
+
+        Raises `TubeNotFound` unless this client has reserved it.
+        """
         await self._ask(f"bury {number} {priority}", "BURIED")
 
     async def touch(self, number: int) -> None:
-        """Ask for the whole time to run again, for a reserved job."""
+        """Restart a job's time to run. Raises `TubeNotFound` unless this client has reserved it."""
         await self._ask(f"touch {number}", "TOUCHED")
 
-    # ---------------------------------------------------------------- the rest
+    # ---------------------------------------------------------------- inspection and administration
 
     async def peek(self, number: int) -> TubeJob:
-        """Look at any job."""
+        """Return a job by ID without reserving it, or raise `TubeNotFound`."""
         return await self._ask_for_job(f"peek {number}", "FOUND")
 
     async def peek_ready(self) -> TubeJob:
-        """Look at the next ready job of the used tube."""
+        """Return the used tube's next ready job without reserving it, or raise `TubeNotFound`."""
         return await self._ask_for_job("peek-ready", "FOUND")
 
     async def peek_delayed(self) -> TubeJob:
-        """Look at the delayed job of the used tube that is ready first."""
+        """Return the used tube's delayed job that is due first, or raise `TubeNotFound`."""
         return await self._ask_for_job("peek-delayed", "FOUND")
 
     async def peek_buried(self) -> TubeJob:
-        """Look at the job of the used tube that was buried first."""
+        """Return the used tube's longest-buried job, or raise `TubeNotFound`."""
         return await self._ask_for_job("peek-buried", "FOUND")
 
     async def kick(self, bound: int) -> int:
-        """Make at most so many jobs of the used tube ready, buried ones or else delayed ones; returns how many."""
+        """Make up to `bound` buried jobs of the used tube ready, and return the count.
+
+        If none are buried, delayed jobs are kicked instead.
+        """
         return await self._ask_for_number(f"kick {bound}", "KICKED")
 
     async def kick_job(self, number: int) -> None:
-        """Make this buried or delayed job ready."""
+        """Make a buried or delayed job ready, or raise `TubeNotFound`."""
         await self._ask(f"kick-job {number}", "KICKED")
 
     async def pause_tube(self, tube: str, seconds: int) -> None:
-        """Let nothing be reserved from a tube for so long; 0 ends a pause."""
+        """Suspend delivery from `tube` for `seconds`; 0 resumes it. Raises `TubeNotFound` for an unknown tube."""
         await self._ask(f"pause-tube {tube} {seconds}", "PAUSED")
 
     async def list_tubes(self) -> list[str]:
-        """All tubes of the server."""
+        """Return the names of all tubes."""
         return await self._ask_for_list("list-tubes")
 
     async def list_tubes_watched(self) -> list[str]:
-        """The tubes that the client watches."""
+        """Return the names of the tubes that this client watches."""
         return await self._ask_for_list("list-tubes-watched")
 
     async def list_tube_used(self) -> str:
-        """The tube that the client puts jobs into."""
+        """Return the name of the tube that this client puts jobs into."""
         (tube,), _ = await self._ask("list-tube-used", "USING")
         return tube
 
     async def stats(self) -> dict[str, int | str]:
-        """The figures of the server, in its order. Whole numbers are numbers; words have no quotes."""
+        """Return the server's statistics in reply order. Integers are converted and strings are unquoted."""
         return await self._ask_for_figures("stats")
 
     async def stats_tube(self, tube: str) -> dict[str, int | str]:
-        """The figures of a tube."""
+        """Return a tube's statistics, or raise `TubeNotFound`."""
         return await self._ask_for_figures(f"stats-tube {tube}")
 
     async def stats_job(self, number: int) -> dict[str, int | str]:
-        """The figures of a job."""
+        """Return a job's statistics, or raise `TubeNotFound`."""
         return await self._ask_for_figures(f"stats-job {number}")
 
     async def _ask_for_list(self, line: str) -> list[str]:
@@ -332,7 +366,7 @@ class TubeClient:
         return [entry.removeprefix("- ") for entry in body.decode().splitlines()[1:]]
 
     async def stats_tubes(self, tubes: Sequence[str]) -> dict[str, dict[str, int | str]]:
-        """The figures of several tubes, for which is asked in one go. One that is not there is left out."""
+        """Return statistics by tube name, using one pipelined request. Unknown tubes are omitted."""
         replies = await self.exchange("".join([f"stats-tube {tube}\r\n" for tube in tubes]).encode(), len(tubes))
         found = {tube: reply.partition(b"\r\n") for tube, reply in zip(tubes, replies, strict=True)}
         return {tube: _figures(body[:-2]) for tube, (head, _, body) in found.items() if head.startswith(b"OK ")}

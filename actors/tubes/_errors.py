@@ -1,5 +1,4 @@
-"""What can go wrong with the tube server: one class per mistake, each with the facts as fields. `TubesError` is the
-root."""
+"""Errors of the tube server. All derive from `TubesError` and carry their details as fields."""
 
 from __future__ import annotations
 
@@ -13,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class TubesError(Exception):
-    """The root of every error of the tube server and its client."""
+    """The base class of tube server and client errors."""
 
 
 # ---------------------------------------------------------------- the server
@@ -31,7 +30,7 @@ class TubeSettingsInvalid(TubesError, ValueError):
 
 @attrs.define(eq=False)
 class AnswerLost(TubesError):
-    """The process of an owner has ended, and nobody knows whether it had done what it was asked."""
+    """An owner process exited with a request in flight, so the outcome is unknown."""
 
     slot: int
 
@@ -44,7 +43,7 @@ class AnswerLost(TubesError):
 
 @attrs.define(eq=False)
 class TopologyRefused(TubesError, ValueError):
-    """A topology that was given cannot be one."""
+    """An invalid topology."""
 
     problem: str
 
@@ -54,11 +53,11 @@ class TopologyRefused(TubesError, ValueError):
 
 @attrs.define(eq=False)
 class TopologyMissing(TubesError):
-    """There are data, and not the file that says which owner slot has which tube. Nothing was changed."""
+    """The directory contains data but no `topology.json`. Nothing was changed."""
 
     file: Path
     evidence: Path
-    """What shows that there are data."""
+    """A path that shows that the directory has been used."""
 
     def __str__(self) -> str:
         return (
@@ -69,7 +68,7 @@ class TopologyMissing(TubesError):
 
 @attrs.define(eq=False)
 class TopologyDamaged(TubesError):
-    """The file is no topology, or not all of one. Nothing was changed."""
+    """The topology file is corrupt or truncated. Nothing was changed."""
 
     file: Path
     problem: str
@@ -80,7 +79,7 @@ class TopologyDamaged(TubesError):
 
 @attrs.define(eq=False)
 class TopologyTooNew(TubesError):
-    """A later version has written the file. Nothing was changed. `found` and `supported` are format numbers."""
+    """The file has format version `found`, which is newer than `supported`. Nothing was changed."""
 
     file: Path
     found: int
@@ -95,11 +94,11 @@ class TopologyTooNew(TubesError):
 
 @attrs.define(eq=False)
 class TopologyDiffers(TubesError):
-    """What is stored belongs to another topology than the one that is wanted. Nothing was changed."""
+    """The stored topology does not match the expected one, for example in its slot count. Nothing was changed."""
 
     file: Path
     what: str
-    """In what they differ."""
+    """The field that differs."""
     found: object
     wanted: object
 
@@ -116,7 +115,7 @@ class TopologyDiffers(TubesError):
 
 @attrs.define(eq=False)
 class HashBroken(TubesError):
-    """The hash function does not give the known value for `name`: no tube would be where it was."""
+    """The hash function failed the test vector `name`, and would assign tubes to the wrong slots."""
 
     name: bytes
     found: int
@@ -134,7 +133,7 @@ class HashBroken(TubesError):
 
 @attrs.define(eq=False)
 class DirectoryRefused(TubesError):
-    """A path is no data directory, and cannot become one. Nothing was changed."""
+    """The path is not a data directory and cannot be initialized as one. Nothing was changed."""
 
     path: Path
     problem: str
@@ -145,7 +144,7 @@ class DirectoryRefused(TubesError):
 
 @attrs.define(eq=False)
 class DirectoryOfBeanstalkd(TubesError):
-    """The directory holds jobs of a real beanstalkd. Nothing was changed."""
+    """The directory contains a beanstalkd binlog, which must be imported first. Nothing was changed."""
 
     file: Path
 
@@ -158,7 +157,7 @@ class DirectoryOfBeanstalkd(TubesError):
 
 @attrs.define(eq=False)
 class DirectoryDamaged(TubesError):
-    """Something that belongs to a data directory is missing, or is not what it was. Nothing was changed."""
+    """A required part of the data directory is missing or corrupt. Nothing was changed."""
 
     file: Path
     problem: str
@@ -169,7 +168,7 @@ class DirectoryDamaged(TubesError):
 
 @attrs.define(eq=False)
 class DirectoryFailed(TubesError):
-    """A data directory could not be read or written. Raised from the OSError, or from what the file layer raised."""
+    """An I/O error in the data directory. `__cause__` is the OSError or file layer error."""
 
     path: Path
 
@@ -179,8 +178,7 @@ class DirectoryFailed(TubesError):
 
 @attrs.define(eq=False)
 class DirectoryTaken(TubesError):
-    """Another server has the data directory, or, with a `slot`, another owner has that. `holder` is its process id, if
-    that is known."""
+    """The data directory, or its slot `slot`, is already locked. `holder` is the locking process ID, if known."""
 
     path: Path
     slot: int | None = None
@@ -194,8 +192,10 @@ class DirectoryTaken(TubesError):
 
 @attrs.define(eq=False)
 class DirectoryLost(TubesError, OSError):
-    """The claim under which this server has its data directory is over, or may be. Another server may have it: nothing
-    of it is changed here any more, and nobody is told anything. `path` is what was to be changed."""
+    """The claim on the data directory may have expired, so a change to `path` was rejected.
+
+    Another server may have taken over; this one no longer writes or replies.
+    """
 
     path: Path
 
@@ -208,7 +208,7 @@ class DirectoryLost(TubesError, OSError):
 
 @attrs.define(eq=False)
 class ImportRefused(TubesError):
-    """A file cannot be taken for what it is to be. Nothing was written."""
+    """The import source is invalid or unavailable. Nothing was written."""
 
     file: Path
     problem: str
@@ -219,7 +219,7 @@ class ImportRefused(TubesError):
 
 @attrs.define(eq=False)
 class ImportStopped(TubesError):
-    """The disk is full before all jobs are in the new directory. `job` is the first that is not."""
+    """The disk filled up during an import. `job` is the first ID that was not written."""
 
     job: int
 
@@ -232,7 +232,7 @@ class ImportStopped(TubesError):
 
 @attrs.define(eq=False)
 class NumbersExhausted(TubesError):
-    """An id was asked for that could be given again after a crash. `last` is the last one that could be had."""
+    """A job ID was requested beyond `last`, the highest one that is durably reserved."""
 
     last: int
 
@@ -245,11 +245,11 @@ class NumbersExhausted(TubesError):
 
 @attrs.define(eq=False)
 class LogDamaged(TubesError):
-    """A log file is not as it was written, and not only at its end. Nothing was changed."""
+    """A log file is corrupt, other than by a torn final write. Nothing was changed."""
 
     file: Path
     offset: int
-    """Where the damage begins, in bytes."""
+    """The byte offset at which the corruption starts."""
     problem: str
 
     def __str__(self) -> str:
@@ -261,7 +261,7 @@ class LogDamaged(TubesError):
 
 @attrs.define(eq=False)
 class LogFileMissing(TubesError):
-    """A file of a log is not there, and later ones are. Nothing was changed."""
+    """A required segment of the write-ahead log is missing. Nothing was changed."""
 
     file: Path
 
@@ -271,12 +271,12 @@ class LogFileMissing(TubesError):
 
 @attrs.define(eq=False)
 class LogForeign(TubesError):
-    """What stands in a log file does not belong to this slot, at least not of this topology. Nothing was changed."""
+    """A log file belongs to another slot or topology. Nothing was changed."""
 
     file: Path
     offset: int
     what: str
-    """In what they differ."""
+    """The field that differs."""
     found: object
     expected: object
 
@@ -289,7 +289,7 @@ class LogForeign(TubesError):
 
 @attrs.define(eq=False)
 class LogTooNew(TubesError):
-    """A later version has written the file. Nothing was changed. `found` and `supported` are format numbers."""
+    """The file has format version `found`, which is newer than `supported`. Nothing was changed."""
 
     file: Path
     found: int
@@ -304,8 +304,10 @@ class LogTooNew(TubesError):
 
 @attrs.define(eq=False)
 class LogFailed(TubesError):
-    """A log could not be read or written. The cause says why. What was told before is safe; a new owner goes on from
-    what is in the files."""
+    """An I/O error in the write-ahead log; see `__cause__`.
+
+    Acknowledged changes are as durable as the fsync policy guarantees, and the restarted owner recovers from the files.
+    """
 
     directory: Path
 

@@ -49,7 +49,7 @@ class JobMemory:
         self._has_warned = False
 
     def admits(self, body: bytes) -> bool:
-        """Whether a new job fits. Logs the first refusal, and the next one after usage has dropped by half."""
+        """Return whether a new job fits. Logs the first refusal, and the next one after usage has dropped by half."""
         used = sum(self._usage)
         if used + len(body) + JOB_OVERHEAD <= self._limit:
             self._has_warned = self._has_warned and used > self._limit // 2

@@ -1,4 +1,4 @@
-"""Listening sockets, made with the standard library alone: a program can listen before it has loaded anything else."""
+"""Listening sockets. This module uses only the standard library, so the server can listen before it imports Trio."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ FIRST_INHERITED = 3
 
 
 def listen(host: str, port: int, *, backlog: int | None = BACKLOG) -> socket.socket:
-    """Listen on an address, or with `unix:PATH` on a socket file, in the place of one that is there, as beanstalkd
-    does. Raises OSError. With None for `backlog` it only takes the address: clients are refused until the `listen` of
-    the socket is called."""
+    """Listen on a TCP address or `unix:PATH`, replacing an existing socket file as beanstalkd does.
+
+    If `backlog` is None, only bind: clients are refused until the socket's `listen` is called. Raises OSError.
+    """
     if host.startswith("unix:"):
         return _listen_on_file(host.removeprefix("unix:"), backlog)
     family, kind, protocol, _, address = socket.getaddrinfo(
@@ -43,7 +44,7 @@ def _listen_on_file(path: str, backlog: int | None) -> socket.socket:
         pass
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        listener.bind(path)  # fails if something else is there
+        listener.bind(path)  # fails if the path exists and is not a socket
         if backlog is not None:
             listener.listen(backlog)
     except BaseException:
@@ -57,7 +58,7 @@ class InheritedSocket(socket.socket):
 
 
 def inherited() -> list[socket.socket]:
-    """The sockets that a service manager has opened for this process (`LISTEN_FDS` and `LISTEN_PID` of systemd)."""
+    """Return the sockets passed by systemd socket activation (`LISTEN_FDS` and `LISTEN_PID`)."""
     pid = os.environ.pop("LISTEN_PID", None)
     count = os.environ.pop("LISTEN_FDS", "0")
     if not count.isdigit() or (pid is not None and pid != str(os.getpid())):
@@ -71,14 +72,14 @@ def inherited() -> list[socket.socket]:
 
 
 class Arrivals:
-    """Notes when clients connect while the program is still loading: the system tells it by a signal.
+    """A SIGIO-based recorder of the times at which clients connect during startup.
 
-    To a client it is no reason to wait longer that the server has just been started.
+    The server uses them so that its startup does not lengthen a client's delay or reserve timeout.
     """
 
     def __init__(self, listeners: list[socket.socket]) -> None:
         self.times: deque[float] = deque(maxlen=BACKLOG)
-        """By `time.monotonic`, the first one first."""
+        """Values of `time.monotonic`, oldest first."""
         self._listeners = listeners
         signal.signal(signal.SIGIO, self._note)
         self._switch(os.O_ASYNC)
@@ -87,7 +88,7 @@ class Arrivals:
         self.times.append(time.monotonic())
 
     def stop(self) -> None:
-        """From here on, clients are accepted when they come."""
+        """Stop recording."""
         self._switch(0)
         signal.signal(signal.SIGIO, signal.SIG_IGN)
 
@@ -110,7 +111,7 @@ def close(listener: socket.socket) -> None:
 
 
 def name_of(listener: socket.socket) -> str:
-    """Where it listens: `127.0.0.1:11300`, or `unix:PATH`."""
+    """Return the listener's address as `HOST:PORT` or `unix:PATH`."""
     address = listener.getsockname()
     if listener.family == socket.AF_UNIX:
         return f"unix:{address}"

@@ -1,4 +1,4 @@
-"""Metrics for Prometheus about a tube server. Needs the extra `metrics`."""
+"""Prometheus metrics for a tube server. Requires the `metrics` extra."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ Figures: TypeAlias = "dict[str, int | str]"
 _log = logging.getLogger("tenure.tubes")
 
 LARGEST: Final = 1 << 24
-"""Bytes of one reply: the names of 80,000 tubes, each as long as it can be."""
+"""Maximum reply size in bytes, enough for 80,000 tube names of maximum length."""
 
 PATIENCE: Final = 5.0
-"""Seconds that the server has for an answer."""
+"""Timeout in seconds for connecting and for each poll."""
 
 STATES: Final = ("ready", "reserved", "delayed", "buried")
 COMMANDS: Final = (
@@ -36,7 +36,7 @@ COMMANDS: Final = (
     "use", "watch", "ignore", "bury", "kick", "touch", "stats", "stats-job", "stats-tube", "list-tubes",
     "list-tube-used", "list-tubes-watched", "pause-tube",
 )  # fmt: skip
-"""Those that a server counts."""
+"""The commands that have a counter in `stats`."""
 
 _SERVER: Final = {"server": NAMES}
 _TUBE: Final = {**_SERVER, "tube": NAMES}
@@ -56,21 +56,23 @@ METRICS: Final = (
     Metric("tenure_tubes_log_records", "counter", "Records that were written to the log.", _SERVER),
     Metric("tenure_tubes_log_moved_records", "counter", "Those that only made an old file superfluous.", _SERVER),
 )
-"""Every metric there is."""
+"""The definitions of all tube metrics."""
 
 
 @final
 class TubeMetrics(Collector):
-    """The numbers of a tube server as metrics: one in this process or elsewhere, or any other beanstalkd.
+    """A Prometheus collector that polls a tube server or beanstalkd over its own connection.
 
-    `server` is an address, as `GetAddresses` tells it: `127.0.0.1:11300`, or `unix:PATH`. While `run` runs, the server
-    is asked every few seconds, over a connection of its own. No more than 200 tubes have labels of their own, the
-    oldest; all others are *other*. A server that does not answer has no number but `tenure_tubes_up`, which is 0.
+    `server` is `HOST:PORT` or `unix:PATH`, as returned by `GetAddresses`. Start `run` to poll it. The 200 oldest tubes
+    get their own label values, and the rest are summed as `other`. While the server is down, the only sample is
+    `tenure_tubes_up`, which is 0. Counters never decrease, even if the server restarts.
 
-    Make it in the thread that runs it; to be read in any. Counters never go down, also if the server is started again.
+    Create the collector in the thread that calls `run`; any thread may scrape it. It is not registered automatically:
+    serve its `page`, or call `registry.register(metrics)`.
 
-    Registers itself nowhere: `page` is its own, `registry.register(metrics)` gives it to a registry. Raises
-    `MetricsUnavailable` where prometheus-client is not installed, and `TubeSettingsInvalid`.
+    Raises:
+        MetricsUnavailable: prometheus-client is not installed.
+        TubeSettingsInvalid: `server` is not a valid address.
     """
 
     def __init__(self, server: str) -> None:
@@ -80,12 +82,15 @@ class TubeMetrics(Collector):
             raise TubeSettingsInvalid((f"a server is 127.0.0.1:11300 or unix:/run/tubes, not {server!r}",))
         self._server = server
         self._figures: Figures | None = None
-        """Of the server as a whole; None if it has not answered the last time."""
+        """The last `stats` reply, or None if the last poll failed."""
         self._tubes: dict[str, Figures] = {}
 
     async def run(self, every: float = 5.0) -> None:
-        """Ask the server each `every` seconds, until cancelled. One that does not answer within 5 seconds is down.
-        Raises `TubeSettingsInvalid` for what is no such number."""
+        """Poll the server at intervals of `every` seconds until cancelled.
+
+        A server that does not reply within 5 seconds counts as down. Raises `TubeSettingsInvalid` unless `every` is
+        positive and finite.
+        """
         if not 0 < every < inf:
             raise TubeSettingsInvalid((f"every is a number of seconds above 0, not {every!r}",))
         is_first = True
@@ -130,10 +135,10 @@ class TubeMetrics(Collector):
                 rest -= number
                 yield name, (*label, tube, *labels), number
             if len(self._tubes) >= MAX_NAMES:
-                yield name, (*label, REST, *labels), max(0, rest)  # the server was not asked for all at one moment
+                yield name, (*label, REST, *labels), max(0, rest)  # the replies are not one atomic snapshot
 
 
 def _number(figures: Figures, name: str) -> int:
-    """A figure; 0 where this server has none."""
+    """Return an integer statistic, or 0 if the server does not report it."""
     value = figures.get(name)
     return value if isinstance(value, int) else 0

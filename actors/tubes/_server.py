@@ -1,4 +1,4 @@
-"""The tube server: owners, one for each slot, and a frontend, under one supervisor."""
+"""The single-process tube server: a supervisor with one owner per slot and a frontend."""
 
 from __future__ import annotations
 
@@ -33,27 +33,36 @@ if TYPE_CHECKING:
     from ._owner._slots import Slots
 
 Address: TypeAlias = "tuple[str, int]"
-"""A host and a port; `unix:PATH` and any number for a socket file."""
+"""A host and port. For a Unix socket, the host is `unix:PATH` and the port is ignored."""
 
 
 @attrs.frozen
 class GetAddresses(Request[tuple[str, ...]]):
-    """Answered with where the server listens: `127.0.0.1:11300`, or `unix:PATH`."""
+    """A request for the server's listening addresses, each as `HOST:PORT` or `unix:PATH`."""
 
 
 @attrs.frozen
 class Drain(Request[None]):
-    """Refuse new jobs from now on, for good. Everything else goes on."""
+    """A request to enter drain mode, in which the server permanently refuses new jobs.
+
+    Other commands continue to work. The reply arrives once in-flight puts have completed.
+    """
 
 
 class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
-    """A work-queue server that any beanstalkd client can use.
+    """A beanstalkd-compatible work queue server, as an actor.
 
-    It is ready when it accepts connections: every job that was kept is there. Told to end, it ends at once: clients
-    lose their connections, and what they were told is durable. `listen` names addresses; `listeners` are sockets that
-    listen already, and stay open for another start; `arrivals` are the times (`time.monotonic`) at which clients came
-    there before the server was made. Its start fails with `TubesError` for a data directory that is not
-    to be used with these settings.
+    It is ready once it has recovered all stored jobs and accepts connections. When stopped, it closes all connections
+    immediately and fsyncs its log. Startup fails with a `TubesError` if the data directory cannot be used with these
+    settings.
+
+    Args:
+        settings: The configuration. By default, jobs are kept only in memory.
+        listen: `(host, port)` pairs to bind. Use `("unix:PATH", 0)` for a Unix socket.
+        listeners: Sockets that are already listening. They stay open when the server stops or restarts.
+        arrivals: The `time.monotonic` times at which clients connected to `listeners` before startup.
+        owner: A replacement class for the owner actors, for tests.
+        frontend: A replacement class for the frontend actor, for tests.
     """
 
     def __init__(
@@ -111,7 +120,7 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
         async def connect() -> None:
             try:
                 await self._frontend.ask(msg)
-            except Exception as error:  # that of one client: the frontend is started again
+            except Exception as error:  # fails only this request; the supervisor restarts the frontend
                 later.fail(error)
             else:
                 later.set(None)
@@ -130,7 +139,7 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
         lobby, later = self._lobby, self.context.later(msg)
 
         async def drain() -> None:
-            await ask_all(lobby)  # what was on its way to them is done then
+            await ask_all(lobby)  # a barrier for puts that are in flight
             lobby.has_drained = True
             later.set(None)
 

@@ -1,4 +1,4 @@
-"""What the tube server does alike in one process and in several: it begins, it ends, and it undoes half a start."""
+"""Startup and cleanup that the single-process and multiprocess servers share."""
 
 from __future__ import annotations
 
@@ -15,29 +15,32 @@ M_contra = TypeVar("M_contra", contravariant=True)
 
 
 class ServerBase(Actor[M_contra], Generic[M_contra]):
-    """Derive from it and write `_begin` and `_end`. What `_begin` has started is in `_families` and `_helpers`."""
+    """A base class that cleans up after a stop, a crash or a failed start.
+
+    Subclasses implement `_begin` and `_end`, and record what they start in `_families` and `_helpers`.
+    """
 
     def __init__(self) -> None:
         self._families: list[Supervision] = []
         self._helpers: list[TaskHandle[object]] = []
 
     async def _begin(self) -> None:
-        """Start everything. It may fail at any point."""
+        """Acquire resources and start children. May fail at any point."""
 
     async def _end(self) -> None:
-        """Give back what `_begin` has taken, as far as it came. All that it has started has ended."""
+        """Release whatever `_begin` acquired. All children and tasks have already stopped."""
 
     async def started(self) -> None:
         try:
             await self._begin()
         except BaseException:
-            with self.context.cleanup():  # after a start that has failed, no other hook is called
+            with self.context.cleanup():  # no other hook is called after a failed start
                 for family in self._families:
-                    await family.stop()  # noqa: ASYNC102 (shielded by cleanup(), which ends)
+                    await family.stop()  # noqa: ASYNC102 (cleanup() is shielded and has a deadline)
                 for helper in self._helpers:
                     helper.cancel()
-                    await helper.wait()  # noqa: ASYNC102 (the same)
-                await self._end()  # noqa: ASYNC102 (the same)
+                    await helper.wait()  # noqa: ASYNC102 (cleanup() is shielded and has a deadline)
+                await self._end()  # noqa: ASYNC102 (cleanup() is shielded and has a deadline)
             raise
 
     async def stopping(self, reason: Exit) -> None:

@@ -22,24 +22,28 @@ LARGEST_JOB = 2**30
 
 @attrs.frozen
 class TubeSettings:
-    """How a tube server is built. Raises `TubeSettingsInvalid` with every mistake."""
+    """The configuration of a tube server. Raises `TubeSettingsInvalid`, listing every invalid field."""
 
     slots: int = 1
-    """Owners that the tubes are spread over, 1 to 4096. Fixed once there is a data directory."""
+    """The number of shards, from 1 to 4096. Fixed once the data directory is initialized."""
     directory: Path | None = None
-    """Where the jobs are kept; without it they end with the server."""
+    """An existing directory for the write-ahead log. With None, jobs are lost when the server stops."""
     sync: SyncPolicy = 0.05
-    """With a directory: when what clients were told is durable. See `LogSettings`."""
+    """The fsync policy: `"always"` (before each reply), `"never"`, or the maximum seconds from write to fsync.
+
+    With a `directory`, acknowledged jobs survive a process crash under every policy. Only `"always"` guarantees that
+    they survive a power loss.
+    """
     file_size: int = 10 * 1024 * 1024
-    """Bytes of one log file."""
+    """The size of a log segment in bytes, from 64 KiB to 2 GiB."""
     max_job_size: int = MAX_JOB_SIZE
-    """Bytes in a job, 0 to 2**30."""
+    """The maximum size of a job body in bytes, from 0 to 2**30."""
     max_connections: int = 10_000
     """Maximum open connections, lowered to fit the file descriptor limit. Further clients wait to be accepted."""
     stall_timeout: float = 60.0
-    """Seconds without a byte after which a job that is being sent is given up, and its connection."""
+    """Seconds of silence in the middle of a job body after which the client is disconnected."""
     fence: Fence | None = None
-    """For a directory that other machines can reach too: given by `claim_slots`."""
+    """The write fence for a directory on shared storage. Set by `claim_slots`."""
     max_memory: int | None = None
     """Bytes that all jobs may use, counting 400 per job plus its body. A put beyond it gets `OUT_OF_MEMORY`."""
     max_reserves: int | None = None

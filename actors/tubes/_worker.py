@@ -41,7 +41,7 @@ _log = logging.getLogger("tenure.tubes")
 
 @attrs.define
 class _Outage:
-    """Shared by a worker's connections, so that they log an outage once."""
+    """Outage state that a worker's connections share, so that they log an outage once."""
 
     warned_at: float = -inf
     is_reported: bool = False

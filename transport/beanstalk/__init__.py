@@ -1,6 +1,7 @@
-"""The beanstalk protocol without I/O: what clients send, and what a server replies.
+"""A sans-I/O parser for the beanstalkd 1.13 protocol.
 
-The protocol is that of beanstalkd 1.13.
+Feed received bytes to a `CommandParser` to get immutable command objects. Invalid input never raises: it becomes a
+`Refused` that carries the error reply, so a server can answer pipelined commands in order.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The commands of the beanstalk protocol, as the clients mean them.
+"""Parsed beanstalk commands.
 
-Numbers are in range, names are valid: what is not never becomes a command, but a `Refused`. Sizes are bytes, times
-whole seconds, names of tubes the bytes that were sent.
+The parser validates numbers and names, and produces `Refused` for invalid input. Sizes are in bytes, durations are
+integer seconds, and tube names are raw bytes.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from lifecycle._util._struct import Struct
 
 
 class Put(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Put a job into the used tube."""
+    """The `put` command: add a job to the used tube. `delay` and `ttr` (time to run) are in seconds."""
 
     priority: int
     delay: int
@@ -21,35 +21,35 @@ class Put(Struct, frozen=True, gc=False, array_like=True, tag=True):
 
 
 class Use(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Put jobs into this tube from now on."""
+    """The `use` command: select the tube for later put, kick and peek commands."""
 
     tube: bytes
 
 
 class Reserve(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Take the next job of the watched tubes; wait for one without end."""
+    """The `reserve` command: take the next job from the watched tubes, waiting indefinitely."""
 
 
 class ReserveWithTimeout(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Take the next job of the watched tubes; wait for one so long at most."""
+    """The `reserve-with-timeout` command: like `Reserve`, but wait at most `timeout` seconds."""
 
     timeout: int
 
 
 class ReserveJob(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Take this job, in whatever tube it is."""
+    """The `reserve-job` command: reserve a job by ID, in any tube."""
 
     id: int
 
 
 class Delete(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Remove a job: one that is reserved by the client, or by nobody."""
+    """The `delete` command: remove a job unless another client has reserved it."""
 
     id: int
 
 
 class Release(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Give a reserved job back."""
+    """The `release` command: requeue a reserved job with a new priority, after `delay` seconds."""
 
     id: int
     priority: int
@@ -57,107 +57,107 @@ class Release(Struct, frozen=True, gc=False, array_like=True, tag=True):
 
 
 class Bury(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Put a reserved job aside until it is kicked."""
+    """The `bury` command: withhold a reserved job from delivery until it is kicked."""
 
     id: int
     priority: int
 
 
 class Touch(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Ask for the whole time to run again, for a reserved job."""
+    """The `touch` command: restart the time to run of a reserved job."""
 
     id: int
 
 
 class Watch(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Reserve from this tube too."""
+    """The `watch` command: add a tube to the watch list."""
 
     tube: bytes
 
 
 class Ignore(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Reserve from this tube no more."""
+    """The `ignore` command: remove a tube from the watch list."""
 
     tube: bytes
 
 
 class Peek(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Look at a job."""
+    """The `peek` command: read a job by ID without reserving it."""
 
     id: int
 
 
 class PeekReady(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Look at the next ready job of the used tube."""
+    """The `peek-ready` command: read the used tube's next ready job."""
 
 
 class PeekDelayed(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Look at the delayed job of the used tube that is ready first."""
+    """The `peek-delayed` command: read the used tube's delayed job that is due first."""
 
 
 class PeekBuried(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Look at the job of the used tube that was buried first."""
+    """The `peek-buried` command: read the used tube's longest-buried job."""
 
 
 class Kick(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Make jobs of the used tube ready: buried ones, or delayed ones if none are buried; so many at most."""
+    """The `kick` command: make up to `bound` buried jobs of the used tube ready, or delayed jobs if none are buried."""
 
     bound: int
 
 
 class KickJob(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Make this buried or delayed job ready."""
+    """The `kick-job` command: make one buried or delayed job ready."""
 
     id: int
 
 
 class PauseTube(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Let nothing be reserved from a tube for a time."""
+    """The `pause-tube` command: suspend delivery from a tube for `delay` seconds."""
 
     tube: bytes
     delay: int
 
 
 class Stats(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Ask for the figures of the server."""
+    """The `stats` command: get the server's statistics."""
 
 
 class StatsTube(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Ask for the figures of a tube."""
+    """The `stats-tube` command: get a tube's statistics."""
 
     tube: bytes
 
 
 class StatsJob(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Ask for the figures of a job."""
+    """The `stats-job` command: get a job's statistics."""
 
     id: int
 
 
 class ListTubes(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Ask for all tubes."""
+    """The `list-tubes` command: list all tubes."""
 
 
 class ListTubeUsed(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Ask for the used tube."""
+    """The `list-tube-used` command: get the name of the used tube."""
 
 
 class ListTubesWatched(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Ask for the watched tubes."""
+    """The `list-tubes-watched` command: list the watched tubes."""
 
 
 class Quit(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """Close the connection."""
+    """The `quit` command: close the connection."""
 
 
 class Refused(Struct, frozen=True, gc=False, array_like=True, tag=True):
-    """What is no command, or none that can be carried out, and the reply to it."""
+    """An unknown or invalid command, with the error reply to send."""
 
     reply: bytes
 
 
 class RefusedPut(Refused, frozen=True, gc=False, array_like=True, tag=True):
-    """A job that is not taken, because of what it is."""
+    """A rejected `put`, such as one whose body is too large or lacks its CRLF."""
 
 
 Command: TypeAlias = (
@@ -165,4 +165,4 @@ Command: TypeAlias = (
     | Peek | PeekReady | PeekDelayed | PeekBuried | Kick | KickJob | PauseTube
     | Stats | StatsTube | StatsJob | ListTubes | ListTubeUsed | ListTubesWatched | Quit | Refused
 )  # fmt: skip
-"""What a client can send."""
+"""Any result of `CommandParser.receive`."""

@@ -1,8 +1,8 @@
-"""One command line: which command it is, and whether what it says is in order.
+"""Parsing and validation of one command line.
 
-The rules are those of the reference server (`doc/protocol.txt` and `prot.c` of beanstalkd 1.13), with three mistakes
-of it left out: `kick` takes a number like any other, nothing may follow the number of `reserve-with-timeout`, and a
-verb ends where its word does.
+The rules follow `doc/protocol.txt` and `prot.c` of beanstalkd 1.13, but are stricter in three ways: `kick` validates
+its number like other commands, nothing may follow the number of `reserve-with-timeout`, and a command name must be a
+whole word.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from ._commands import Command
 
 LONGEST_NAME: Final = 200
-"""Bytes in the name of a tube."""
+"""The maximum length of a tube name in bytes."""
 
 MOST_32: Final = 2**32 - 1
 MOST_64: Final = 2**64 - 1
@@ -60,27 +60,27 @@ _PUT: Final = re.compile(rb"( *[0-9]+ +[0-9]+ +[0-9]+ +[0-9]+)(.*)", re.DOTALL)
 
 
 class PutHeader(Struct, frozen=True, gc=False):
-    """The line before a job: what it says, and how many bytes follow."""
+    """A parsed `put` line. A body of `size` bytes follows it."""
 
     priority: int
     delay: int
     ttr: int
     size: int
     is_clean: bool = True
-    """False if more follows the numbers: a mistake, but one that a job that is too big comes before."""
+    """False if the line has trailing text. That is `BAD_FORMAT`, but `JOB_TOO_BIG` takes precedence."""
 
 
 class LineRefused(Exception):
-    """The line has the wrong form."""
+    """A malformed command line."""
 
 
 def is_tube_name(name: bytes) -> bool:
-    """Whether a tube can be called so: 1 to 200 letters, digits and `-+/;.$_()`, and no `-` at the start."""
+    """Return whether `name` is a valid tube name: 1 to 200 letters, digits or `-+/;.$_()`, not starting with `-`."""
     return _NAME.fullmatch(name) is not None
 
 
 def read_line(line: bytes) -> Command | PutHeader:
-    """What a line says, without its end."""
+    """Parse a command line without its CRLF."""
     command = _ALONE.get(line)
     if command is not None:
         return command
@@ -94,7 +94,7 @@ def read_line(line: bytes) -> Command | PutHeader:
                 return read(rest)
             if word == b"quit":
                 return _QUIT
-        elif word == b"pause-tube":  # whose prefix, with the reference server, has no space
+        elif word == b"pause-tube":  # beanstalkd matches this command without a trailing space
             return _BAD
     except LineRefused:
         return _BAD
@@ -102,11 +102,11 @@ def read_line(line: bytes) -> Command | PutHeader:
 
 
 def _numbers(text: bytes, *most: int) -> list[int]:
-    """So many numbers with spaces between them, each in its range."""
+    """Parse one space-separated integer per given maximum, or raise `LineRefused`."""
     if _NUMBERS.fullmatch(text) is None:
         raise LineRefused
     words = text.split()
-    # No number that is in range has more than 20 digits but for leading zeros; a line has at most 222.
+    # Lines have at most 222 bytes, so int() cannot hit Python's limit on digits.
     numbers = [int(word) for word in words]
     if len(numbers) != len(most) or any(number > limit for number, limit in zip(numbers, most, strict=True)):
         raise LineRefused
@@ -182,5 +182,7 @@ _UNKNOWN: Final = Refused(UNKNOWN_COMMAND)
 _BAD_PREFIXES: Final = (
     b"reserve", b"stats", b"list-tubes", b"list-tube-used", b"peek-ready", b"peek-delayed", b"peek-buried",
 )  # fmt: skip
-"""The reference server knows a verb by how the line begins: with these, what follows is a mistake in the arguments.
-Clients tell by the reply whether a server has a command."""
+"""Prefixes for which beanstalkd replies `BAD_FORMAT` instead of `UNKNOWN_COMMAND`.
+
+Clients use the difference to detect whether a command is supported.
+"""

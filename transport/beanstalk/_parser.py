@@ -1,4 +1,4 @@
-"""Makes commands of the bytes that a client sends, however they come."""
+"""Incremental parsing of a client's byte stream."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ if TYPE_CHECKING:
     from ._commands import Command
 
 LONGEST_LINE: Final = 224
-"""Bytes in a command line, its end included."""
+"""The maximum length of a command line in bytes, including CRLF."""
 
 MAX_JOB_SIZE: Final = 65535
-"""Bytes in a job, unless the server says otherwise."""
+"""The default maximum size of a job body in bytes."""
 
 HEADERS: Final = 32
-"""Lines before jobs that a parser remembers: a client uses few different ones."""
+"""The number of parsed `put` lines to cache. A client typically repeats a few."""
 
 
 @final
 class CommandParser:
-    """Makes commands of what one client sends. Plain: no I/O.
+    """An incremental, sans-I/O parser for one connection.
 
-    Whatever comes, it stays in step as the reference server does: a line that is too long is one mistake, a job that is
-    too big is read and thrown away, and the body behind a malformed `put` is taken for commands. It holds one job of
-    `max_job_size` bytes at most, and less than a line beside it.
+    It recovers from invalid input as beanstalkd does: an overlong line is one error, an oversized body is read and
+    discarded, and the body after a malformed `put` line is parsed as commands. It buffers at most one body of
+    `max_job_size` bytes and one partial line.
     """
 
     __slots__ = ("_body", "_header", "_headers", "_line", "_max_size", "_overlong", "missing")
@@ -35,14 +35,14 @@ class CommandParser:
     def __init__(self, max_job_size: int = MAX_JOB_SIZE) -> None:
         self._max_size = max_job_size
         self._line = b""
-        """The beginning of a line whose end has not come."""
+        """The incomplete command line."""
         self._overlong = False
-        """Whether that line is too long already, and thrown away."""
+        """Whether the current line is too long and is being discarded."""
         self._header: PutHeader | None = None
-        """What the job that is being read was announced by."""
+        """The `put` line of the body being read."""
         self._body = bytearray()
         self.missing: int = 0
-        """Bytes of the job that is being read, its end included, that have not come. 0 between commands."""
+        """The bytes still expected for the current job body, including CRLF. 0 between commands."""
         self._headers: dict[bytes, PutHeader] = {}
 
     def __repr__(self) -> str:
@@ -50,12 +50,12 @@ class CommandParser:
 
     @property
     def is_reading_job(self) -> bool:
-        """Whether a job has been announced that may be taken, and is not complete."""
+        """Whether the parser is in the middle of a job body that is within the size limit."""
         return self.missing > 0 and self._header is not None and self._header.size <= self._max_size
 
     def receive(self, data: bytes | bytearray) -> list[Command]:
-        """The commands that are complete with `data`, in their order."""
-        data = bytes(data)  # no copy of what is bytes already
+        """Consume `data` and return the commands that it completes, in order. Invalid input yields `Refused`."""
+        data = bytes(data)  # does not copy a bytes object
         commands: list[Command] = []
         if self.missing:
             data = self._receive_body(data, commands)
@@ -101,10 +101,10 @@ class CommandParser:
         return header
 
     def _keep(self, rest: bytes) -> None:
-        """The end of this line is still to come."""
+        """Buffer an incomplete line, or discard it if it is too long."""
         if self._overlong or len(rest) >= LONGEST_LINE:
             self._overlong = True
-            rest = b"\r" if rest.endswith(b"\r") else b""  # it may be the first half of the end
+            rest = b"\r" if rest.endswith(b"\r") else b""  # may be the first half of CRLF
         self._line = rest
 
     def _begin_body(self, header: PutHeader, data: bytes, commands: list[Command]) -> bytes:
@@ -113,7 +113,7 @@ class CommandParser:
         return self._receive_body(data, commands)
 
     def _receive_body(self, data: bytes, commands: list[Command]) -> bytes:
-        """Take what belongs to the job; returns what is behind it."""
+        """Consume bytes of the job body and return the rest of `data`."""
         header, body = self._header, self._body
         assert header is not None
         taken = min(self.missing, len(data))

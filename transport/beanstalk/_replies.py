@@ -1,4 +1,4 @@
-"""The replies of the beanstalk protocol, as they go over the wire. Those with a `%` are filled in."""
+"""Encoded beanstalk replies. Those that contain `%` are format templates."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 INSERTED: Final = b"INSERTED %d\r\n"
 RESERVED: Final = b"RESERVED %d %d\r\n%b\r\n"
-"""The job's id, the size of its body, the body."""
+"""Takes the job ID, the body size and the body."""
 FOUND: Final = b"FOUND %d %d\r\n%b\r\n"
 USING: Final = b"USING %b\r\n"
 WATCHING: Final = b"WATCHING %d\r\n"
@@ -37,12 +37,12 @@ INTERNAL_ERROR: Final = b"INTERNAL_ERROR\r\n"
 
 
 def listing(names: Iterable[bytes]) -> bytes:
-    """The reply with a list of tubes."""
+    """Encode tube names as a YAML list reply."""
     return _document(b"".join(b"- %b\n" % name for name in names))
 
 
 def figures(pairs: Iterable[tuple[str, object]]) -> bytes:
-    """The reply with figures: numbers and words as they are, `bytes` in quotes, yes and no as the protocol has them."""
+    """Encode statistics as a YAML mapping reply. `bytes` values are quoted, and booleans are lowercase."""
     return _document("".join(f"{name}: {_figure(value)}\n" for name, value in pairs).encode())
 
 

@@ -1,4 +1,4 @@
-"""The slots of a data directory that several machines can reach, claimed by one server at a time."""
+"""Failover on shared storage: a distributed lock gives the data directory to one server at a time."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from ._topology import Topology
 
 LOOK_EVERY: Final = 0.2
-"""Seconds between two looks for how long the lease is good now."""
+"""Seconds between updates of the fence from the lease's remaining time."""
 
 _log = logging.getLogger("tenure.tubes")
 
@@ -37,16 +37,21 @@ _log = logging.getLogger("tenure.tubes")
 async def claim_slots(
     leases: Leases, settings: TubeSettings, *, ttl: int | None = None
 ) -> AsyncGenerator[TubeSettings, None]:
-    """Claim all slots of a data directory for the length of a block. Gives the settings for the server that runs in it.
+    """Hold a distributed lock on a data directory, and yield the settings for a server that runs inside the block.
 
-    Servers on several machines that see one directory, and claim it in one coordination store, have it one after the
-    other, in the order in which they came. This waits for its turn, and says in the log who has them. `ttl` is for how
-    many seconds they stay claimed when this process dies; see `Claim`.
+    Servers that claim the same directory in the same coordination store acquire it in FIFO order. A standby logs the
+    current holder and waits. As soon as the lease may have expired, the server stops writing to the directory and
+    replying to clients, even if its process was suspended in the meantime.
 
-    When the claim is lost, the body is cancelled, and the block leaves with `ClaimLost`. From the moment at which it
-    may be lost, by the clock, nothing in the directory is changed and no client is answered; also in a process that was
-    stopped, and goes on later. Raises `TubeSettingsInvalid` without a directory, `TubesError` for one that cannot be
-    used with these settings, and what a `Claim` raises.
+    Args:
+        leases: The coordination store that all the servers use.
+        settings: Server settings with a `directory`.
+        ttl: Failover delay: seconds that the claim outlives this process. See `Claim`.
+
+    Raises:
+        ClaimLost: The claim was lost, and the body of the block was cancelled. Other `Claim` errors also propagate.
+        TubeSettingsInvalid: `settings` has no directory.
+        TubesError: The directory cannot be used with these settings.
     """
     directory = settings.directory
     if directory is None:
@@ -61,7 +66,7 @@ async def claim_slots(
 
 
 def _make_ready(files: FencedFiles, directory: Path, slots: int) -> Topology:
-    """Let a directory have a name to be claimed by, if nobody has done so meanwhile."""
+    """Initialize the directory unless another server already has. Its cluster ID names the claim."""
     topology = look(files, directory, slots)
     if topology is None:
         with open_directory(files, directory, slots) as made:

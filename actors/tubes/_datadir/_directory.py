@@ -1,10 +1,8 @@
-"""The directory in which a tube server keeps its data:
+"""Open, initialize and validate a data directory. All functions block, so run them in a lane.
 
-    topology.json      which owner slot has which tube; written first, and once
-    slots/0/, ...      one directory for each owner slot: its log, and `label`, which says whose it is
-    ids                up to where job ids may have been given; written last
-
-Blocking: run all of this in a lane.
+topology.json      the mapping of tubes to slots; written first, and only once
+slots/0/, ...      one directory per slot, with its log and a `label` file that identifies it
+ids                the high-water mark of job IDs; written last, so it also marks initialization as complete
 """
 
 from __future__ import annotations
@@ -49,29 +47,29 @@ _OF_BEANSTALKD: Final = re.compile(r"binlog\.[0-9]+")
 
 @final
 class DataDirectory:
-    """A data directory that this server has for itself, until `close`, the end of a `with` block, or of the process."""
+    """An open data directory, locked until `close`, the end of a `with` block, or process exit."""
 
     def __init__(self, files: FileLayer, path: Path, topology: Topology, lock: DirectoryLock, ids: IdsFile) -> None:
         self.files: FileLayer = files
         self.path: Path = path
         self.topology: Topology = topology
         self.ids: IdsFile = ids
-        """For `Numbers`."""
+        """The persistent state of `IdSequences`."""
         self._lock = lock
 
     def __repr__(self) -> str:
         return f"<DataDirectory {str(self.path)!r}, {self.topology.slots} slots>"
 
     def slot(self, number: int) -> Path:
-        """The directory of an owner slot."""
+        """Return the directory of a slot."""
         return slot_path(self.path, number)
 
     def claim(self, slot: int) -> DirectoryLock:
-        """Become the one owner of a slot, until `release` or the end of the process. Raises `DirectoryTaken`."""
+        """Lock a slot until the lock is released or the process exits. Raises `DirectoryTaken`."""
         return claim_slot(self.files, self.path, slot)
 
     def close(self) -> None:
-        """Let others have it. Close `Numbers` before, and release the slots. Harmless when done already."""
+        """Unlock the directory. Close `IdSequences` and release the slots first. Idempotent."""
         self.ids.release()
         self._lock.release()
 
@@ -91,29 +89,31 @@ def open_directory(
     *,
     fill: Callable[[Topology], int] | None = None,
 ) -> DataDirectory:
-    """Take a data directory into use; one that is empty is made ready, so that a power cut leaves nothing half done.
+    """Lock and open an existing directory. An empty one is initialized in a way that tolerates power loss.
 
-    `wanted` is the number of owner slots, or a whole topology, whose cluster does not matter; None takes what there is,
-    or one slot. The directory must exist. With `fill` it must be empty: that is called when the slots have their
-    directories, writes their logs, and returns the first id that is free; if it fails, the directory is refused from
-    then on, and has to be emptied. Whatever is raised, what is stored was not changed: `DirectoryRefused`,
-    `DirectoryOfBeanstalkd`, `DirectoryDamaged`, `TopologyMissing`, `TopologyDamaged`, `TopologyTooNew`,
-    `TopologyDiffers`, `DirectoryTaken`, `DirectoryFailed`.
+    `wanted` is the expected slot count or topology (whose cluster ID is ignored). None accepts the stored topology, or
+    creates one slot.
+
+    `fill` requires an empty directory. It is called once the slot directories exist, writes their logs, and returns the
+    first unused job ID. If it fails, the directory is unusable until it is emptied.
+
+    Raises `DirectoryRefused`, `DirectoryOfBeanstalkd`, `DirectoryDamaged`, `DirectoryTaken`, `DirectoryFailed`,
+    `TopologyMissing`, `TopologyDamaged`, `TopologyTooNew` or `TopologyDiffers`, without changing stored data.
     """
     with _failures(path):
         path = files.resolve(path)
-        _look_for(files, path, wanted, fill)  # before anything is written, even a lock
+        _look_for(files, path, wanted, fill)  # validate before writing even a lock file
         lock = _lock(files, path, None)
         try:
             topology = _look_for(files, path, wanted, fill)
-            sweep_temporaries(files, path)  # what was renamed last is durable from here on
+            sweep_temporaries(files, path)  # also makes the last rename durable
             if topology is None:
                 topology = wanted if isinstance(wanted, Topology) else new_topology(wanted or 1)
                 persist(files, path / TOPOLOGY, encode_topology(topology))
             if files.status(path / IDS) is None:
                 _make_slots(files, path, topology)
                 create_ids(files, path / IDS, topology, FIRST_ID if fill is None else fill(topology))
-            elif isinstance(files, FencedFiles):  # who had it before may still write to the old file
+            elif isinstance(files, FencedFiles):  # replace the file: the previous server may still write to it
                 create_ids(files, path / IDS, topology, read_ids(files, path / IDS, topology))
             return DataDirectory(files, path, topology, lock, IdsFile(files, path / IDS, topology))
         except BaseException:
@@ -122,12 +122,12 @@ def open_directory(
 
 
 def slot_path(directory: Path, number: int) -> Path:
-    """Where the data of an owner slot are."""
+    """Return the directory of a slot."""
     return directory / SLOTS / str(number)
 
 
 def claim_slot(files: FileLayer, directory: Path, slot: int) -> DirectoryLock:
-    """See `DataDirectory.claim`; for processes that only own slots."""
+    """Lock a slot without locking the whole directory. See `DataDirectory.claim`."""
     place = slot_path(directory, slot)
     with _failures(place):
         lock = _lock(files, place, slot)
@@ -141,10 +141,10 @@ def claim_slot(files: FileLayer, directory: Path, slot: int) -> DirectoryLock:
 
 @contextmanager
 def claim_to_read(files: FileLayer, path: Path) -> Generator[None]:
-    """Keep servers out of a data directory while it is read, and write nothing. Raises `DirectoryTaken`."""
+    """Lock a data directory for an offline read, without writing to it. Raises `DirectoryTaken`."""
     with _failures(path):
         if files.status(path / LOCK_NAME) is None:
-            yield  # a copy without it
+            yield  # a backup copy may have no lock file
             return
         with files.open(path / LOCK_NAME) as lock:
             if not lock.lock():
@@ -153,7 +153,10 @@ def claim_to_read(files: FileLayer, path: Path) -> Generator[None]:
 
 
 def look(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> Topology | None:
-    """Read and check a data directory, and write nothing. None if it is empty. Raises what `open_directory` does."""
+    """Validate a data directory and return its topology, or None if it is empty.
+
+    Read-only. Raises the same errors as `open_directory`.
+    """
     with _failures(path):
         found = files.status(path)
         if found is None:
@@ -190,14 +193,14 @@ def _look_for(
 
 
 def try_directory(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> None:
-    """Raise what `open_directory` would raise now, also if another server has the directory. It is not made ready."""
+    """Check that `open_directory` would succeed, including its lock, without initializing the directory."""
     with _failures(path):
         if look(files, path, wanted) is not None:
             _lock(files, files.resolve(path), None).release()
 
 
 def read_topology(files: FileLayer, directory: Path) -> Topology:
-    """The topology of a data directory. Raises `TopologyDamaged`, `TopologyTooNew`, `TopologyDiffers`, OSError."""
+    """Read `topology.json`. Raises `TopologyDamaged`, `TopologyTooNew`, `TopologyDiffers` or OSError."""
     file = directory / TOPOLOGY
     return decode_topology(file, _read(files, file, LARGEST + 1))
 
@@ -213,8 +216,10 @@ def _compare(file: Path, found: Topology, wanted: int | Topology | None) -> None
 
 
 def _check_slots(files: FileLayer, path: Path, topology: Topology, *, is_ready: bool) -> None:
-    """Whether each slot has its directory, and each directory its slot. Before the directory is ready, some may be
-    missing, and none has data."""
+    """Check that the slot directories match the topology.
+
+    Until initialization is complete, some may be missing, and none may contain data.
+    """
     slots = path / SLOTS
     status = files.status(slots)
     if status is None and not is_ready:
@@ -248,11 +253,11 @@ def _make_slots(files: FileLayer, path: Path, topology: Topology) -> None:
         place = slot_path(path, slot)
         ensure_directory(files, place)
         persist(files, place / LABEL, label_of(topology, slot))
-    files.sync_directory(path / SLOTS)  # those that a process before has made, and not synced
+    files.sync_directory(path / SLOTS)  # an earlier process may have created them without an fsync
 
 
 def _names(files: FileLayer, directory: Path) -> list[str]:
-    """What is in a directory, without hidden things, and without what a file system has at its root."""
+    """List a directory, except for hidden entries and `lost+found`."""
     return [name for name in files.names(directory) if not name.startswith(".") and name != "lost+found"]
 
 

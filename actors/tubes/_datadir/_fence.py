@@ -1,4 +1,4 @@
-"""The fence around a data directory that other machines can reach: who has lost the claim on it changes nothing."""
+"""Fencing for shared storage: a server that has lost its claim must not modify the data directory."""
 
 from __future__ import annotations
 
@@ -22,44 +22,46 @@ _SECOND: Final = 1_000_000_000
 
 @final
 class Fence:
-    """Until when this server has its data directory for certain. May be asked in any thread, and, where `until` is
-    memory that they share, in any process of the machine: so a process that was stopped sees it when it goes on.
+    """The deadline until which this server is certain to own its data directory. Initially closed.
 
-    By the clock that goes on while the machine is suspended. Made closed.
+    Any thread can check it, and so can other processes if `until` is shared memory. It uses a clock that runs during
+    system suspend, so a process that resumes sees the expiry immediately.
     """
 
     __slots__ = ("_until", "token")
 
     def __init__(self, token: int, until: memoryview[int] | None = None) -> None:
         self.token: int = token
-        """Of the claim: higher than that of every server that had the directory before."""
+        """The claim's fencing token, greater than that of every previous holder."""
         self._until = memoryview(bytearray(8)).cast("Q") if until is None else until
 
     def __repr__(self) -> str:
         return f"<Fence with token {self.token}, {'open' if self.is_open() else 'closed'}>"
 
     def is_open(self) -> bool:
-        """Whether the directory is this server's now."""
+        """Return whether this server still owns the directory."""
         return time.clock_gettime_ns(_CLOCK) < self._until[0]
 
     def open_for(self, seconds: float) -> None:
-        """From now on it is, for so long; 0 for no more."""
+        """Set the deadline to `seconds` from now. 0 closes the fence."""
         self._until[0] = time.clock_gettime_ns(_CLOCK) + int(seconds * _SECOND) if seconds else 0
 
     def share(self, until: memoryview[int]) -> None:
-        """Keep it there from now on."""
+        """Move the deadline into the shared memory `until`."""
         until[0], self._until = self._until[0], until
 
     def check(self, path: Path) -> None:
-        """Raise `DirectoryLost` if it is closed."""
+        """Raise `DirectoryLost` if the fence is closed."""
         if not self.is_open():
             raise DirectoryLost(path)
 
 
 @final
 class FencedFiles:
-    """A `FileLayer` that changes nothing when its fence is closed: it raises `DirectoryLost`. So it does when the fence
-    has closed during a write, which may have come too late for the next server."""
+    """A `FileLayer` whose modifying calls raise `DirectoryLost` once the fence is closed.
+
+    The fence is also checked after a write, which may have completed too late for the next server to see it.
+    """
 
     def __init__(self, layer: FileLayer, fence: Fence) -> None:
         self.fence: Fence = fence
@@ -69,7 +71,7 @@ class FencedFiles:
         return f"<FencedFiles, {self.fence}>"
 
     def create(self, path: Path, mode: int = 0o666) -> OpenFile:
-        """See `FileLayer`; so do the others."""
+        """See `FileLayer`."""
         self.fence.check(path)
         return _FencedFile(self._layer.create(path, mode), self.fence)
 
@@ -117,7 +119,7 @@ class FencedFiles:
 
 
 def files_within(fence: Fence | None) -> FileLayer:
-    """The files of this machine, inside the fence if there is one."""
+    """Return the local file layer, guarded by `fence` if there is one."""
     return LocalFiles() if fence is None else FencedFiles(LocalFiles(), fence)
 
 

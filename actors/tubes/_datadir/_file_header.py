@@ -1,4 +1,4 @@
-"""What the small files of a data directory begin with: whose they are."""
+"""Labels that tie a metadata file to its cluster, topology and slot."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ _LABEL: Final = re.compile(rb"cluster ([0-9a-f]{32})\ntopology ([0-9a-f]{64})\n(
 
 
 def label_of(topology: Topology, slot: int | None = None) -> bytes:
-    """The label of what belongs to a server, or to one of its owner slots."""
+    """Return the label for a server-wide file, or for a file of `slot`."""
     whose = f"cluster {topology.cluster}\ntopology {topology.fingerprint.hex()}\n"
     return (whose if slot is None else f"{whose}slot {slot}\n").encode("ascii")
 
 
 def check_label(file: Path, label: bytes, topology: Topology, slot: int | None = None) -> None:
-    """Raises `TopologyDiffers` for a file from elsewhere, and `DirectoryDamaged` for what is no label."""
+    """Raise `TopologyDiffers` if `label` belongs to another server or slot, or `DirectoryDamaged` if malformed."""
     if label == label_of(topology, slot):
         return
     found = _LABEL.fullmatch(label)

@@ -1,4 +1,4 @@
-"""The numbers that are given once in the whole server: ids of jobs, dense from 1, and places of tubes in lists."""
+"""Server-wide sequences: consecutive job IDs from 1, and the creation order of tubes."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
     from ._ids_file import IdsFile
 
 AHEAD: Final = 1000
-"""So many ids are reserved at a time, or as many as are asked for; and no more are left out after a crash."""
+"""IDs reserved per block, unless a batch needs more. A crash skips at most one block."""
 
 RETRY: Final = 1.0
-"""Seconds until a reservation that failed is tried again."""
+"""Seconds before a failed reservation is retried."""
 
 _EVERY: Final = 2**64
 _log = logging.getLogger("tenure.tubes")
@@ -30,25 +30,25 @@ _log = logging.getLogger("tenure.tubes")
 
 @final
 class IdSequences:
-    """Gives numbers to all owners of a server. For one thread, that of the Trio program.
+    """The allocator of job IDs and tube numbers that all owners share. Use it only in the Trio thread.
 
-    Without a file, ids start at 1 and are never given twice while it lives. With the file of a data directory they are
-    never given twice at all: an id is given only when it is durable that it may have been. `run` reserves them ahead.
+    Without an `IdsFile`, IDs start at 1 and are unique for the life of this object. With one, they are unique across
+    restarts, because an ID is issued only after `run` has durably reserved it.
     """
 
     __slots__ = ("_changed", "_end", "_ids", "_is_failing", "_low", "_needed", "_next", "_wanted", "job", "tube")
 
     def __init__(self, ids: IdsFile | None = None) -> None:
         self.job: Callable[[], int] = count(1).__next__ if ids is None else self._take_job
-        """Gives the id of a new job. Raises `NumbersExhausted` when `has(1)` is false."""
+        """Return the next job ID. Raises `NumbersExhausted` if `has(1)` is false."""
         self.tube: Callable[[], int] = count(1).__next__
-        """Gives the number of a new tube: greater than all before."""
+        """Return the next tube number."""
         self._ids = ids
         self._next = 1 if ids is None else ids.end
         self._end = _EVERY if ids is None else ids.end
-        """What is given is below this."""
+        """The exclusive upper bound of the reserved IDs."""
         self._low = self._end
-        """From here on, more are to be reserved."""
+        """The ID that triggers reservation of the next block."""
         self._needed = 0
         self._is_failing = False
         self._wanted = trio.lowlevel.ParkingLot()
@@ -67,12 +67,15 @@ class IdSequences:
         return number
 
     def has(self, number: int) -> bool:
-        """Whether so many ids can be given now. Sync."""
+        """Return whether `number` IDs are available without waiting."""
         return self._end - self._next >= number
 
     async def make(self, number: int) -> bool:
-        """Wait until so many ids can be given, and say whether they can: false when the disk does not let them be
-        reserved. Then take them at once: they are for whoever comes first. No checkpoint if they are there."""
+        """Wait until `number` IDs are available, or return False if the disk prevents reserving them.
+
+        Take the IDs before the next checkpoint, because they are not held for the caller. Not a checkpoint if they are
+        already available.
+        """
         while not self.has(number):
             if self._is_failing:
                 return False
@@ -82,7 +85,7 @@ class IdSequences:
         return True
 
     async def run(self, run_blocking: RunBlocking) -> None:
-        """Reserve ids ahead, in a lane, until cancelled; may be run again. One at a time."""
+        """Reserve blocks of IDs until cancelled. May be called again, but not concurrently."""
         ids = self._ids
         if ids is None:
             await trio.sleep_forever()
@@ -106,15 +109,17 @@ class IdSequences:
                 self._changed.unpark_all()
 
     async def close(self, run_blocking: RunBlocking) -> None:
-        """Give no more ids, and keep which was the last, so that the next server goes on without a gap. To be called
-        after `run` has ended; what fails is logged, and costs a gap."""
+        """Stop issuing IDs and save the next one, so that a restart leaves no gap.
+
+        Call this after `run` has exited. A failure is logged and only causes a gap.
+        """
         self._end = self._low = self._next
         if self._ids is not None:
             await keep_last(self._ids, self._next, run_blocking)
 
 
 async def keep_last(ids: IdsFile, end: int, run_blocking: RunBlocking) -> None:
-    """All ids below `end` were given, and no more will be. What fails is logged, and costs a gap."""
+    """Save `end` as the first unused ID. A failure is logged and only causes a gap."""
     if ids.end != end:
         try:
             await run_blocking(ids.settle, end)

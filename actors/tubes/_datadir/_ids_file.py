@@ -1,8 +1,8 @@
-"""The file `ids`: up to where job ids may have been given. Blocking.
+"""The `ids` file, which holds the high-water mark of job IDs. All functions block.
 
-It has the same page twice, written by one call, and what a page says fits into one sector. A power cut can spoil one at
-most; then the other holds the new mark or the one before, and nothing above the old one was given before the new one
-was durable. A sector that has gone bad later does no harm either.
+The file contains two copies of one page, written in a single call, and each copy's content fits in one sector. A power
+loss can corrupt at most one copy. The other then holds the old or the new mark; both are safe, because no ID above the
+old mark is issued until the new one is durable. The second copy also protects against a bad sector.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ FIRST_ID: Final = 1
 
 
 def create_ids(files: FileLayer, file: Path, topology: Topology, first: int = FIRST_ID) -> None:
-    """Make the file, durably; `first` is the first id that will be given."""
+    """Create and fsync the file, with `first` as the first ID to issue."""
     persist(files, file, _pages(first, label_of(topology)))
 
 
 def read_ids(files: FileLayer, file: Path, topology: Topology) -> int:
-    """The mark that is in the file: no id from there on was ever given. Writes nothing.
+    """Return the stored high-water mark, which is greater than every issued ID.
 
-    Raises `DirectoryDamaged`, `TopologyTooNew`, `TopologyDiffers` and OSError.
+    Raises `DirectoryDamaged`, `TopologyTooNew`, `TopologyDiffers` or OSError.
     """
     with files.open(file) as opened:
         data = opened.read(2 * PAGE, 0)
@@ -58,38 +58,40 @@ def read_ids(files: FileLayer, file: Path, topology: Topology) -> int:
 
 @final
 class IdsFile:
-    """The mark of a data directory, open for its one server. May be used from several threads."""
+    """The `ids` file, open for writing. Thread-safe."""
 
     def __init__(self, files: FileLayer, file: Path, topology: Topology) -> None:
-        """Read it. Raises `DirectoryDamaged`, `TopologyTooNew`, `TopologyDiffers` and OSError."""
+        """Read and open the file. Raises the same errors as `read_ids`."""
         self._files = files
         self._path = file
         self._label = label_of(topology)
         self._lock = Lock()
         self._is_settled = False
         self.end: int = read_ids(files, file, topology)
-        """No id from here on was ever given."""
+        """The high-water mark, greater than every issued ID."""
         self._file = files.open(file, write=True)
 
     def __repr__(self) -> str:
         return f"<IdsFile {str(self._path)!r}, ids below {self.end}>"
 
     def reserve(self, end: int) -> None:
-        """Return when ids below `end` can be given. Does nothing when they can be, or after `settle`. Raises OSError or
-        `PersistFailed`; then nothing is promised, and a later call may work."""
+        """Durably raise the mark to `end`, unless it is already that high or has been finalized.
+
+        After OSError or `PersistFailed`, no new IDs are reserved, and the call may be retried.
+        """
         with self._lock:
             if end > self.end and not self._is_settled:
                 self._write(end)
 
     def settle(self, end: int) -> None:
-        """The last word: all ids below `end` were given, and none from there on. Raises as `reserve` does."""
+        """Write `end` as the final mark, which may lower it. Raises the same errors as `reserve`."""
         with self._lock:
             if not self._is_settled:
                 self._is_settled = True
                 self._write(end)
 
     def release(self) -> None:
-        """Write no more, also not what is on its way in another thread. Harmless when done already."""
+        """Close the file and disable later writes, including those queued in other threads. Idempotent."""
         with self._lock:
             self._is_settled = True
             self._file.close()
@@ -100,7 +102,7 @@ class IdsFile:
             self._file.write(pages, 0)
             self._file.sync(data_only=True)
         except OSError:
-            # Nobody knows what of this file is on the disk now: another one takes its place.
+            # After a failed write or fsync, the on-disk content is unknown, so replace the whole file.
             persist(self._files, self._path, pages)
             self._file.close()
             self._file = self._files.open(self._path, write=True)

@@ -1,4 +1,4 @@
-"""Which owner slot has a tube. A pure function of the name: nothing is kept for a tube that is used, or was."""
+"""Sharding of tubes into slots. The slot is a pure function of the tube name, so no per-tube state is needed."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 TOPOLOGY_FORMAT: Final = 1
-"""The format of what is stored and compared."""
+"""The format version of `topology.json` and of the fingerprint."""
 
 HASH: Final = "xxh3_64"
 SEED: Final = 0
 PARTITIONS: Final = 4096
 MOST_PARTITIONS: Final = 65536
 
-# If the library gives other values for these, it is not the hash function that has placed what is stored. The lengths
-# go through its different branches.
+# Test vectors: a library that hashed differently would assign stored tubes to the wrong slots. The input lengths cover
+# different branches of XXH3.
 _KNOWN: Final = (
     (b"default", 0x6C5B964D9473AC1A),
     (b"a", 0xE6C632B61E964E1F),
@@ -38,7 +38,7 @@ def _count(topology: Topology) -> int:
 
 
 def _fingerprint(topology: Topology) -> bytes:
-    """SHA-256 over all that it consists of, in one form."""
+    """Validate the topology and return the SHA-256 of its canonical form."""
     check_hash()
     problem = _problem(topology)
     if problem is not None:
@@ -53,36 +53,39 @@ def _fingerprint(topology: Topology) -> bytes:
 @final
 @attrs.frozen(repr=False)
 class Topology:
-    """Where tubes are, for the whole life of a server's data.
+    """The mapping of tubes to slots, fixed for the life of a data directory. Create one with `new_topology`.
 
-    A name belongs to one of a fixed number of partitions, by its hash, and a partition to an owner slot, by the map. A
-    slot is a number: processes that own it come and go. Make one by `new_topology`.
+    A tube name hashes to one of a fixed number of partitions, and `map` assigns each partition to a slot. Slot numbers
+    are independent of the processes that serve them.
     """
 
     cluster: str
-    """32 hexadecimal digits, chosen once at random: two servers with the same map are still two."""
+    """A random ID of 32 hexadecimal digits, which distinguishes servers with the same map."""
     slots: int
     map: tuple[int, ...]
     """The slot of each partition."""
     partitions: int = attrs.field(init=False, default=attrs.Factory(_count, takes_self=True))
     fingerprint: bytes = attrs.field(init=False, default=attrs.Factory(_fingerprint, takes_self=True))
-    """32 bytes, equal for two topologies if and only if they are equal in everything."""
+    """A 32-byte digest of all other fields."""
 
     def __repr__(self) -> str:
         return f"<Topology {self.fingerprint.hex()[:16]}, {self.slots} slots, {self.partitions} partitions>"
 
     def partition_of(self, name: bytes) -> int:
-        """The partition of a tube, by the exact bytes of its name."""
+        """Return the partition for the exact bytes of a tube name."""
         return hash_of(name) % self.partitions
 
     def slot_of(self, name: bytes) -> int:
-        """The owner slot of a tube, 0 to `slots` - 1."""
+        """Return the slot of a tube, from 0 to `slots` - 1."""
         return self.map[xxh3_64_intdigest(name) % self.partitions]
 
 
 def new_topology(slots: int = 1, *, partitions: int = PARTITIONS, map: Sequence[int] | None = None) -> Topology:
-    """A topology of a cluster that has not been before. Without a `map`, partition `p` is at slot `p % slots`: each
-    slot has as many as any other, or one more. Raises `TopologyRefused`."""
+    """Create a topology with a new cluster ID.
+
+    By default, partition `p` maps to slot `p % slots`, which spreads partitions evenly. Raises `TopologyRefused` for
+    invalid arguments.
+    """
     if map is None:
         if not 1 <= partitions <= MOST_PARTITIONS:
             raise TopologyRefused(f"it has {partitions} partitions, and must have 1 to {MOST_PARTITIONS}")
@@ -95,12 +98,12 @@ def new_topology(slots: int = 1, *, partitions: int = PARTITIONS, map: Sequence[
 
 
 def hash_of(name: bytes) -> int:
-    """The hash of a tube's name, 0 to 2**64 - 1."""
+    """Return the unsigned 64-bit hash of a tube name."""
     return xxh3_64_intdigest(name)
 
 
 def check_hash() -> None:
-    """Compare the hash function with known values. Raises `HashBroken`."""
+    """Raise `HashBroken` if the hash function fails its test vectors."""
     for name, expected in _KNOWN:
         found = xxh3_64_intdigest(name)
         if found != expected:
@@ -108,7 +111,7 @@ def check_hash() -> None:
 
 
 def difference(found: Topology, wanted: Topology) -> tuple[str, object, object] | None:
-    """In what two topologies differ first, beside their clusters, and both values; None if in nothing."""
+    """Return the first differing field and both values, or None. Cluster IDs are ignored."""
     for what in ("slots", "partitions"):
         values = getattr(found, what), getattr(wanted, what)
         if values[0] != values[1]:
@@ -120,7 +123,7 @@ def difference(found: Topology, wanted: Topology) -> tuple[str, object, object] 
 
 
 def _problem(topology: Topology) -> str | None:
-    """Why it cannot be one."""
+    """Return the reason why the topology is invalid, or None."""
     partitions, slots = topology.partitions, topology.slots
     if not 1 <= partitions <= MOST_PARTITIONS:
         return f"its map has {partitions} entries, and must have 1 to {MOST_PARTITIONS}"

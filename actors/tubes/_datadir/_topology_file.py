@@ -1,4 +1,4 @@
-"""The file `topology.json`: how a topology is written, and read with everything checked."""
+"""Encoding and strict validation of `topology.json`."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 LARGEST: Final = 2**20
-"""Bytes that such a file has at most; the largest map needs less."""
+"""Maximum file size in bytes, which is enough for the largest map."""
 
 _SPACE: Final = b" \t\r\n"
 _KEYS: Final = ("format", "hash", "seed", "cluster", "slots", "partitions", "map", "fingerprint")
 
 
 class _Mistake(Exception):
-    """What is wrong with a text, as a part of a sentence."""
+    """Invalid file content. The message becomes `TopologyDamaged.problem`."""
 
 
 def encode_topology(topology: Topology) -> bytes:
-    """The content of the file: JSON, for people to read and for `decode_topology`."""
+    """Serialize a topology as readable JSON."""
     values = (
         TOPOLOGY_FORMAT, HASH, SEED, topology.cluster, topology.slots, topology.partitions, topology.map,
         topology.fingerprint.hex(),
@@ -35,10 +35,9 @@ def encode_topology(topology: Topology) -> bytes:
 
 
 def decode_topology(file: Path, data: bytes) -> Topology:
-    """What the file holds; `file` is for the errors.
+    """Parse and validate `data`. `file` is used only in errors.
 
-    Raises `TopologyDamaged`, which says what is wrong; `TopologyTooNew`; and `TopologyDiffers` for another hash
-    function than the one that there is.
+    Raises `TopologyDamaged`, `TopologyTooNew`, or `TopologyDiffers` for an unsupported hash function or seed.
     """
     try:
         return _decode(file, data)
@@ -89,7 +88,7 @@ def _map(found: object, partitions: int) -> tuple[int, ...]:
 
 
 def _parse(data: bytes) -> dict[str, Any]:
-    """The one object in a text, with no key twice and no number that is none."""
+    """Parse exactly one JSON object, rejecting duplicate keys, NaN and infinity."""
     if not data.strip(_SPACE):
         raise _Mistake("it is empty")
     if len(data) > LARGEST:
@@ -102,7 +101,7 @@ def _parse(data: bytes) -> dict[str, Any]:
         raise _Mistake(f"it has the byte {data[error.start]:#04x} at offset {error.start}") from None
     except json.JSONDecodeError as error:
         raise _Mistake(f"it is no whole JSON: {error.msg} at offset {error.pos}") from None
-    except (RecursionError, ValueError):  # lists in lists without an end, or a number of thousands of digits
+    except (RecursionError, ValueError):  # excessive nesting, or an integer with thousands of digits
         raise _Mistake("it is no JSON that could be a topology") from None
     if end < len(text):
         raise _Mistake(f"it goes on after its end, with {_shown(text[end:])}")

@@ -1,4 +1,4 @@
-"""The connection to a client: a socket, read and written without a detour, or any stream."""
+"""Client connections: a fast path for raw sockets, and an adapter for any Trio stream."""
 
 from __future__ import annotations
 
@@ -25,12 +25,14 @@ MAX_ESTIMATED_WAIT: Final = 1.0
 """The most seconds credited to a first command whose arrival time is estimated from the connection time."""
 
 LAST_RECEIVED: Final = slice(52, 56)
-"""Where the kernel's `struct tcp_info` has the time since data came."""
+"""The position of `tcpi_last_data_recv` in Linux's `struct tcp_info`."""
 
 
 class ClientConnection(Protocol):
-    """Bytes from and to a client. Everything that awaits raises OSError, `trio.BrokenResourceError` or
-    `trio.ClosedResourceError` when the connection is broken."""
+    """A byte stream to a client.
+
+    On a broken connection, async methods raise OSError, `trio.BrokenResourceError` or `trio.ClosedResourceError`.
+    """
 
     @property
     def peer(self) -> str:
@@ -39,33 +41,32 @@ class ClientConnection(Protocol):
 
     @property
     def has_hung_up(self) -> bool:
-        """Whether the client has ended its side, also if something of it has not been read yet."""
+        """Whether the client has closed its sending side, even if unread data remains."""
         ...
 
     @property
     def pump(self) -> Callable[[], Awaitable[None]] | None:
-        """What must run beside, as long as the connection is in use; None for nothing."""
+        """A background task that must run while the connection is in use, or None."""
         ...
 
     def watch(self, tell: Callable[[], None]) -> None:
-        """Call `tell` when the client has ended its side, or soon if it has."""
+        """Register a callback for when the client closes its sending side."""
         ...
 
     def waited(self) -> float:
-        """Seconds that its first bytes have been there, of a client that came before the server was ready; else 0."""
+        """Return the seconds that the client's first bytes waited for the server to start, or 0."""
         ...
 
     async def receive(self, wanted: int) -> bytes:
-        """The next bytes, none at the end. `wanted` is how many are to come at least, if that is known. A
-        checkpoint."""
+        """Return the next bytes, or empty bytes at EOF. `wanted` is a size hint, 0 if unknown."""
         ...
 
     async def send(self, data: bytes) -> None:
-        """Send all of it. No checkpoint if it goes at once."""
+        """Send all of `data`. May skip the checkpoint if the write does not block."""
         ...
 
     async def close(self) -> None:
-        """End the connection. It ends also if this is cancelled."""
+        """Close the connection, even if cancelled."""
         ...
 
 
@@ -94,7 +95,7 @@ def _has_data(connection: socket.socket) -> bool:
 
 @final
 class SocketWire:
-    """A socket. One call into the system for each read and write, and one trip through the scheduler for each read."""
+    """A raw socket connection, with one system call per read or write and one checkpoint per read."""
 
     __slots__ = ("_came_at", "_hangups", "_is_watched", "_socket", "has_hung_up", "peer", "pump")
 
@@ -123,7 +124,7 @@ class SocketWire:
         self._hangups.watch(self._socket.fileno(), hung_up)
 
     def waited(self) -> float:
-        """See `ClientConnection.waited`. Linux knows it of TCP: `tcpi_last_data_recv`, in milliseconds."""
+        """See `ClientConnection.waited`. For TCP, Linux reports the time in milliseconds."""
         if self._came_at is None:
             return 0.0
         if self._socket.family == socket.AF_UNIX or not hasattr(socket, "TCP_INFO"):
@@ -170,7 +171,7 @@ class SocketWire:
 
 @final
 class HangupMonitor:
-    """Hears when clients end their side, also while bytes of them wait unread, which Trio's own wait cannot tell."""
+    """An epoll watcher that detects disconnects even when unread data is pending, which Trio's I/O waits cannot."""
 
     __slots__ = ("_epoll", "_watched")
 
@@ -179,19 +180,19 @@ class HangupMonitor:
         self._watched: dict[int, Callable[[], None]] = {}
 
     def watch(self, descriptor: int, tell: Callable[[], None]) -> None:
-        """Call `tell` once when the other side of this socket has ended."""
+        """Register a one-shot callback for when the peer closes its sending side."""
         self._watched[descriptor] = tell
         if not self._epoll.closed:
             self._epoll.register(descriptor, select.EPOLLRDHUP | select.EPOLLONESHOT)
 
     def forget(self, descriptor: int) -> None:
-        """The socket is about to be closed."""
+        """Stop watching a socket. Call this before closing it."""
         del self._watched[descriptor]
         if not self._epoll.closed:
             self._epoll.unregister(descriptor)
 
     async def run(self) -> None:
-        """Listen, until it is cancelled."""
+        """Dispatch hangup events until cancelled."""
         try:
             while True:
                 await wait_readable(self._epoll.fileno())
@@ -204,7 +205,7 @@ class HangupMonitor:
 
 @final
 class StreamWire:
-    """Any stream of Trio's. It reads ahead, a little, so as to hear when the client ends its side."""
+    """A connection over any Trio stream. It reads up to two chunks ahead to detect a disconnect."""
 
     __slots__ = ("_chunks", "_news", "_room", "_stream", "_tell", "has_hung_up", "peer")
 
@@ -218,7 +219,7 @@ class StreamWire:
         self.has_hung_up: bool = False
 
     async def pump(self) -> None:
-        """Read ahead."""
+        """Read ahead until EOF."""
         try:
             while data := bytes(await self._stream.receive_some(READ_SIZE)):
                 self._chunks.append(data)
@@ -262,7 +263,7 @@ class StreamWire:
 
 @final
 class FencedWire:
-    """Another wire, on which nobody is told anything when the fence is closed: another server may have the jobs."""
+    """A connection wrapper that stops sending once the fence is closed, because another server may own the jobs."""
 
     __slots__ = ("_fence", "_wire", "peer")
 

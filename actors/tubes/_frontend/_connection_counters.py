@@ -1,4 +1,4 @@
-"""What happens on the connections of a server, counted."""
+"""Connection and command counters for `stats`."""
 
 from __future__ import annotations
 
@@ -41,13 +41,12 @@ COUNTED: Final[dict[str, type[object]]] = {
     "cmd-stats-tube": StatsTube, "cmd-list-tubes": ListTubes, "cmd-list-tube-used": ListTubeUsed,
     "cmd-list-tubes-watched": ListTubesWatched, "cmd-pause-tube": PauseTube,
 }  # fmt: skip
-"""The figures of `stats` that count commands, in their order."""
+"""The command counters of `stats`, in reply order."""
 
 
 @final
 class ConnectionCounters:
-    """Counts for `stats`. What is over is counted on when a frontend has crashed; what is now is counted by sessions,
-    which take themselves out at their end."""
+    """Connection statistics. Totals survive a frontend crash; each session decrements the gauges when it exits."""
 
     __slots__ = ("commands", "connections", "producers", "total_connections", "waiting", "workers")
 
@@ -60,14 +59,14 @@ class ConnectionCounters:
         self.total_connections: int = 0
 
     def count(self, commands: Iterable[object]) -> None:
-        """Commands are about to be answered, or were."""
+        """Increment the counter of each command."""
         counts = self.commands
         for command in commands:
             kind = command.__class__
             counts[kind] = counts.get(kind, 0) + 1
 
     def figures(self) -> list[tuple[str, object]]:
-        """The commands by name."""
+        """Return the command counters with their `stats` names."""
         counts = dict(self.commands)
         counts[Put] = counts.get(Put, 0) + counts.get(RefusedPut, 0)
         return [(name, counts.get(kind, 0)) for name, kind in COUNTED.items()]

@@ -1,4 +1,4 @@
-"""The frontend: accepts connections, and has a session for each."""
+"""The frontend actor, which accepts connections."""
 
 from __future__ import annotations
 
@@ -40,8 +40,11 @@ _log = logging.getLogger("tenure.tubes")
 
 @attrs.frozen(eq=False)
 class Connect(Request[None]):
-    """Serve a client that is at the other end of a stream. Answered when that has begun; the stream is closed when the
-    client, or the server, ends."""
+    """A request to serve a client over `stream`.
+
+    The reply arrives once the session has started. The stream is closed when the client disconnects or the server
+    stops.
+    """
 
     shield: ClassVar[bool] = True
 
@@ -49,10 +52,9 @@ class Connect(Request[None]):
 
 
 class Frontend(Actor[Connect]):
-    """Accepts connections while there is room for them, and starts a session for each.
+    """The actor that accepts connections, up to the limit, and spawns a session for each.
 
-    Its crash ends its sessions, and a new one goes on with the same listeners: who had not been accepted has not
-    noticed.
+    A crash closes its sessions. The restarted frontend reuses the listeners, so clients in the backlog are unaffected.
     """
 
     interrupt_on_stop_: ClassVar[bool] = True
@@ -122,7 +124,7 @@ class Frontend(Actor[Connect]):
             _log.warning(message, *arguments)
 
     async def _welcome(self, wire: ClientConnection) -> None:
-        """Start a session, which gives its place back at its end."""
+        """Spawn a session, which releases the connection permit when it exits."""
         fence = self._lobby.settings.fence
         if fence is not None:
             wire = FencedWire(wire, fence)

@@ -1,4 +1,4 @@
-"""Asks owners on behalf of a session."""
+"""Requests from a session to the owners."""
 
 from __future__ import annotations
 
@@ -20,13 +20,16 @@ P = ParamSpec("P")
 
 
 class ConnectionEnds(Exception):
-    """The connection is to be closed, for a reason that is no mistake of the server."""
+    """A signal to close the connection without reporting a server error."""
 
 
 @final
 class OwnerClient:
-    """Asks owners on behalf of one session, and introduces it to those that do not know it: at first, and again after
-    they were started anew. Raises what `Ref.ask` does, and `ConnectionEnds` for a session that has lost its jobs."""
+    """One session's client for all owners.
+
+    It registers the session with an owner on first use and after each owner restart. Methods raise the errors of
+    `Ref.ask`, and `ConnectionEnds` if the session's reservations were lost.
+    """
 
     __slots__ = ("_is_spread", "_known", "_owners", "_route", "_session")
 
@@ -41,14 +44,14 @@ class OwnerClient:
         return len(self._owners)
 
     def work(self, slot: int, commands: Sequence[Command], late: float = 0.0) -> Awaitable[Answer]:
-        """Let an owner carry out commands."""
+        """Execute `commands` on the owner of `slot`."""
         return self.ask(slot, Work, commands, late)
 
     async def ask(
         self, slot: int, message: Callable[Concatenate[Ref[SessionEvent], int, P], SessionMessage],
         *args: P.args, **kwargs: P.kwargs,
     ) -> Answer:  # fmt: skip
-        """Ask an owner. `message` is the class of the message; its session and generation are filled in here."""
+        """Ask an owner. `message` is a request class, whose session and generation arguments are filled in here."""
         while True:
             known = self._known[slot] or await self._introduce(slot)
             answer = await self._owners[slot].ask(message(self._session, known, *args, **kwargs))
@@ -57,15 +60,15 @@ class OwnerClient:
                     (self._route.holding.add if answer.holds else self._route.holding.discard)(slot)
                 return answer
             if answer.kind == "dismissed" or (self._is_spread and slot in self._route.holding):
-                raise ConnectionEnds  # the owner that knew what it held is gone
+                raise ConnectionEnds  # the session's reservations were lost with the previous owner
             self._known[slot] = 0
 
     async def introduce(self, slot: int) -> None:
-        """Let an owner know of the session, and of what it uses and watches there."""
+        """Register the session, and its used and watched tubes, with the owner of `slot`."""
         await self.work(slot, ())
 
     def forget(self, slot: int, generation: int) -> None:
-        """That life of the owner is over."""
+        """Discard the registration with an owner incarnation that has crashed."""
         if self._known[slot] == generation:
             self._known[slot] = 0
 

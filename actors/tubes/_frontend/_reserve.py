@@ -1,4 +1,9 @@
-"""How a session reserves: at one owner, or the best job of several."""
+"""Blocking reserves, on one owner or across several.
+
+A single owner assigns a job to a waiting session directly. With several owners, that could assign two jobs for one
+reserve, so owners only offer jobs. The session claims one offer and then withdraws from every owner, which requeues the
+other offered jobs.
+"""
 
 from __future__ import annotations
 
@@ -25,13 +30,13 @@ if TYPE_CHECKING:
 
 
 def deadline_of(command: Command) -> float:
-    """When a command that reserves is to give up."""
+    """Return the deadline of a reserve command on the Trio clock."""
     return trio.current_time() + command.timeout if isinstance(command, ReserveWithTimeout) else inf
 
 
 @final
 class ReserveCoordinator:
-    """Waits for jobs on behalf of one session. A client that ends its side of the connection has waited long enough."""
+    """The reserve logic of one session. A client hangup is treated as a timeout."""
 
     __slots__ = ("_contacts", "_inbox", "_number", "_route", "_wire")
 
@@ -45,14 +50,13 @@ class ReserveCoordinator:
         self._number = 0
 
     async def at_one(self, slot: int, generation: int, command: Command, deadline: float) -> bytes:
-        """The reply for a session that waits at one owner, which is the only one that matters to it. `generation` is
-        the life of the owner in which it waits."""
+        """Return the reply to a reserve that is already waiting on incarnation `generation` of a single owner."""
         while True:
             event = await self._event(deadline)
             if event is None:
                 if (await self._contacts.ask(slot, Withdraw)).is_waiting:
                     return say.TIMED_OUT
-                event = await self._next()  # it was served in this very moment, or the owner lost: it hears of that
+                event = await self._next()  # a job or an owner crash raced with the timeout
             if isinstance(event, Served):
                 return event.reply
             if isinstance(event, OwnerLost) and (event.slot, event.generation) == (slot, generation):
@@ -63,8 +67,10 @@ class ReserveCoordinator:
                 generation = answer.generation
 
     async def at_several(self, deadline: float, traffic: ConnectionCounters) -> bytes:
-        """The reply for a session whose tubes, or jobs, are at several owners. It counts as waiting when all of them
-        know."""
+        """Return the reply to a reserve whose watched tubes or held jobs span several owners.
+
+        The session counts as waiting only once it is registered with all of them.
+        """
         while True:
             is_last = self._wire.has_hung_up or trio.current_time() >= deadline
             reply = await self._take_best(at_once=is_last)
@@ -73,11 +79,10 @@ class ReserveCoordinator:
             if reply is not None:
                 return reply
             if not is_last and self._wire.has_hung_up:
-                return say.TIMED_OUT  # and no further look: who has gone takes no job that comes now
+                return say.TIMED_OUT  # do not retry: a disconnected client must not reserve a new job
 
     async def _take_best(self, *, at_once: bool) -> bytes | None:
-        """Reserve the best of all jobs that are ready; None if there is none. What somebody else was quicker to take is
-        no reason to give up."""
+        """Reserve the best ready job of all owners, retrying after a lost race. Return None if the caller must wait."""
         while True:
             best: tuple[int, int] | None = None
             is_soon = False
@@ -102,7 +107,7 @@ class ReserveCoordinator:
         return answer.replies[0]
 
     async def _stand(self, deadline: float, traffic: ConnectionCounters) -> bytes | None:
-        """Wait at all owners for the first offer. None if that came to nothing, and all is to be looked at again."""
+        """Wait on all relevant owners and claim the first offer. Return None if the caller must search again."""
         self._number += 1
         places = sorted(self._route.places())
         for slot in places:
@@ -124,7 +129,7 @@ class ReserveCoordinator:
         return reply
 
     async def _event(self, deadline: float) -> SessionEvent | None:
-        """What the session is told next; None when the time is over, or the client has hung up."""
+        """Return the next event, or None on timeout or hangup."""
         self._wire.watch(self._hung_up)
         with trio.CancelScope(deadline=deadline):
             while not self._wire.has_hung_up:
@@ -138,7 +143,7 @@ class ReserveCoordinator:
             event = await self._inbox.__anext__()
         except StopAsyncIteration:
             raise ConnectionEnds from None
-        self._inbox.done()  # what the client says next may be long in coming
+        self._inbox.done()  # an idle client must not look like a slow handler
         return event
 
     def _hung_up(self) -> None:

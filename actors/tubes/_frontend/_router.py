@@ -1,4 +1,4 @@
-"""Which owner a session's next commands are for. Plain."""
+"""Sans-I/O routing of a session's commands to slots."""
 
 from __future__ import annotations
 
@@ -37,69 +37,71 @@ if TYPE_CHECKING:
 
 OF_USED: Final[frozenset[type[object]]] = frozenset((Put, PeekReady, PeekDelayed, PeekBuried, Kick))
 OF_JOB: Final[frozenset[type[object]]] = frozenset((Delete, Release, Bury, Touch, Peek, KickJob, ReserveJob, StatsJob))
-"""They name a job, and may have to ask every owner for it."""
+"""Commands that take a job ID. IDs do not encode the slot, so every owner may have to be asked."""
 OF_TUBE: Final[frozenset[type[object]]] = frozenset((PauseTube, StatsTube))
 OF_NOBODY: Final[frozenset[type[object]]] = frozenset((Refused, RefusedPut))
 RESERVING: Final[frozenset[type[object]]] = frozenset((Reserve, ReserveWithTimeout))
 
 PLAIN: Final = OF_USED | OF_JOB | OF_TUBE | OF_NOBODY | RESERVING
-"""What an owner can carry out alone, if it is the only one."""
+"""Commands that can be passed straight to the owner when there is only one."""
 
 
 @final
 class CommandRouter:
-    """What a session uses and watches, and so where its commands go. It begins with the tube `default` for both."""
+    """A session's used and watched tubes, initially `default`, and the routing that follows from them."""
 
     __slots__ = ("_slot_of", "holding", "is_alone", "last", "used", "watched")
 
     def __init__(self, slot_of: Callable[[bytes], int], *, is_alone: bool) -> None:
         self._slot_of = slot_of
         self.is_alone: bool = is_alone
-        """Whether one owner has all tubes."""
+        """Whether a single in-process owner has all tubes."""
         home = slot_of(DEFAULT)
         self.used: tuple[bytes, int] = (DEFAULT, home)
         """The used tube and its slot."""
         self.watched: dict[bytes, int] = {DEFAULT: home}
         """The watched tubes and their slots."""
         self.holding: set[int] = set()
-        """The slots of which it may hold jobs."""
+        """The slots in which the session may have reserved jobs."""
         self.last: int = home
-        """Where it has got a job last: most commands that name one are for that slot."""
+        """The slot of the most recent job, tried first for commands that take a job ID."""
 
     def slot_of(self, name: bytes) -> int:
-        """The slot of a tube."""
+        """Return the slot of a tube."""
         return self._slot_of(name)
 
     def found(self, slot: int, *, holds: bool) -> None:
-        """A job that was named, or wanted, was there; `holds` if the session has it now."""
+        """Record that a job was found in `slot`. `holds` means that the session has reserved it."""
         self.last = slot
         if holds:
             self.holding.add(slot)
 
     def references(self, slot: int) -> list[Command]:
-        """The commands that tell the owner of a slot which of its tubes the session uses and watches."""
+        """Return the `watch` and `use` commands that register this session with the owner of `slot`."""
         commands: list[Command] = [Watch(name) for name, place in self.watched.items() if place == slot]
         if self.used[1] == slot:
             commands.append(Use(self.used[0]))
         return commands
 
     def places(self) -> set[int]:
-        """The slots that a wait for a job concerns."""
+        """Return the slots that a reserve involves: those with watched tubes or reserved jobs."""
         return self.holding.union(self.watched.values())
 
     def next_run(self, commands: Sequence[Command], start: int, kinds: set[type[object]]) -> tuple[int, int]:
-        """The slot that the next command is for, and where the commands for another slot begin. No command if the next
-        one is not for a single owner. `kinds` are the classes of all of `commands`."""
+        """Return the slot and end index of the batch that begins at `commands[start]`.
+
+        The batch is empty if that command is not for a single owner. `kinds` is the set of all classes in `commands`.
+        """
         if self.is_alone and kinds <= PLAIN:
             return 0, len(commands)
-        if len(kinds) == 1 and kinds.isdisjoint(OF_TUBE):  # then all of them go where the next one does
+        if len(kinds) == 1 and kinds.isdisjoint(OF_TUBE):  # all commands go to the same slot
             place = self._place(commands[start])
             return self.last if place is None or place < 0 else place, start if place is None else len(commands)
         slot: int | None = None
         end = start
         while end < len(commands):
             if ReserveJob in kinds and end > start and commands[end].__class__ in RESERVING:
-                break  # where the session is to wait depends on where that job is
+                break  # the slots to wait on depend on the result of reserve-job
             place = self._place(commands[end])
             if place is None or (slot is not None and place not in (slot, -1)):
                 break
@@ -109,7 +111,7 @@ class CommandRouter:
         return self.last if slot is None else slot, end
 
     def _place(self, command: Command) -> int | None:
-        """The slot for a command; None if it is not for one alone, -1 if any will do."""
+        """Return the slot for a command, -1 if any slot will do, or None if it is not for a single owner."""
         kind = command.__class__
         if kind in OF_USED:
             return self.used[1]

@@ -1,4 +1,4 @@
-"""What all sessions of one server share."""
+"""State that all sessions of a server share."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 
 class ServerState:
-    """The owners, and what is true of the whole server. It outlives its frontends."""
+    """The owners, settings and counters of a server. They survive frontend restarts."""
 
     is_spread: ClassVar[bool] = False
-    """Whether owners are in other processes, which may die and leave nobody who knows what a session held."""
+    """Whether owners run in other processes, whose death also loses the record of which sessions held jobs."""
 
     def __init__(
         self,
@@ -35,32 +35,32 @@ class ServerState:
         arrivals: deque[float] | None = None,
     ) -> None:
         self.arrivals: deque[float] = deque() if arrivals is None else arrivals
-        """When clients came that have waited for the start of the program."""
+        """Connection times of the clients that arrived during startup."""
         self.settings: TubeSettings = settings
         self.owners: tuple[Ref[OwnerMessage], ...] = owners
         self.slot_of: Callable[[bytes], int] = slot_of
-        """The slot of a tube."""
+        """Maps a tube name to its slot."""
         self.traffic: ConnectionCounters = ConnectionCounters()
         self.is_draining: bool = False
-        """Whether new jobs are refused, for good."""
+        """Whether the server is in drain mode, which permanently refuses new jobs."""
         self.has_drained: bool = False
-        """Whether none can come any more from commands that were on their way."""
+        """Whether all puts that were in flight when drain mode began have completed."""
         self.room: trio.Semaphore = trio.Semaphore(settings.max_connections)
-        """A place for each connection that may be open."""
+        """One permit per allowed connection."""
         self.opened_at: float = trio.current_time()
         self.id: str = secrets.token_hex(8)
         self.pid: int = os.getpid()
         """The process that handles the server's signals."""
 
     def all_traffic(self) -> ConnectionCounters:
-        """What happens on all connections of the server."""
+        """Return the counters summed over all frontends."""
         return self.traffic
 
     def join(self, session: Ref[SessionEvent], route: CommandRouter) -> None:
-        """A session has started."""
+        """Register a new session. Only the multiprocess server needs this."""
 
     def leave(self, session: Ref[SessionEvent]) -> None:
-        """A session has ended. Owners of this process see it themselves."""
+        """Unregister a session. In-process owners watch their sessions instead."""
 
     def __repr__(self) -> str:
         return f"<ServerState, {self.traffic.connections} connections, {len(self.owners)} owners>"

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from ._server_state import ServerState
 
 MOST_AT_ONCE: Final = 256
-"""Commands that one owner is given in one go."""
+"""Maximum commands per request to an owner."""
 
 LARGE_REPLY: Final = 2048
 """Bytes above which a reply is sent at once, so that pipelined `list-tubes` replies do not pile up in memory."""
@@ -52,15 +52,15 @@ LARGE_REPLY: Final = 2048
 TAKING: Final = RESERVING | {ReserveJob}
 
 _ANNOUNCED: Final = Put(0, 0, 0, b"")
-"""Counts for a job of which the end has never come."""
+"""A placeholder that counts a put whose body never fully arrived."""
 
 _log = logging.getLogger("tenure.tubes")
 
 
 class Session(Actor[SessionEvent]):
-    """Serves one connection: reads commands, has them carried out by the owners of the tubes, and sends the replies.
+    """The actor for one connection: it parses commands, sends them to the owners and writes the replies.
 
-    Its end, however it comes, ends the connection and all that the client had: owners watch their sessions.
+    Any exit closes the connection. Owners watch their sessions, and then release the client's jobs and tubes.
     """
 
     interrupt_on_stop_: ClassVar[bool] = True
@@ -73,7 +73,7 @@ class Session(Actor[SessionEvent]):
         self._route = CommandRouter(lobby.slot_of, is_alone=len(lobby.owners) == 1 and not lobby.is_spread)
         self._out: list[bytes] = []
         self._late = 0.0
-        """Seconds since the commands in hand have come, if that is worth knowing."""
+        """Seconds that the current commands waited for the server to start."""
         self._is_producer = False
         self._is_worker = False
 
@@ -108,7 +108,7 @@ class Session(Actor[SessionEvent]):
             self._lobby.leave(context.ref)
             if self._lobby.settings.verbosity:
                 _log.info("Client %s disconnected.", wire.peer)
-            await wire.close()  # noqa: ASYNC102 (it closes also when it is cancelled)
+            await wire.close()  # noqa: ASYNC102 (it closes even when cancelled)
 
     async def _serve(self, slice_: TimeSlice) -> None:
         parser, wire = self._parser, self._wire
@@ -121,7 +121,7 @@ class Session(Actor[SessionEvent]):
                 data = await wire.receive(0)
             if not data:
                 return
-            slice_.renew()  # others had their turn while the client took its time
+            slice_.renew()  # other tasks ran while this one waited for the client
             if is_first:
                 self._late = wire.waited()
             commands = parser.receive(data)
@@ -136,7 +136,7 @@ class Session(Actor[SessionEvent]):
                 self._note_producer()
 
     async def _receive_rest(self) -> bytes:
-        """The next bytes of a job. A client that sends none for long has to begin again."""
+        """Receive more of a job body, or close the connection after `stall_timeout`."""
         with trio.move_on_after(self._lobby.settings.stall_timeout):
             return await self._wire.receive(self._parser.missing)
         raise ConnectionEnds
@@ -144,7 +144,7 @@ class Session(Actor[SessionEvent]):
     # ---------------------------------------------------------------- commands
 
     async def _carry_out(self, commands: Sequence[Command]) -> None:
-        """Carry out commands strictly one after the other, in groups that are for one owner."""
+        """Execute commands in order, batching consecutive ones for the same owner."""
         kinds: set[type[object]] = set(map(type, commands))
         if Put in kinds or (RefusedPut in kinds and RefusedPut(say.EXPECTED_CRLF) in commands):
             self._note_producer()
@@ -153,7 +153,7 @@ class Session(Actor[SessionEvent]):
         at, end = 0, len(commands)
         if self._route.is_alone and kinds <= PLAIN and end <= MOST_AT_ONCE and not self._lobby.is_draining:
             answer = await self._contacts.work(0, commands, self._late)
-            if len(answer.replies) == end and ReserveJob not in kinds:  # the short way, for nearly all there is
+            if len(answer.replies) == end and ReserveJob not in kinds:  # fast path: the whole batch completed
                 self._lobby.traffic.count(commands)
                 await self._wire.send(b"".join(answer.replies))
                 return
@@ -172,13 +172,13 @@ class Session(Actor[SessionEvent]):
         await self._flush()
 
     async def _carry_out_there(self, slot: int, commands: Sequence[Command], kinds: set[type[object]]) -> int:
-        """Have an owner carry out commands; returns how many are done."""
+        """Execute a batch on one owner and return the number of completed commands."""
         if self._lobby.is_draining:
             commands = [RefusedPut(say.DRAINING) if type(command) is Put else command for command in commands]
         return await self._take(slot, commands, kinds, await self._contacts.work(slot, commands, self._late))
 
     async def _take(self, slot: int, commands: Sequence[Command], kinds: set[type[object]], answer: Answer) -> int:
-        """Take an owner's answer. Where a command has to wait, this waits for it."""
+        """Buffer an owner's replies, wait for a blocked reserve, and return the number of completed commands."""
         replies = answer.replies
         done = len(replies)
         if not self._route.is_alone and (say.NOT_FOUND in replies or not kinds.isdisjoint(TAKING)):
@@ -206,7 +206,7 @@ class Session(Actor[SessionEvent]):
         return done
 
     async def _ask_around(self, slot: int, commands: Sequence[Command], replies: list[bytes]) -> None:
-        """Where one owner has no such job, another may have it: only if none has, it is not there."""
+        """Retry job commands that got `NOT_FOUND` on the other owners, updating `replies` in place."""
         route = self._route
         for number, reply in enumerate(replies):
             command = commands[number]
@@ -223,7 +223,7 @@ class Session(Actor[SessionEvent]):
                 route.found(slot, holds=True)
 
     async def _carry_out_here(self, command: Command) -> None:
-        """Carry out a command that is not for one owner alone."""
+        """Execute a command that changes session state or involves several owners."""
         lobby, out = self._lobby, self._out
         lobby.traffic.count((command,))
         match command:
@@ -244,7 +244,7 @@ class Session(Actor[SessionEvent]):
                 out.append(await list_tubes(lobby))
             case Stats():
                 out.append(await server_figures(lobby))
-            case _:  # it reserves
+            case _:  # a reserve across several owners
                 await self._flush()
                 out.append(await self._waiting.at_several(deadline_of(command) - self._late, lobby.traffic))
 
@@ -255,10 +255,10 @@ class Session(Actor[SessionEvent]):
             out.clear()
             await self._wire.send(data)
 
-    # ---------------------------------------------------------------- references
+    # ---------------------------------------------------------------- used and watched tubes
 
     async def _use(self, name: bytes) -> bytes:
-        """The client is told when the tube knows of it; only then the old one is let go."""
+        """Register with the new tube before releasing the old one and replying."""
         route = self._route
         slot = route.slot_of(name)
         (reply,) = (await self._contacts.work(slot, [Use(name)])).replies
@@ -284,7 +284,7 @@ class Session(Actor[SessionEvent]):
             await self._contacts.work(slot, [Ignore(name)])
         return say.WATCHING % len(watched)
 
-    # ---------------------------------------------------------------- what it is
+    # ---------------------------------------------------------------- client roles for stats
 
     def _note_producer(self) -> None:
         if not self._is_producer:

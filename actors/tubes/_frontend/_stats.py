@@ -1,4 +1,4 @@
-"""The replies that concern the whole server: put together from what all owners say."""
+"""Server-wide replies, aggregated from all owners."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from ._server_state import ServerState
 
 VERSION: Final = b"1.13"
-"""Of the protocol, which is that of this version of beanstalkd. Clients decide by it what they may ask."""
+"""The beanstalkd version whose protocol is implemented. Clients use it for feature detection."""
 
 
 async def ask_all(lobby: ServerState) -> list[TubeFigures]:
-    """What every owner has; one that has just crashed is asked again."""
+    """Return the statistics of every owner, retrying after an owner crash."""
     gathered: list[TubeFigures] = []
     for owner in lobby.owners:
         while True:
@@ -35,13 +35,13 @@ async def ask_all(lobby: ServerState) -> list[TubeFigures]:
 
 
 async def list_tubes(lobby: ServerState) -> bytes:
-    """The reply to `list-tubes`: all of them, in the order in which they were made."""
+    """Build the reply to `list-tubes`, in creation order."""
     tubes = sorted(tube for figures in await ask_all(lobby) for tube in figures.names)
     return say.listing(name for _, name in tubes)
 
 
 async def server_figures(lobby: ServerState) -> bytes:
-    """The reply to `stats`."""
+    """Build the reply to `stats`."""
     owners = await ask_all(lobby)
     traffic, settings = lobby.all_traffic(), lobby.settings
     usage = resource.getrusage(resource.RUSAGE_SELF)

@@ -1,4 +1,4 @@
-"""Carries out the commands of guests in a store, and writes the replies."""
+"""Execution of client commands against a job store."""
 
 from __future__ import annotations
 
@@ -40,16 +40,16 @@ if TYPE_CHECKING:
     from ._tube import ClientState, Tube
 
 MOST_REPLIES: Final = 256 * 1024
-"""Bytes of replies after which the rest of the commands is left for later."""
+"""Total reply bytes after which the rest of a batch is deferred."""
 
 
 def reserved(job: Job) -> bytes:
-    """The reply that hands a job over."""
+    """Build the `RESERVED` reply for a job."""
     return say.RESERVED % (job.id, len(job.body), job.body)
 
 
 def job_figures(job: Job, now: float) -> bytes:
-    """The reply to `stats-job`."""
+    """Build the reply to `stats-job`."""
     state = "ready" if job.state == "offered" else job.state
     left = int(max(0.0, job.due - now)) if state in ("reserved", "delayed") else 0
     return say.figures((
@@ -61,7 +61,7 @@ def job_figures(job: Job, now: float) -> bytes:
 
 
 def tube_figures(tube: Tube, now: float) -> bytes:
-    """The reply to `stats-tube`."""
+    """Build the reply to `stats-tube`."""
     left = int(max(0.0, tube.resumes - now)) if tube.is_paused else 0
     return say.figures((
         ("name", tube.name), ("current-jobs-urgent", tube.urgent), ("current-jobs-ready", tube.ready_jobs),
@@ -75,9 +75,9 @@ def tube_figures(tube: Tube, now: float) -> bytes:
 
 @final
 class CommandExecutor:
-    """Carries out commands in a store. Plain: no I/O.
+    """A sans-I/O dispatcher from commands to a `TubeStore`.
 
-    Those that concern a connection, or the whole server, are not for a desk: the session deals with them.
+    The session handles connection-level and server-wide commands itself.
     """
 
     __slots__ = ("_store", "_table")
@@ -110,10 +110,10 @@ class CommandExecutor:
         }
 
     def answer(self, guest: ClientState, commands: Iterable[Command]) -> list[bytes]:
-        """Carry out commands, one after the other, and return the replies.
+        """Execute commands in order and return their replies.
 
-        There are fewer replies than commands where the guest has to wait (`guest.is_waiting`): the rest is for
-        afterwards; and where the replies are many bytes already.
+        Stops early when a reserve blocks (`guest.is_waiting`) or the replies exceed `MOST_REPLIES`. The session
+        resubmits the remaining commands.
         """
         replies: list[bytes] = []
         table = self._table
@@ -178,7 +178,7 @@ class CommandExecutor:
     def _kick_job(self, guest: ClientState, command: KickJob) -> bytes:
         return _done(self._store.kick_job(command.id), say.KICKED)
 
-    # ---------------------------------------------------------------- looking
+    # ---------------------------------------------------------------- inspection
 
     def _peek(self, guest: ClientState, command: Peek) -> bytes:
         return _found(self._store.jobs.get(command.id))
@@ -227,7 +227,7 @@ def _refused(guest: ClientState, command: Refused) -> bytes:
 
 
 def _done(done: bool | None, reply: bytes) -> bytes:
-    """The reply to a change: None stands for one that cannot be written down."""
+    """Map a store result to a reply. None means that the log has no space for the change."""
     if done is None:
         return say.OUT_OF_MEMORY
     return reply if done else say.NOT_FOUND

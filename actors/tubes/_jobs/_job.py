@@ -1,4 +1,4 @@
-"""A job, and what is kept of it."""
+"""The in-memory job and its delivery order."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ if TYPE_CHECKING:
     from ._tube import Tube
 
 JobState = Literal["ready", "offered", "reserved", "delayed", "buried"]
-"""*offered* is a ready job that is kept for a guest who may not want it any more."""
+"""An *offered* job is ready, but held for a client that waits on several owners and may decline it."""
 
 URGENT: Final = 1024
-"""A job with a priority below this is called urgent in the figures."""
+"""Jobs with a priority below this value count as urgent in statistics."""
 
 ID_BITS: Final = 64
 ID_MASK: Final = 2**ID_BITS - 1
@@ -22,36 +22,35 @@ ID_MASK: Final = 2**ID_BITS - 1
 class Job(Struct, gc=False):
     """A job in a tube. Times are seconds on the owner's clock.
 
-    Nothing that it refers to refers to it in turn, so the garbage collector need not look at a million of them.
+    Jobs are not tracked by the garbage collector, so that it does not have to scan a large backlog.
     """
 
     id: int
     tube: Tube
     priority: int
     delay: int
-    """As it was given last; also when the job is ready."""
+    """The delay of the last put or release, retained after it has elapsed."""
     ttr: int
-    """Seconds that a worker has for it."""
+    """Time to run: seconds until a reservation expires."""
     body: bytes
     created: float
     state: JobState = "ready"
     due: float = 0.0
-    """When it is *delayed*, the time at which it is ready; *reserved*, at which it is taken back; *buried*, its place
-    among the buried ones."""
+    """The ready time if *delayed*, the expiry time if *reserved*, or the burial sequence number if *buried*."""
     reserves: int = 0
     timeouts: int = 0
     releases: int = 0
     buries: int = 0
     kicks: int = 0
     file: int = 0
-    """The log file that it is in; 0 without a log."""
+    """The log segment that holds the job's full record, or 0 without a log."""
 
 
 def rank(job: Job) -> int:
-    """Where a job stands among the ready ones of all tubes: the least is the next. By priority, then by id."""
+    """Return the job's delivery order as one integer: by priority, then by ID, lowest first."""
     return job.priority << ID_BITS | job.id
 
 
 def rank_of(priority: int, id: int) -> int:
-    """The same, of a job that is elsewhere."""
+    """Return the `rank` for a priority and job ID."""
     return priority << ID_BITS | id

@@ -1,7 +1,4 @@
-"""Where the jobs of an owner are: in which queue, in whose hands, offered to whom; and what time changes in that.
-
-`TubeStore` is what owners use. Plain: no I/O.
-"""
+"""Job state transitions, waiting clients and timeouts. This is the sans-I/O base of `TubeStore`."""
 
 from __future__ import annotations
 
@@ -18,31 +15,31 @@ if TYPE_CHECKING:
     from ._job import Job
 
 SAFETY_MARGIN: Final = 1.0
-"""A guest who waits is told so many seconds before a job of its own is taken back."""
+"""Seconds before a reservation expires at which a waiting client gets `DEADLINE_SOON`."""
 
 NEGLIGIBLE_DELAY: Final = 0.05
 """Seconds that a reply may wait for the log without restarting the time to run."""
 
 SLACK: Final = 64
-"""Entries out of date that a heap may have before it is made anew."""
+"""Stale entries tolerated in a heap, beyond its live size, before it is rebuilt."""
 
 
 class JobQueues:
-    """Every job has one place. Here it is moved from one to the next, and those are served who wait for it."""
+    """The queues of one slot. Each job is in exactly one queue, reserved by one client, or offered to one client."""
 
     def __init__(self, now: float) -> None:
         self.now: float = now
         self.jobs: dict[int, Job] = {}
         self.agenda: TimerHeap = TimerHeap()
         self.served: list[tuple[ClientState, Job | None]] = []
-        """Who waited, and was given a job; or none, because one of its own is about to be taken back."""
+        """Waiting clients to notify, each with its reserved job, or None for `DEADLINE_SOON`."""
         self.offered: list[ClientState] = []
-        """Who waits elsewhere too, and can have a job here."""
+        """Waiting clients to notify of an offer."""
         self.timeouts: int = 0
         self._burials: int = 0
 
     def advance(self, now: float) -> None:
-        """Do all that is due by `now`: delays, pauses and the time of workers end."""
+        """Advance the clock to `now`, expiring delays, pauses and reservations."""
         self.now = now
         while (thing := self.agenda.pop(now)) is not None:
             if isinstance(thing, Tube):
@@ -50,17 +47,17 @@ class JobQueues:
             else:
                 self._look_at_guest(thing)
 
-    # ---------------------------------------------------------------- the first of a tube
+    # ---------------------------------------------------------------- peeking
 
     def first_ready(self, tube: Tube) -> Job | None:
-        """The next job of a tube."""
+        """Return the tube's next ready or offered job, or None."""
         places = [rank(self.jobs[number]) for number in tube.offers]
         if self._clean(tube):
             places.append(tube.ready[0])
         return self.jobs[min(places) & ID_MASK] if places else None
 
     def first_delayed(self, tube: Tube) -> Job | None:
-        """The delayed job that is ready first."""
+        """Return the delayed job that is due first, or None."""
         delayed = tube.delayed
         while delayed:
             due, number = delayed[0]
@@ -71,10 +68,10 @@ class JobQueues:
         return None
 
     def first_buried(self, tube: Tube) -> Job | None:
-        """The job that was buried first."""
+        """Return the longest-buried job, or None."""
         return self.jobs[next(iter(tube.buried))] if tube.buried else None
 
-    # ---------------------------------------------------------------- places
+    # ---------------------------------------------------------------- queues
 
     def _make_ready(self, job: Job) -> None:
         tube = job.tube
@@ -107,7 +104,7 @@ class JobQueues:
         job.tube.buried[job.id] = None
 
     def _take_out(self, job: Job) -> None:
-        """Take a job that nobody holds out of its place."""
+        """Remove an unreserved job from its queue or offer."""
         tube = job.tube
         match job.state:
             case "ready":
@@ -126,21 +123,21 @@ class JobQueues:
             tube.urgent -= 1
 
     def _take_away(self, job: Job) -> None:
-        """Take out a job that a client has named. Whoever was offered it goes on waiting."""
+        """Remove a job that was requested by ID. A client that was offered it resumes waiting."""
         guest = job.tube.offers.get(job.id)
         self._take_out(job)
         if guest is not None:
             self.stand(guest, guest.number)
 
     def _take_next(self, tube: Tube) -> Job:
-        """Take out the first of the ready jobs."""
+        """Pop the next ready job. The top of the heap must not be stale."""
         job = self.jobs[heappop(tube.ready) & ID_MASK]
         if job.priority < URGENT:
             tube.urgent -= 1
         return job
 
     def _clean(self, tube: Tube) -> bool:
-        """Whether any job is in the heap of the ready ones. If so, the first entry stands for one."""
+        """Drop stale entries from the top of the ready heap, and return whether a job remains."""
         ready = tube.ready
         while tube.stale and ready and not self._is_ready(ready[0]):
             heappop(ready)
@@ -152,7 +149,7 @@ class JobQueues:
         return job is not None and job.state == "ready" and job.priority == place >> ID_BITS
 
     def _best(self, guest: ClientState) -> Tube | None:
-        """The watched tube that has the next job, as the first entry of its heap."""
+        """Return the watched, unpaused tube with the best job at the top of its heap, or None."""
         best: Tube | None = None
         least = 0
         for tube in guest.watched:
@@ -163,7 +160,7 @@ class JobQueues:
                 best, least = tube, place
         return best
 
-    # ---------------------------------------------------------------- hands
+    # ---------------------------------------------------------------- reservations
 
     def _hand(self, job: Job, guest: ClientState) -> None:
         job.state = "reserved"
@@ -188,7 +185,7 @@ class JobQueues:
         job.tube.reserved -= 1
 
     def _soonest(self, guest: ClientState) -> float:
-        """When the next job of a guest is taken back."""
+        """Return the time at which the client's next reservation expires, or infinity."""
         deadlines = guest.deadlines
         while deadlines:
             due, number = deadlines[0]
@@ -198,15 +195,14 @@ class JobQueues:
             heappop(deadlines)
         return inf
 
-    # ---------------------------------------------------------------- who waits
+    # ---------------------------------------------------------------- waiting clients
 
     def is_deadline_soon(self, guest: ClientState) -> bool:
-        """Whether a job that the guest holds is about to be taken back."""
+        """Return whether one of the client's reservations expires within `SAFETY_MARGIN`."""
         return self._soonest(guest) - SAFETY_MARGIN <= self.now
 
     def wait(self, guest: ClientState) -> None:
-        """Let a guest for whom nothing is ready wait: it will be in `served`, or, if it is elsewhere too, in
-        `offered`."""
+        """Queue a client for which no job is ready. It later appears in `served` or `offered`."""
         guest.is_waiting = True
         for tube in guest.watched:
             tube.waiting[guest] = None
@@ -214,8 +210,10 @@ class JobQueues:
             self.agenda.arm(guest, self._soonest(guest) - SAFETY_MARGIN)
 
     def stand(self, guest: ClientState, number: int) -> None:
-        """Let a guest wait here and elsewhere; the number, above 0, is that of the wait. What is ready now is offered
-        at once."""
+        """Queue a client that waits on several owners, or offer it a ready job.
+
+        `number` (above 0) identifies the wait.
+        """
         guest.number = number
         tube = self._best(guest)
         if tube is None:
@@ -246,11 +244,11 @@ class JobQueues:
         self.offered.append(guest)
 
     def _serve_waiting(self, tube: Tube) -> None:
-        """Jobs that were kept back can be had again."""
+        """Deliver ready jobs to waiting clients after a pause."""
         while tube.waiting and self._clean(tube):
             self._serve(next(iter(tube.waiting)), self._take_next(tube))
 
-    # ---------------------------------------------------------------- time
+    # ---------------------------------------------------------------- timers
 
     def _resume(self, tube: Tube) -> None:
         tube.is_paused = False
@@ -258,11 +256,11 @@ class JobQueues:
         self._serve_waiting(tube)
 
     def _requeue(self, job: Job) -> None:
-        """Take back a job whose worker timed out or disconnected."""
+        """Requeue a job whose worker timed out or disconnected."""
         self._make_ready(job)
 
     def reply_sent(self, guest: ClientState, prepared_at: float) -> None:
-        """A reply counted in `guest.unsent` is sent now: start the time to run of the jobs that it delivers."""
+        """Start the time to run of the jobs in a reply that was counted in `guest.unsent` and is now being sent."""
         guest.unsent -= 1
         if self.now - prepared_at > NEGLIGIBLE_DELAY:
             for job in list(takewhile(lambda job: job.due >= prepared_at + job.ttr, reversed(guest.reserved.values()))):

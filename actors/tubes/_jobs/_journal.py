@@ -1,4 +1,4 @@
-"""What a store needs of a log."""
+"""The interface between the job store and the write-ahead log."""
 
 from __future__ import annotations
 
@@ -9,24 +9,23 @@ if TYPE_CHECKING:
 
 
 class Journal(Protocol):
-    """Notes what happens to jobs. Sync: what is noted is written, and made durable, afterwards by somebody else.
-
-    A job is noted as it is after the change.
-    """
+    """A synchronous recorder of job changes, called after each change. Writes and fsyncs happen later."""
 
     def admits(self, size: int) -> bool:
-        """Whether there is room for a change of a job, or, with a `size`, for a new one whose name of the tube and body
-        have so many bytes together. There always is for deletions."""
+        """Return whether there is space for a new job with `size` bytes of tube name and body.
+
+        A size of 0 asks about a state change. Space for deletions is always available.
+        """
         ...
 
     def put(self, job: Job) -> None:
-        """A new job."""
+        """Record a new job."""
         ...
 
     def change(self, job: Job) -> None:
-        """A job has another state or priority."""
+        """Record a change of state or priority."""
         ...
 
     def delete(self, job: Job) -> None:
-        """A job is gone."""
+        """Record a deletion."""
         ...

@@ -1,4 +1,4 @@
-"""Keeps `pause-tube` state across owner restarts. As in beanstalkd, it does not survive a restart of the server."""
+"""Pause state that survives owner restarts. As in beanstalkd, it does not survive a restart of the server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A job as it was kept, in a log or of an owner that has crashed."""
+"""Job snapshots, recovered from a log or from a crashed owner."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from ._tube import Tube
 
 SavedState = Literal["ready", "delayed", "buried"]
-"""What was reserved or offered is ready again."""
+"""Reserved and offered jobs are saved as ready."""
 
 
 class SavedJob(Struct, frozen=True, gc=False):
-    """All that a job is made of again. Times are seconds on the clock of the owner that takes it in."""
+    """An immutable job snapshot. Times are seconds on the clock of the owner that restores it."""
 
     id: int
     tube: bytes
@@ -29,7 +29,7 @@ class SavedJob(Struct, frozen=True, gc=False):
     created: float
     state: SavedState = "ready"
     due: float = 0.0
-    """When it is ready, if it is delayed; its place, if it is buried."""
+    """The ready time if delayed, or the burial sequence number if buried."""
     reserves: int = 0
     timeouts: int = 0
     releases: int = 0
@@ -39,7 +39,7 @@ class SavedJob(Struct, frozen=True, gc=False):
 
 
 def save(job: Job) -> SavedJob:
-    """What is to be kept of a job."""
+    """Take a snapshot of a job."""
     state: SavedState = job.state if job.state in ("delayed", "buried") else "ready"
     return SavedJob(
         job.id, job.tube.name, job.priority, job.delay, job.ttr, job.body, job.created, state, job.due,
@@ -48,7 +48,7 @@ def save(job: Job) -> SavedJob:
 
 
 def restored(kept: SavedJob, tube: Tube) -> Job:
-    """The job again, in its tube."""
+    """Rebuild a job in `tube` from a snapshot."""
     return Job(
         kept.id, tube, kept.priority, kept.delay, kept.ttr, kept.body, kept.created, kept.state, kept.due,
         kept.reserves, kept.timeouts, kept.releases, kept.buries, kept.kicks, kept.file,
@@ -56,5 +56,5 @@ def restored(kept: SavedJob, tube: Tube) -> Job:
 
 
 def in_order(jobs: Iterable[SavedJob]) -> list[SavedJob]:
-    """The order in which a store is to take them in: the buried ones as they were buried."""
+    """Sort jobs for `TubeStore.restore`: by ID, with buried jobs last in burial order."""
     return sorted(jobs, key=lambda job: (job.state == "buried", job.due if job.state == "buried" else job.id))

@@ -1,7 +1,7 @@
-"""The jobs of one owner: what is done with them, by whom, and when. Plain: it is told the time, and does no I/O.
+"""The sans-I/O job store of one owner.
 
-The order and the states are those of beanstalkd 1.13: the next job is the one with the least priority number, then the
-least id, over all tubes that a guest watches; a job that comes back takes its old place.
+States and ordering follow beanstalkd 1.13. A client gets the job with the lowest priority value, then the lowest ID,
+across all its watched tubes. A requeued job therefore regains its original position.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
 
 @final
 class TubeStore(JobQueues):
-    """Tubes, jobs and guests of one owner.
+    """The tubes, jobs and clients of one owner.
 
-    Set `now`, or call `advance`, before anything else: times are seconds on one clock that never goes back. When
-    `served` or `offered` are not empty after a call, somebody is to be told; whoever tells them clears the lists. With
-    a journal, what cannot be written there is not done: such methods return None.
+    Before an operation, set `now` or call `advance`, with seconds on a monotonic clock. Afterward, notify the clients
+    in `served` and `offered` and clear both lists. If the journal has no space for a change, the method changes nothing
+    and returns None.
     """
 
     def __init__(
@@ -63,7 +63,7 @@ class TubeStore(JobQueues):
     # ---------------------------------------------------------------- tubes
 
     def make(self, name: bytes) -> Tube:
-        """The tube of that name, made if there is none."""
+        """Return the named tube, creating it if necessary."""
         tube = self.tubes.get(name)
         if tube is None:
             tube = self.tubes[name] = Tube(name, self._numbers.tube())
@@ -74,7 +74,7 @@ class TubeStore(JobQueues):
         return tube
 
     def use(self, guest: ClientState, name: bytes | None) -> None:
-        """Let a guest put its jobs into a tube, or, with None, into none of these."""
+        """Set the client's used tube. None means that it uses no tube of this slot."""
         old, guest.used = guest.used, None if name is None else self.make(name)
         if guest.used is not None:
             guest.used.users.add(guest)
@@ -83,13 +83,13 @@ class TubeStore(JobQueues):
             self._drop_unwanted(old)
 
     def watch(self, guest: ClientState, name: bytes) -> None:
-        """Let a guest reserve from a tube too."""
+        """Add a tube to the client's watch list."""
         tube = self.make(name)
         tube.watchers.add(guest)
         guest.watched[tube] = None
 
     def ignore(self, guest: ClientState, name: bytes) -> None:
-        """Let a guest reserve from a tube no more. What it holds of it stays."""
+        """Remove a tube from the client's watch list, without affecting its reservations."""
         tube = self.tubes.get(name)
         if tube is not None and tube in guest.watched:
             del guest.watched[tube]
@@ -97,11 +97,11 @@ class TubeStore(JobQueues):
             self._drop_unwanted(tube)
 
     def leave(self, guest: ClientState) -> None:
-        """A guest is gone: its jobs are ready again."""
+        """Remove a disconnected client and requeue its reserved jobs."""
         self.withdraw(guest)
         jobs, guest.reserved = list(guest.reserved.values()), {}
         guest.deadlines.clear()
-        guest.armed = -1.0  # an entry in the agenda means nothing any more
+        guest.armed = -1.0  # invalidates its timer entries
         for job in jobs:
             job.tube.reserved -= 1
             self._requeue(job)
@@ -110,7 +110,7 @@ class TubeStore(JobQueues):
             self.ignore(guest, tube.name)
 
     def pause(self, tube: Tube, seconds: int) -> None:
-        """Let nothing be reserved from a tube for so long; 0 ends a pause."""
+        """Suspend delivery from a tube for `seconds`; 0 resumes it."""
         tube.pauses += 1
         tube.pause = seconds
         tube.is_paused = seconds > 0
@@ -137,10 +137,10 @@ class TubeStore(JobQueues):
             if tube.is_paused:
                 self._pauses.remove(tube.name)
 
-    # ---------------------------------------------------------------- jobs come and go
+    # ---------------------------------------------------------------- adding and deleting jobs
 
     def put(self, tube: Tube, priority: int, delay: int, ttr: int, body: bytes) -> Job | None:
-        """A new job; None if there is no room for it."""
+        """Add a job, or return None if log space, IDs or memory have run out."""
         journal = self._journal
         if journal is not None and not (journal.admits(len(tube.name) + len(body)) and self._numbers.has(1)):
             return None
@@ -166,7 +166,7 @@ class TubeStore(JobQueues):
         return job
 
     def delete(self, guest: ClientState, number: int) -> bool:
-        """Remove a job that the guest holds, or nobody. False if there is none."""
+        """Delete a job. Return False if it is missing or reserved by another client."""
         job = guest.reserved.pop(number, None)
         if job is not None:
             job.tube.reserved -= 1
@@ -188,13 +188,13 @@ class TubeStore(JobQueues):
         return True
 
     def restore(self, saved: Iterable[SavedJob]) -> None:
-        """Take in jobs that were kept, the buried ones in the order of their burial. None is counted as new."""
+        """Load saved jobs without counting them as new. Buried jobs must be in burial order."""
         for kept in saved:
             tube = self.make(kept.tube)
             tube.jobs += 1
             job = self.jobs[kept.id] = restored(kept, tube)
             if kept.state == "buried":
-                self._burials = max(self._burials, int(kept.due) - 1)  # the number that it has in the journal
+                self._burials = max(self._burials, int(kept.due) - 1)  # keep the journal's burial number
                 self._bury(job)
             elif kept.state == "delayed" and kept.due > self.now:
                 self._put_off(job)
@@ -206,7 +206,7 @@ class TubeStore(JobQueues):
     # ---------------------------------------------------------------- reserving
 
     def reserve(self, guest: ClientState) -> Job | None:
-        """Give a guest the next job of all that it watches; None if none is ready."""
+        """Reserve the best job of the client's watched tubes, or return None if none is ready."""
         tube = self._best(guest)
         if tube is None:
             return None
@@ -215,16 +215,16 @@ class TubeStore(JobQueues):
         return job
 
     def reserve_at_once(self, guest: ClientState) -> Job | None:
-        """The same for one who does not wait, see `best`."""
+        """Reserve for a client that will not wait, and may therefore take an offered job. See `best`."""
         place = self.best(guest, at_once=True)
         return None if place is None else self.claim(guest, place)
 
     def reserve_job(self, guest: ClientState, number: int) -> Job | Literal[False] | None:
-        """Give a guest this job. False if there is none, or somebody has it; None if there is no room to write it."""
+        """Reserve a job by ID. Return False if it is missing or reserved, or None if the log is full."""
         job = self.jobs.get(number)
         if job is None or job.state == "reserved":
             return False
-        is_moved = job.state in ("delayed", "buried")  # wherever it ends, it is not there any more
+        is_moved = job.state in ("delayed", "buried")  # must be logged, so that it recovers as ready
         if is_moved and not self._admits_change():
             return None
         self._take_away(job)
@@ -234,7 +234,7 @@ class TubeStore(JobQueues):
         return job
 
     def withdraw(self, guest: ClientState) -> bool:
-        """Let a guest wait no more, and give back what it was offered. False if it did not wait."""
+        """Cancel a client's wait and requeue any job offered to it. Return whether it was still waiting."""
         was_waiting = guest.is_waiting
         self._stop_waiting(guest)
         guest.number = 0
@@ -245,11 +245,14 @@ class TubeStore(JobQueues):
             return True
         return was_waiting
 
-    # ---------------------------------------------------------------- reserving at several owners
+    # ---------------------------------------------------------------- reserving across owners
 
     def best(self, guest: ClientState, *, at_once: bool = False) -> int | None:
-        """The rank of the job that the guest would be given. For one who does not wait, also of one that somebody was
-        offered and has not taken: nobody is told that there is nothing while it may be declined."""
+        """Return the rank of the best job for the client, or None.
+
+        With `at_once`, fall back to jobs offered to other clients: an offer may be declined, so the tube must not be
+        reported as empty.
+        """
         tube = self._best(guest)
         if tube is not None:
             return tube.ready[0]
@@ -259,7 +262,7 @@ class TubeStore(JobQueues):
         return min((rank(self.jobs[number]) for tube in tubes for number in tube.offers), default=None)
 
     def claim(self, guest: ClientState, place: int) -> Job | None:
-        """Give a guest the job of this rank, which `best` has told or which it was offered; None if it is gone."""
+        """Reserve the job with a rank from `best` or from an offer. Return None if it is no longer available."""
         job = self.jobs.get(place & ID_MASK)
         if job is not None and job.state == "offered" and rank(job) == place:
             if job is guest.offer:
@@ -275,10 +278,10 @@ class TubeStore(JobQueues):
         self._hand(job, guest)
         return job
 
-    # ---------------------------------------------------------------- what holders do
+    # ---------------------------------------------------------------- operations on reserved jobs
 
     def release(self, guest: ClientState, number: int, priority: int, delay: int) -> bool | None:
-        """Take a job back from a guest. False if the guest has no such job; None if there is no room to write it."""
+        """Requeue a job. Return False unless the client has reserved it, or None if the log is full."""
         job = guest.reserved.get(number)
         if job is None:
             return False
@@ -303,7 +306,7 @@ class TubeStore(JobQueues):
         return True
 
     def bury(self, guest: ClientState, number: int, priority: int) -> bool | None:
-        """Put a guest's job aside. False if the guest has no such job; None if there is no room to write it."""
+        """Bury a job. Return False unless the client has reserved it, or None if the log is full."""
         job = guest.reserved.get(number)
         if job is None:
             return False
@@ -335,18 +338,20 @@ class TubeStore(JobQueues):
         return True
 
     def touch(self, guest: ClientState, number: int) -> bool:
-        """Let the time for a job run anew. False if the guest has no such job."""
+        """Restart a job's time to run. Return False unless the client has reserved it."""
         job = guest.reserved.get(number)
         if job is None:
             return False
         self._set_deadline(job, guest)
         return True
 
-    # ---------------------------------------------------------------- kicking and looking
+    # ---------------------------------------------------------------- kicking
 
     def kick(self, tube: Tube, bound: int) -> int | None:
-        """Make at most so many jobs ready: buried ones, or, if there are none, delayed ones. None if there is no room
-        to write it."""
+        """Kick up to `bound` buried jobs, or delayed jobs if none are buried.
+
+        Return the count, or None if the log has no space for even one.
+        """
         kicked = 0
         is_buried = bool(tube.buried)
         while kicked < bound:
@@ -359,7 +364,7 @@ class TubeStore(JobQueues):
         return kicked
 
     def kick_job(self, number: int) -> bool | None:
-        """Make a job ready. False if it is not buried or delayed; None if there is no room to write it."""
+        """Make a job ready. Return False unless it is buried or delayed, or None if the log is full."""
         job = self.jobs.get(number)
         if job is None or job.state not in ("buried", "delayed"):
             return False

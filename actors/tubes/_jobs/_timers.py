@@ -1,4 +1,4 @@
-"""When a store has to do something by itself."""
+"""Timers for delays, pauses and reservations."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ LEAST: Final = 64
 
 @final
 class TimerHeap:
-    """Tubes and guests by the time at which they are to be looked at. Each may have entries that are out of date."""
+    """A heap of tubes and clients by wake-up time. An entry is stale unless its time equals the object's `armed`."""
 
     __slots__ = ("_entries", "_limit", "_numbers", "next")
 
     def __init__(self) -> None:
         self.next: float = inf
-        """When there is something to do; perhaps too early, never too late."""
+        """A lower bound on the next wake-up time."""
         self._entries: list[tuple[float, int, Tube | ClientState]] = []
-        self._numbers = count()  # two entries of one time are never compared further
+        self._numbers = count()  # tie-breaker: tubes and clients are not comparable
         self._limit = LEAST
 
     def arm(self, thing: Tube | ClientState, when: float) -> None:
-        """Look at it then, unless that will be done earlier anyway."""
+        """Schedule a wake-up at `when`, unless an earlier one is already scheduled."""
         if when >= thing.armed:
             return
         thing.armed = when
@@ -41,7 +41,7 @@ class TimerHeap:
             self._limit = max(LEAST, 2 * len(self._entries))
 
     def pop(self, now: float) -> Tube | ClientState | None:
-        """What is to be looked at by now; it is not armed any more. None if there is nothing more."""
+        """Disarm and return a tube or client that is due by `now`, or return None."""
         entries = self._entries
         while entries and entries[0][0] <= now:
             when, _, thing = heappop(entries)

@@ -1,4 +1,4 @@
-"""A tube, and a guest: who uses it, watches it, or holds jobs of it."""
+"""Per-tube and per-client state of a job store."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ DEFAULT: Final = b"default"
 
 @final
 class Tube:
-    """A tube with its jobs, in the order in which they are wanted. It is changed by its store alone.
+    """The queues and counters of a tube, modified only by its store.
 
-    The heaps hold numbers and not jobs. What is deleted or kicked out of the middle of one leaves its entry there,
-    which is found out, and dropped, when it comes to the top.
+    The heaps hold ranks and IDs instead of jobs, and use lazy deletion: a deleted or kicked job leaves a stale entry,
+    which is dropped when it reaches the top.
     """
 
     __slots__ = (
@@ -29,75 +29,75 @@ class Tube:
     def __init__(self, name: bytes, number: int) -> None:
         self.name: bytes = name
         self.number: int = number
-        """Grows with each tube that is made, in the whole server."""
+        """The server-wide creation order."""
         self.is_permanent: bool = False
-        # Who refers to it.
+        # Clients.
         self.users: set[ClientState] = set()
         self.watchers: set[ClientState] = set()
         # Both FIFO queues are OrderedDicts: finding the first key of a plain dict scans all deleted keys before it.
         self.waiting: OrderedDict[ClientState, None] = OrderedDict()
-        """Who waits for a job of it, the first one first."""
-        # Its jobs.
+        """Clients blocked in a reserve, in FIFO order."""
+        # Jobs.
         self.jobs: int = 0
         self.ready: list[int] = []
         """A heap of ranks."""
         self.stale: int = 0
-        """Entries of that heap that stand for nothing."""
+        """The number of stale entries in `ready`."""
         self.offers: dict[int, ClientState] = {}
         self.delayed: list[tuple[float, int]] = []
-        """A heap of times and ids."""
+        """A heap of (ready time, job ID)."""
         self.delays: int = 0
-        """How many jobs are delayed."""
+        """The number of delayed jobs."""
         self.buried: OrderedDict[int, None] = OrderedDict()
         self.reserved: int = 0
         self.urgent: int = 0
-        # The pause.
+        # Pause state.
         self.is_paused: bool = False
         self.pause: int = 0
         self.resumes: float = 0.0
-        # What has happened to it.
+        # Cumulative counters.
         self.total: int = 0
         self.deletes: int = 0
         self.pauses: int = 0
         self.armed: float = inf
-        """When the store is to look at it next."""
+        """The wake-up time in the store's `TimerHeap`."""
 
     def __repr__(self) -> str:
         return f"<Tube {self.name.decode()}, {self.jobs} jobs>"
 
     @property
     def is_wanted(self) -> bool:
-        """Whether there is a reason for it to be there."""
+        """Whether the tube must be kept: it has jobs or clients, or is permanent."""
         return self.jobs > 0 or self.is_permanent or bool(self.users or self.watchers)
 
     @property
     def ready_jobs(self) -> int:
-        """How many jobs are ready."""
+        """The number of ready jobs, including offered ones."""
         return len(self.ready) - self.stale + len(self.offers)
 
 
 @final
 class ClientState:
-    """A session, as an owner knows it: what it uses, watches and holds here."""
+    """One owner's record of a session: its used tube, watched tubes and reservations."""
 
     __slots__ = ("armed", "deadlines", "is_waiting", "key", "number", "offer", "reserved", "unsent", "used", "watched")
 
     def __init__(self, key: Any) -> None:
         self.key: Any = key
-        """Whatever the owner knows it by."""
+        """The owner's reference to the session."""
         self.used: Tube | None = None
         self.watched: dict[Tube, None] = {}
         self.reserved: dict[int, Job] = {}
         self.deadlines: list[tuple[float, int]] = []
-        """A heap of times and ids: when its jobs are taken back. Some entries may be out of date."""
+        """A heap of (reservation expiry, job ID), which may contain stale entries."""
         self.unsent: int = 0
-        """Replies to it that wait for the log. Its reservations do not expire meanwhile."""
+        """The number of replies that wait for the log. Reservations do not expire meanwhile."""
         self.is_waiting: bool = False
         self.number: int = 0
-        """Of its wait, if it waits at other owners too, and so is offered a job instead of being given it."""
+        """The ID of the current wait across several owners, or 0. Such a wait receives offers instead of jobs."""
         self.offer: Job | None = None
         self.armed: float = inf
-        """When the store is to look at it next."""
+        """The wake-up time in the store's `TimerHeap`."""
 
     def __repr__(self) -> str:
         return f"<ClientState {self.key}, {len(self.reserved)} jobs{', waiting' if self.is_waiting else ''}>"

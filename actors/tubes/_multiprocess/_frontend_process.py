@@ -1,4 +1,4 @@
-"""The process of a frontend: it has sessions, and no tubes."""
+"""A frontend process, which runs sessions and holds no tubes."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ if TYPE_CHECKING:
     from actors.tubes._owner._messages import SessionEvent
 
 LISTENERS: Final = "listeners"
-"""Where the main process gives its listening sockets to frontends."""
+"""The name of the Unix socket over which the main process passes its listeners to frontends."""
 
 MOST_LISTENERS: Final = 64
 
 
 @final
 class MultiprocessServerState(ServerState):
-    """What the sessions of this process share, and what all processes do."""
+    """A `ServerState` whose counters and drain flags are in shared memory."""
 
     is_spread: ClassVar[bool] = True
 
@@ -68,31 +68,31 @@ class MultiprocessServerState(ServerState):
             port.leave(session)
 
     @property
-    def is_draining(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # it looks like one
-        """Whether new jobs are refused."""
+    def is_draining(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # shared flag
+        """Whether the server is in drain mode, which permanently refuses new jobs."""
         return bool(self._board.numbers[DRAINING])
 
     @is_draining.setter
-    def is_draining(self, _: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # the same
-        """The main process says it."""
+    def is_draining(self, _: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # shared flag
+        """Ignore the assignment: only the main process sets this flag."""
 
     @property
-    def has_drained(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # the same
-        """Whether none can come any more."""
+    def has_drained(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # shared flag
+        """Whether all puts that were in flight when drain mode began have completed."""
         return bool(self._board.numbers[DRAINED])
 
     @has_drained.setter
-    def has_drained(self, _: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # the same
-        """The main process says it."""
+    def has_drained(self, _: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # shared flag
+        """Ignore the assignment: only the main process sets this flag."""
 
 
 @attrs.frozen
 class Settle(Request[None]):
-    """Answered when everything that was on its way to the owners has been done."""
+    """A barrier request, answered once the owners have handled this frontend's in-flight requests."""
 
 
 class FrontendProcess(Actor[Settle]):
-    """Accepts clients, together with its like. Ready when it does."""
+    """The root actor of a frontend process. It is ready once it accepts clients on the shared listeners."""
 
     interrupt_on_stop_: ClassVar[bool] = True
 
@@ -118,7 +118,7 @@ class FrontendProcess(Actor[Settle]):
 
 
 def _fetch_listeners(plan: WorkerConfig) -> list[socket.socket]:
-    """The sockets of the main process, which it hands over at once."""
+    """Receive the listening sockets from the main process. Blocks briefly."""
     with socket.socket(socket.AF_UNIX) as door:
         door.connect(str(plan.place / LISTENERS))
         _, descriptors, _, _ = socket.recv_fds(door, 1, MOST_LISTENERS)
@@ -126,7 +126,7 @@ def _fetch_listeners(plan: WorkerConfig) -> list[socket.socket]:
 
 
 async def give_listeners(door: trio.socket.SocketType, listeners: list[socket.socket]) -> None:
-    """Hand the sockets over to whoever comes. Only processes of the same user can."""
+    """Pass the listening sockets to each process that connects. Directory permissions admit only the same user."""
     descriptors = [listener.fileno() for listener in listeners]
     with door:
         while True:
@@ -135,4 +135,4 @@ async def give_listeners(door: trio.socket.SocketType, listeners: list[socket.so
                 try:
                     socket.send_fds(plain, [b"."], descriptors)
                 except OSError:
-                    pass  # it has died meanwhile
+                    pass  # the frontend has exited

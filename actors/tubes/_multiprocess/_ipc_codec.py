@@ -1,7 +1,7 @@
-"""What sessions and owners say to each other where they are in different processes: packed, without refs.
+"""MessagePack encoding of the messages between frontend and owner processes.
 
-A letter begins with a `HEAD`: the serial number of a question, which its answer bears too, and the number of the
-session. With 0 for a serial number it is an event for the session, or, if nothing follows, the word that it has ended.
+Each frame starts with `HEAD`: a request ID, which the reply repeats, and a session number in place of a ref. Request ID
+0 marks an event for the session or, with an empty payload, the end of the session.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _read_event: Final = msgspec.msgpack.Decoder(tuple[bytes, int, int, int | None, 
 _read_figures: Final = msgspec.msgpack.Decoder(TubeFigures).decode
 
 _HALF: Final = 2**64
-"""Places are numbers of 96 bits, and go in two parts; a first part of this size stands for none."""
+"""Ranks have 96 bits, so they are sent as two integers. A high part of `_NONE` encodes None."""
 _NONE: Final = _HALF - 1
 
 
@@ -59,7 +59,7 @@ def _whole(high: int, low: int) -> int | None:
 
 
 def pack_message(message: OwnerMessage) -> bytes:
-    """What a session asks, or anybody who wants figures."""
+    """Encode a request to an owner."""
     match message:
         case GetFigures():
             return _pack((_FIGURES, 0, None))
@@ -77,7 +77,7 @@ def pack_message(message: OwnerMessage) -> bytes:
 
 
 def unpack_message(data: bytes, session: Ref[SessionEvent]) -> OwnerMessage:
-    """The same message again, from that session."""
+    """Decode a request, with `session` as its sender."""
     code, generation, content = _read_head(data)
     if code == _FIGURES:
         return GetFigures()
@@ -96,7 +96,7 @@ def unpack_message(data: bytes, session: Ref[SessionEvent]) -> OwnerMessage:
 
 
 def pack_answer(answer: Answer | TubeFigures, *, holds: bool) -> bytes:
-    """What an owner answers; `holds` says whether the session holds any job of it."""
+    """Encode an owner's reply. `holds` is whether the session has reserved any of that owner's jobs."""
     if isinstance(answer, TubeFigures):
         return _pack(answer)
     high, low = _halves(answer.place)
@@ -104,7 +104,7 @@ def pack_answer(answer: Answer | TubeFigures, *, holds: bool) -> bytes:
 
 
 def unpack_answer(data: bytes) -> Answer:
-    """The answer to a session."""
+    """Decode the reply to a session's request."""
     generation, replies, is_waiting, high, low, is_soon, holds, kind = _read_answer(data)
     known: Any = kind
     answer_kind: AnswerKind = known
@@ -112,12 +112,12 @@ def unpack_answer(data: bytes) -> Answer:
 
 
 def unpack_figures(data: bytes) -> TubeFigures:
-    """The answer to `GetFigures`."""
+    """Decode the reply to `GetFigures`."""
     return _read_figures(data)
 
 
 def pack_event(event: SessionEvent) -> bytes:
-    """What an owner tells a session without having been asked."""
+    """Encode an event from an owner to a session."""
     if isinstance(event, Served):
         return _pack((event.reply, 0, 0, None, 0))
     assert isinstance(event, Offered), "all else is known without a word"
@@ -125,6 +125,6 @@ def pack_event(event: SessionEvent) -> bytes:
 
 
 def unpack_event(data: bytes) -> SessionEvent:
-    """The same again."""
+    """Decode an event from an owner to a session."""
     reply, slot, number, priority, job = _read_event(data)
     return Served(reply) if reply else Offered(slot, number, priority, job)

@@ -1,4 +1,4 @@
-"""The line between two processes of a server: a socket of this machine that carries letters both ways, in order."""
+"""Ordered, length-prefixed frames over a Unix socket between two processes of a server."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ if TYPE_CHECKING:
 
 READ_SIZE: Final = 1 << 16
 SIZE: Final = 4
-"""Bytes before each letter, which say how long it is."""
+"""Bytes in the length prefix."""
 
 
 @final
 class IpcConnection:
-    """One end of it. `run` it in a task; post from any other.
+    """One end of an IPC connection. Start `run` in a task, and call `post` from any task.
 
-    Letters that are posted in one go, by whatever tasks, leave in one write. It bounds nothing: who posts a question
-    waits for its answer.
+    Frames posted before the writer next runs are sent in one write. The buffer needs no limit of its own, because each
+    session waits for a reply before its next request.
     """
 
     __slots__ = ("_connection", "_is_reading", "_last", "_out", "_rest", "_writer", "left", "posted")
@@ -31,21 +31,21 @@ class IpcConnection:
         self._connection = connection
         self._out: list[bytes] = []
         self._rest = memoryview(b"")
-        """What the system has not taken yet of the last write."""
+        """The unsent remainder of the current write."""
         self._last = 0
-        """The last letter in it."""
+        """The sequence number of the last frame in the current write."""
         self._writer: trio.lowlevel.Task | None = None
-        """Whom to wake when there is something to write."""
+        """The writer task, while it waits for frames."""
         self._is_reading = False
         self.posted: int = 0
         self.left: int = 0
-        """Letters up to this number may be known on the other side."""
+        """Frames up to this sequence number may have reached the peer. Later ones are safe to resend."""
 
     def __repr__(self) -> str:
         return f"<IpcConnection, {self.posted} posted, {self.left} left>"
 
     def post(self, *parts: bytes) -> int:
-        """Send a letter, and give its number. Sync. It goes nowhere when the line has ended."""
+        """Queue a frame and return its sequence number. After a disconnect, the frame is never sent."""
         self._out.append(sum(map(len, parts)).to_bytes(SIZE, "little"))
         self._out += parts
         self.posted += 1
@@ -54,11 +54,11 @@ class IpcConnection:
         return self.posted
 
     def hang_up(self) -> None:
-        """Let the line end, here and there. Sync."""
+        """Shut down the connection in both directions."""
         self._connection.shutdown(socket.SHUT_RDWR)
 
     async def run(self, take: Callable[[bytes], None]) -> None:
-        """Give every letter that comes to `take`, until the other side has ended. What `take` raises ends the line."""
+        """Call `take` with each incoming frame until the peer disconnects. An error in `take` closes the connection."""
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._write)
@@ -112,7 +112,7 @@ class IpcConnection:
                 await wait_writable(self._connection)
 
     def _send(self) -> bool:
-        """Write as much as goes at once. False if something is left. The reader finds out when the line is broken."""
+        """Write without blocking, and return False if data remains. The reader detects a broken connection."""
         if not self._rest:
             self._rest, self._last = memoryview(b"".join(self._out)), self.posted
             self._out.clear()

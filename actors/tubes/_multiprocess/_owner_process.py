@@ -1,4 +1,4 @@
-"""The process of an owner slot."""
+"""An owner process, which serves one slot."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ RECONNECT_GRACE: Final = 10.0
 
 @final
 class SlotPlace:
-    """The data directory, for a process that only owns a slot. Another one has the directory itself."""
+    """An owner process's view of the data directory, whose lock the main process holds."""
 
     def __init__(self, files: FileLayer, path: Path, topology: Topology) -> None:
         self.files = files
@@ -70,7 +70,7 @@ class SlotPlace:
 
 @final
 class SessionProxy:
-    """Stands for a session of a frontend, in place of its ref."""
+    """A substitute for the ref of a session in a frontend process."""
 
     __slots__ = ("_line", "_number", "alive")
 
@@ -80,14 +80,14 @@ class SessionProxy:
         self.alive: bool = True
 
     def tell_quietly_(self, event: SessionEvent) -> bool:
-        """See `Ref.tell_quietly_`. A crash of the owner is seen by the end of the line."""
+        """See `Ref.tell_quietly_`. `OwnerLost` is not sent: the frontend infers it from the disconnect."""
         if self.alive and not isinstance(event, OwnerLost):
             self._line.post(HEAD.pack(0, self._number), pack_event(event))
         return self.alive
 
 
 class FarOwner(Owner):
-    """An owner whose sessions are in other processes. It takes what they ask from its lines, without a mailbox."""
+    """An owner for sessions in other processes. It dispatches IPC requests directly, bypassing its mailbox."""
 
     def __init__(
         self,
@@ -103,11 +103,11 @@ class FarOwner(Owner):
         self._door = door
         self._fingerprint = fingerprint
         self._reply: Callable[[Answer | TubeFigures], None] | None = None
-        """Answers the letter in hand."""
+        """Sends the reply to the current request."""
 
     async def started(self) -> None:
         await super().started()
-        self._generation = self._board.take(LIFE) + 1  # greater than that of every life before, in whatever process
+        self._generation = self._board.take(LIFE) + 1  # must increase across process restarts too
         self.context.start_soon(self._welcome)
 
     def _restore_clients(self) -> None:
@@ -125,7 +125,7 @@ class FarOwner(Owner):
             self.context.start_soon(self._serve, IpcConnection(socket.socket(fileno=connection.detach())))
 
     async def _serve(self, line: IpcConnection) -> None:
-        """Serve the sessions of a frontend until it has gone, and they with it."""
+        """Serve one frontend until it disconnects, then remove its sessions."""
         sessions: dict[int, SessionProxy] = {}
         is_known = False
 
@@ -167,7 +167,7 @@ class FarOwner(Owner):
             reply(answer)
 
     def _carry_out(self, guest: ClientState, commands: Iterable[Command], late: float) -> Answer:
-        if isinstance(commands, list):  # then there is room for all of them
+        if isinstance(commands, list):  # the whole batch was admitted, so take its IDs under one lock
             self._numbers.has(len(list(takewhile(_is_put, commands))))
         return super()._carry_out(guest, commands, late)
 
@@ -176,7 +176,7 @@ class FarOwner(Owner):
         self.session_ended(Terminated(cast("AnyRef", session), Exit("stopped")))
 
     def watch(self, session: Ref[SessionEvent]) -> None:
-        """Its line tells."""
+        """Do nothing: the IPC connection reports when a session ends."""
 
     def defer(self, msg: Request[Any]) -> Any:
         """See `Owner.defer`."""
@@ -187,7 +187,7 @@ class FarOwner(Owner):
 @final
 @attrs.frozen
 class _Later:
-    """Answers a letter that is not in hand any more."""
+    """The IPC equivalent of `Later`: a deferred reply."""
 
     set: Callable[[Answer | TubeFigures], None]
 
@@ -198,11 +198,11 @@ def _is_put(command: Command) -> bool:
 
 @attrs.frozen
 class GetSlot(Request[int]):
-    """Answered with the number of the slot."""
+    """A request for the slot number."""
 
 
 class OwnerProcess(Actor[GetSlot]):
-    """Runs the owner of a slot, with its log, and lets the frontends reach it. Ready when it has all its jobs."""
+    """The root actor of an owner process. It is ready once the owner has recovered its jobs."""
 
     def __init__(self, plan: WorkerConfig, number: int) -> None:
         self._plan = plan
@@ -225,7 +225,7 @@ class OwnerProcess(Actor[GetSlot]):
         pauses = PauseFiles(plan.place / f"pauses-{number}", trio.current_time())
         slot = Slot(number, cast("IdSequences", numbers), permanent, self._log, memory, plan.max_reserves, pauses)
         address = plan.place / owner_name(number)
-        address.unlink(missing_ok=True)  # of a process that has died
+        address.unlink(missing_ok=True)  # left by a previous process
         door = trio.socket.socket(trio.socket.AF_UNIX)
         await door.bind(str(address))
         door.listen(plan.frontends)

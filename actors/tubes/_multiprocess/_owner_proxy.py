@@ -1,4 +1,4 @@
-"""The way from a frontend to an owner in another process."""
+"""A frontend's proxy for an owner in another process."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ if TYPE_CHECKING:
     from ._worker_config import WorkerConfig
 
 LOOKS: Final = (Peek, PeekReady, PeekDelayed, PeekBuried, StatsJob, StatsTube, Use, Watch, Ignore)
-"""Commands that change no job."""
+"""Commands that change no job, and so are safe to retry."""
 
 LOOK_EVERY: Final = 0.01
-"""Seconds between two looks whether the next process of the owner is there."""
+"""Seconds between attempts to connect to the owner."""
 
 
 @final
 class OwnerProxy:
-    """Is asked like the ref of an owner. While the owner is away, who asks waits for the next one."""
+    """A substitute for an owner's ref. While the owner is down, requests wait for its restart."""
 
     def __init__(self, plan: WorkerConfig, slot: int) -> None:
         self._place = str(plan.place / owner_name(slot))
@@ -44,26 +44,26 @@ class OwnerProxy:
         self.routes: dict[Ref[SessionEvent], CommandRouter] = {}
         """The sessions of this frontend, with the tubes that they use and watch."""
         self._line: IpcConnection | None = None
-        """There from the moment at which the owner has answered."""
+        """None until the handshake completes."""
         self._came = trio.Event()
         self._generation = 0
         self._serial = 0
         self._waiting: dict[int, tuple[trio.lowlevel.Task, int]] = {}
-        """Who waits for the answer to a letter, and its number on the line."""
+        """By request ID: the waiting task and the sequence number of its frame."""
         self._numbers: dict[Ref[SessionEvent], int] = {}
         self._sessions: dict[int, Ref[SessionEvent]] = {}
-        """Those that the owner may know, by their numbers."""
+        """By session number: the sessions that the owner may know."""
 
     def __repr__(self) -> str:
         return f"<OwnerProxy to owner {self._slot}, {'away' if self._line is None else 'there'}>"
 
     async def keep(self) -> None:
-        """Be linked with the owner, and again whenever it was lost."""
+        """Connect to the owner, and reconnect after each disconnect, until cancelled."""
         while True:
             connection = socket.socket(socket.AF_UNIX)
             connection.setblocking(False)
             try:
-                connection.connect(self._place)  # done at once, or not at all: it is on this machine
+                connection.connect(self._place)  # a Unix socket connects or fails immediately
             except OSError:
                 connection.close()
                 await trio.sleep(LOOK_EVERY)
@@ -71,11 +71,11 @@ class OwnerProxy:
             line = IpcConnection(connection)
             line.post(self._fingerprint)
             await line.run(partial(self._take, line))
-            if self._line is line:  # or else it had ended before it could answer
+            if self._line is line:  # otherwise the handshake never completed
                 self._lose(line)
 
     def _take(self, line: IpcConnection, letter: bytes) -> None:
-        """What the owner says. Its first letter only says that it is there."""
+        """Handle a frame from the owner. The first frame completes the handshake."""
         if self._line is None:
             self._line = line
             self._restore_clients(line)
@@ -109,8 +109,11 @@ class OwnerProxy:
         self._numbers.clear()
 
     async def ask(self, message: OwnerMessage) -> Any:
-        """See `Ref.ask`. Where nobody knows whether the owner that is gone has done it, it raises `ActorCrashed`; what
-        changes nothing is asked of the next one."""
+        """Send a request and return the reply, like `Ref.ask`.
+
+        If the owner dies, unsent and idempotent requests are retried on its successor. Others raise `ActorCrashed`,
+        because their outcome is unknown.
+        """
         while True:
             while self._line is None:
                 await self._came.wait()
@@ -126,7 +129,7 @@ class OwnerProxy:
             letter = await wait_task_rescheduled(stop_waiting)
             if letter is True and not _changes_nothing(message):
                 raise ActorCrashed(f"/{owner_name(self._slot)}", message, AnswerLost(self._slot))
-            if not isinstance(letter, bool):  # or else the next owner will do it
+            if not isinstance(letter, bool):  # a bool means a disconnect: True if the request may have been sent
                 return self._read(message, letter[HEAD.size :])
 
     def _number_of(self, session: Ref[SessionEvent]) -> int:
@@ -138,7 +141,7 @@ class OwnerProxy:
         return number
 
     def leave(self, session: Ref[SessionEvent]) -> None:
-        """A session has ended: nothing there is its own any more. Sync."""
+        """Notify the owner that a session has ended, so that it releases the session's jobs and tubes."""
         number = self._numbers.pop(session, None)
         if number is not None:
             del self._sessions[number]
@@ -154,7 +157,7 @@ class OwnerProxy:
 
 
 def _changes_nothing(message: OwnerMessage) -> bool:
-    """Whether it may be done twice. References are an owner's own, and gone with it."""
+    """Return whether a request is safe to retry. Used tubes, watches and waits do not outlive an owner."""
     if isinstance(message, Work):
         return all(isinstance(command, LOOKS) for command in message.commands)
     return isinstance(message, (GetFigures, StopUsing, FindBest, Stand))

@@ -1,4 +1,4 @@
-"""The tube server in several processes: one for each owner slot, and frontends that share the clients."""
+"""The main process of the multiprocess server."""
 
 from __future__ import annotations
 
@@ -52,11 +52,11 @@ _log = logging.getLogger("tenure.tubes")
 
 
 class TubeProcesses(ServerBase[GetAddresses | Drain]):
-    """Does what `TubeServer` does, in processes of its own, which it starts again when they die.
+    """A tube server that supervises one process per slot, and `frontends` processes for clients.
 
-    One process has each owner slot, `frontends` others have the clients. A dead owner's jobs are read from its log by
-    the next one, and are gone without a data directory; clients that held any are closed, and the others wait. With a
-    frontend its clients go, and what they had reserved is ready again.
+    When an owner dies, its successor recovers the jobs from the log; without a data directory they are lost. Clients
+    that had reserved any of them are disconnected, and the others wait. When a frontend dies, its clients are
+    disconnected and their reserved jobs are requeued.
     """
 
     def __init__(self, settings: TubeSettings, listeners: Sequence[socket.socket], *, frontends: int = 1) -> None:
@@ -105,7 +105,7 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
                 nursery.start_soon(self._keep, FrontendProcess, plan, number, frontend_name(number))
 
     async def _keep(self, body: Any, plan: WorkerConfig, number: int, name: str) -> None:
-        """Start a process, and again whenever it has died."""
+        """Start a supervised child process."""
         strategy = one_for_one(max_restarts=10, within=60, backoff=Backoff(0.05, max=1))
         family = await self.context.supervise(strategy, Child[Any](in_process(body), plan, number, name=name))
         self._families.append(family)
@@ -147,7 +147,7 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
 
 
 async def _keep_ids(board: SharedCounters, ids: IdsFile, run_blocking: RunBlocking) -> None:
-    """Reserve job ids ahead for all owners, as `Numbers.run` does."""
+    """Reserve blocks of job IDs for all owner processes, like `IdSequences.run`."""
     numbers = board.numbers
     while True:
         while numbers[END] - numbers[NEXT] >= max(AHEAD // 2, numbers[NEEDED]):

@@ -1,6 +1,7 @@
-"""What the processes of one server share: a piece of memory with numbers. One lock makes each id the only one.
+"""Counters and ID sequences in memory that the processes of a server share.
 
-A process that is killed leaves nothing half done: the system lets go of its lock, and each number is written at once.
+A file lock serializes ID allocation. A killed process cannot leave inconsistent state: the kernel releases its lock,
+and each update is a single 64-bit write.
 """
 
 from __future__ import annotations
@@ -26,22 +27,22 @@ if TYPE_CHECKING:
 EVERY: Final = 2**64 - 1
 
 NEXT, END, NEEDED, FAILING, TUBE, LIFE, DRAINING, DRAINED, OPEN_UNTIL, HEAD = range(10)
-"""Places of the numbers that all have in common."""
+"""Indexes of the server-wide values. `HEAD` is their count."""
 
 KINDS: Final[dict[type[object], int]] = {kind: place for place, kind in enumerate(COUNTED.values())}
 CONNECTIONS, PRODUCERS, WORKERS, WAITING, TOTAL = range(len(KINDS), len(KINDS) + 5)
 WIDTH: Final = TOTAL + 1
-"""Numbers of one frontend."""
+"""The number of counters per frontend."""
 
 MAX_SLOTS: Final = 4096
 
 LOOK_EVERY: Final = 0.001
-"""Seconds between two looks whether there are ids again."""
+"""Seconds between checks for newly reserved IDs."""
 
 
 @final
 class SharedCounters:
-    """The numbers, as one process sees them. `wake` tells the main process that ids run out."""
+    """One process's mapping of the shared counters."""
 
     def __init__(self, folder: Path, frontends: int, *, create: bool = False) -> None:
         size = 8 * (HEAD + frontends * WIDTH + MAX_SLOTS)
@@ -51,18 +52,20 @@ class SharedCounters:
             os.mkfifo(bell, 0o600)
         self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
         self.bell = os.open(bell, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
-        """Can be read when somebody has woken the main process."""
+        """A FIFO that becomes readable when any process calls `wake`."""
         self.numbers = memoryview(mmap.mmap(self._file, size)).cast("Q")
         self._frontends = frontends
 
     def close(self) -> None:
-        """Let go of the files. The numbers stay readable as long as anybody has them."""
+        """Close the descriptors. The mapping stays valid while it is referenced."""
         os.close(self._file)
         os.close(self.bell)
 
     def take(self, place: int, count: int = 1) -> int:
-        """The number there, which is greater by `count` then. Nobody else gets it, or those that are passed over.
-        Raises `NumbersExhausted` if there are not so many job ids."""
+        """Atomically add `count` to a counter and return its previous value.
+
+        Raises `NumbersExhausted` if too few job IDs are reserved.
+        """
         numbers = self.numbers
         fcntl.lockf(self._file, fcntl.LOCK_EX)
         try:
@@ -75,7 +78,7 @@ class SharedCounters:
         return found
 
     def give_back(self, ids: deque[int]) -> None:
-        """Take back the last of these ids, as far as no later ones were given."""
+        """Return unused IDs from the end of `ids` to the sequence, unless later ones have been allocated."""
         numbers = self.numbers
         fcntl.lockf(self._file, fcntl.LOCK_EX)
         try:
@@ -85,32 +88,32 @@ class SharedCounters:
             fcntl.lockf(self._file, fcntl.LOCK_UN)
 
     def wake(self) -> None:
-        """Let the main process look."""
+        """Ask the main process to reserve more job IDs."""
         try:
             os.write(self.bell, b".")
         except BlockingIOError:
-            pass  # it has much to read already
+            pass  # the FIFO is full, so a wake-up is already pending
 
     def fence(self, token: int) -> Fence | None:
-        """That of the whole server, whose claim has this token; None for a server without a claim, which has 0."""
+        """Return the server-wide fence for a claim's `token`, or None for token 0 (no claim)."""
         return Fence(token, self.open_until) if token else None
 
     @property
     def open_until(self) -> memoryview[int]:
-        """What the fences of all processes look at."""
+        """The fence deadline that all processes share."""
         return self.numbers[OPEN_UNTIL : OPEN_UNTIL + 1]
 
     def frontend(self, number: int) -> memoryview[int]:
-        """The numbers of one frontend."""
+        """Return the counters of one frontend."""
         start = HEAD + number * WIDTH
         return self.numbers[start : start + WIDTH]
 
     def memory_usage(self, slots: int) -> memoryview[int]:
-        """Bytes used by the jobs of each slot; see `JobMemory`."""
+        """Return the bytes used by the jobs of each slot; see `JobMemory`."""
         return self.numbers[-MAX_SLOTS:][:slots]
 
     def all_traffic(self) -> SharedTraffic:
-        """The sum over all frontends, at this moment."""
+        """Return a snapshot of the counters, summed over all frontends."""
         rows = [self.frontend(number) for number in range(self._frontends)]
         return SharedTraffic(
             memoryview(bytearray(8 * WIDTH)).cast("Q"), [sum(column) for column in zip(*rows, strict=True)]
@@ -119,8 +122,11 @@ class SharedCounters:
 
 @final
 class SharedIdSequences:
-    """`Numbers` for an owner in a process of its own. Others take ids at the same time: so those that it `has` are kept
-    for it, for jobs that are put at once."""
+    """The `IdSequences` of an owner process.
+
+    Other processes allocate concurrently, so `has` takes the IDs that it promises and holds them in `kept` for the next
+    puts.
+    """
 
     def __init__(self, board: SharedCounters) -> None:
         self._board = board
@@ -128,17 +134,17 @@ class SharedIdSequences:
         self.kept: deque[int] = deque()
 
     def job(self) -> int:
-        """See `Numbers.job`."""
+        """See `IdSequences.job`."""
         if not self.kept:
             self._keep(1)
         return self.kept.popleft()
 
     def tube(self) -> int:
-        """See `Numbers.tube`."""
+        """See `IdSequences.tube`."""
         return self._board.take(TUBE)
 
     def has(self, number: int) -> bool:
-        """See `Numbers.has`."""
+        """See `IdSequences.has`."""
         missing = number - len(self.kept)
         if missing > 0:
             try:
@@ -148,7 +154,7 @@ class SharedIdSequences:
         return True
 
     async def make(self, number: int) -> bool:
-        """See `Numbers.make`."""
+        """See `IdSequences.make`."""
         numbers = self._numbers
         while not self.has(number):
             if numbers[FAILING]:
@@ -159,7 +165,7 @@ class SharedIdSequences:
         return True
 
     def give_back(self) -> None:
-        """No job has come for what is kept. If others have got ids since, it waits for the next one."""
+        """Return unused IDs. If another process has allocated since, keep them for the next put."""
         self._board.give_back(self.kept)
 
     def _keep(self, count: int) -> None:
@@ -172,7 +178,7 @@ class SharedIdSequences:
 
 @final
 class SharedField:
-    """An attribute that is a number on the board."""
+    """A descriptor for an attribute that is stored in shared memory."""
 
     def __init__(self, place: int) -> None:
         self._place = place
@@ -186,7 +192,7 @@ class SharedField:
 
 @final
 class SharedTraffic:
-    """`Traffic` of a frontend in a process of its own: others see it, and it outlives the process."""
+    """A frontend's `ConnectionCounters` in shared memory, where they outlive its process."""
 
     connections = SharedField(CONNECTIONS)
     producers = SharedField(PRODUCERS)
@@ -200,12 +206,12 @@ class SharedTraffic:
             numbers[place] = number
 
     def begin(self) -> None:
-        """Nobody is connected yet."""
+        """Reset the gauges for a new frontend process."""
         for place in (CONNECTIONS, PRODUCERS, WORKERS, WAITING):
             self.numbers[place] = 0
 
     def count(self, commands: Iterable[object]) -> None:
-        """See `Traffic.count`."""
+        """See `ConnectionCounters.count`."""
         numbers = self.numbers
         for kind, count in Counter(map(type, commands)).items():
             place = KINDS.get(Put if kind is RefusedPut else kind)
@@ -213,5 +219,5 @@ class SharedTraffic:
                 numbers[place] += count
 
     def figures(self) -> list[tuple[str, object]]:
-        """See `Traffic.figures`."""
+        """See `ConnectionCounters.figures`."""
         return [(name, self.numbers[place]) for place, name in enumerate(COUNTED)]

@@ -1,4 +1,4 @@
-"""What the processes of one server are told."""
+"""The configuration that the main process passes to its children."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class WorkerConfig:
-    """The settings, in a form that can be sent."""
+    """The server's settings in serializable form."""
 
     folder: str
-    """Where the processes meet."""
+    """The temporary directory for IPC sockets and shared memory."""
     topology: bytes
-    """As in its file."""
+    """The content of `topology.json`."""
     frontends: int
     directory: str | None
     sync: float | str
@@ -34,7 +34,7 @@ class WorkerConfig:
     max_connections: int
     stall_timeout: float
     token: int = 0
-    """Of the claim on the directory."""
+    """The fencing token of the claim on the data directory, or 0."""
     begun: float = attrs.field(factory=time.monotonic)
     id: str = ""
     pid: int = attrs.field(factory=os.getpid)
@@ -45,21 +45,21 @@ class WorkerConfig:
 
     @property
     def place(self) -> Path:
-        """The folder."""
+        """`folder` as a path."""
         return Path(self.folder)
 
     def read_topology(self) -> Topology:
-        """Which slot has which tube."""
+        """Decode `topology`."""
         from actors.tubes._datadir._topology_file import decode_topology
 
         return decode_topology(self.place / "topology", self.topology)
 
     def policy(self) -> SyncPolicy:
-        """When jobs are durable."""
+        """Return the fsync policy."""
         return cast("SyncPolicy", self.sync)
 
     def settings(self, fence: Fence | None) -> TubeSettings:
-        """Those of one process: connections are shared out."""
+        """Return the settings for one frontend, with its share of the connection limit."""
         share = -(-self.max_connections // self.frontends)
         slots = self.read_topology().slots
         return TubeSettings(
@@ -76,10 +76,10 @@ class WorkerConfig:
 
 
 def owner_name(number: int) -> str:
-    """What the process of an owner is called, and the socket at which it listens."""
+    """Return the name of an owner process and of its socket."""
     return f"owner-{number}"
 
 
 def frontend_name(number: int) -> str:
-    """The same for a frontend."""
+    """Return the name of a frontend process."""
     return f"frontend-{number}"

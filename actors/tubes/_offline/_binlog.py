@@ -1,9 +1,8 @@
-"""Reads the log of a real beanstalkd: the files `binlog.N` that its option `-b` makes, of format 7.
+"""A reader for beanstalkd's `binlog.N` files, format version 7.
 
-A file is a format number, and records until zeros. A record is the length of the tube's name, the name, 80 bytes about
-the job, and its body with CR LF; where the length is 0, there is neither name nor body, and a job that was written
-before has changed. There is no checksum. Each start of the server begins a new file, so any file may end in the middle
-of a record.
+A file holds a version number, then records, then zeros. A record consists of the tube name's length, the name, 80 bytes
+of job metadata, and the body with CRLF. A length of 0 marks an update to an earlier job, without name or body. There
+are no checksums. beanstalkd opens a new file at each start, so any file may end with a partial record.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ _BILLION: Final = 10**9
 
 @attrs.frozen
 class Damage:
-    """A place from which a file cannot be read."""
+    """The location and description of unreadable data."""
 
     file: Path
     offset: int
@@ -51,22 +50,24 @@ class Damage:
 @final
 @attrs.frozen
 class BeanstalkdLog:
-    """What the log of a beanstalkd holds."""
+    """The contents of a beanstalkd binlog."""
 
     jobs: dict[int, SavedJob]
-    """By id. Times are seconds since 1970. When the server did not find a job again that is there, as happens after one
-    of the largest size, it has given its id once more: then the older one has a new id here."""
+    """Jobs by ID, with Unix timestamps.
+
+    beanstalkd reuses the IDs of jobs that it fails to recover, which happens after a job of maximum size. In that case
+    the older job gets a new ID here.
+    """
     highest: int
-    """The highest id in it, also of jobs that are gone."""
+    """The highest job ID recorded, including deleted jobs."""
     damage: list[Damage]
-    """What could not be read; jobs may be missing, and deleted ones may be there again."""
+    """Unreadable regions. If there are any, jobs may be missing and deleted jobs may reappear."""
 
 
 def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
-    """The jobs in the directory of a beanstalkd that has ended. Writes nothing. Blocking.
+    """Read the jobs of a stopped beanstalkd, up to the first invalid record of each file. Blocking and read-only.
 
-    Everything that can be read is returned, of each file up to where it stops to make sense. Raises `ImportRefused` for
-    a directory without such files, or with one of another format, and OSError.
+    Raises `ImportRefused` if there is no binlog or its format is unsupported, and OSError.
     """
     found = BeanstalkdLog({}, 0, [])
     numbers = sorted(int(match[1]) for match in map(_NAME.fullmatch, files.names(directory)) if match)
@@ -81,7 +82,7 @@ def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
         with files.open(path) as file:
             data = file.read(file.status().size, 0)
         version = _LENGTH.unpack_from(data)[0] if len(data) >= _LENGTH.size else 0
-        if version not in (0, FORMAT):  # 0: the server was killed while it made the file
+        if version not in (0, FORMAT):  # 0: beanstalkd was killed while creating the file
             raise ImportRefused(path, f"it has format {version}, and only {FORMAT} can be read")
         try:
             if version:
@@ -93,7 +94,7 @@ def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
 
 
 class _Broken(Exception):
-    """What is wrong with a record."""
+    """An invalid binlog record."""
 
 
 class _Reader:
@@ -103,16 +104,16 @@ class _Reader:
         self.offset = 0
         self._burials = 0
         self._displaced: list[SavedJob] = []
-        """Their ids were given again."""
+        """Jobs whose IDs beanstalkd reused."""
 
     def renumber(self) -> None:
-        """Give new ids to jobs that share theirs."""
+        """Assign new IDs to the displaced jobs."""
         for job in self._displaced:
             self.highest += 1
             self.jobs[self.highest] = replace(job, id=self.highest)
 
     def read(self, data: bytes) -> None:
-        """Take up the records of a file."""
+        """Apply the records of one file."""
         self.offset = _LENGTH.size
         while True:
             end = self._take(data, self.offset)
@@ -121,7 +122,7 @@ class _Reader:
             self.offset = end
 
     def _take(self, data: bytes, at: int) -> int | None:
-        """Take up the record at an offset, and say where it ends; None if there is none."""
+        """Apply the record at offset `at` and return its end offset, or None after the last record."""
         if not data[at : at + _LENGTH.size + _JOB.size].strip(b"\0"):
             return None
         if at + _LENGTH.size > len(data):
@@ -155,7 +156,7 @@ class _Reader:
         known = self.jobs.get(number)
         if kind == "deleted":
             self.jobs.pop(number, None)
-        elif length or known is not None:  # or else it was deleted, or is written again further on
+        elif length or known is not None:  # otherwise it was deleted, or has a full record later
             if known is not None and not length:
                 name, body = known.tube, known.body
             elif known is not None and known.created != created / _BILLION:
@@ -163,7 +164,7 @@ class _Reader:
                 known = None
             place = due / _BILLION if kind == "delayed" else 0.0
             if kind == "buried":
-                # When a job that is buried is written again, in another file, it was not buried again.
+                # Compaction rewrites buried jobs, which must not change their burial order.
                 is_same = known is not None and known.state == "buried" and known.buries == buries
                 self._burials += 1
                 place = known.due if known is not None and is_same else float(self._burials)

@@ -1,4 +1,4 @@
-"""Looks through a data directory that no server has at the moment, damaged or not. Writes nothing. Blocking."""
+"""Inspection of an offline, possibly corrupt data directory. Blocking and read-only."""
 
 from __future__ import annotations
 
@@ -28,21 +28,19 @@ if TYPE_CHECKING:
 @final
 @attrs.frozen
 class SlotReport:
-    """What is in the log of a slot."""
+    """The contents and condition of one slot's log."""
 
     slot: int
     problem: str | None
-    """Why no server starts with this log."""
+    """The error that prevents a server from opening this log, or None."""
     jobs: dict[int, SavedJob]
-    """By id: what a server would have, or, if there is a problem, all that can be read. Times are seconds since
-    1970."""
+    """Jobs by ID, with Unix timestamps: those a server would load or, if there is a `problem`, all readable ones."""
     files: int
     records: int
     damage: list[Damage]
-    """Where something cannot be read. Without a problem, it was never finished, and will be cut off."""
+    """Unreadable regions. Without a `problem`, these are torn writes that the server will truncate."""
     lost: list[int]
-    """Ids of jobs that were not deleted and cannot be read. There may be more, of which nothing is left; and jobs that
-    were deleted may be there again."""
+    """IDs of live jobs known to be unreadable. Others may be lost without a trace, and deleted jobs may reappear."""
     highest: int
     """The highest id that was found."""
 
@@ -50,23 +48,23 @@ class SlotReport:
 @final
 @attrs.frozen
 class DirectoryReport:
-    """What is in a data directory."""
+    """The contents and condition of a data directory."""
 
     path: Path
     problem: str | None
-    """Why no server starts with it: the first reason."""
+    """The first error that prevents a server from starting, or None."""
     topology: Topology | None
     """None if it cannot be read."""
     following: int
-    """The first id that was never given, as far as can be seen."""
+    """The first unused job ID, according to the readable data."""
     slots: list[SlotReport]
 
 
 def survey(files: FileLayer, path: Path) -> DirectoryReport:
-    """Look through a data directory. Takes about twice the memory that a server with it takes.
+    """Check a data directory and read its jobs. Needs about twice as much memory as serving it.
 
-    Raises `DirectoryRefused` if it is none, `DirectoryOfBeanstalkd`, `DirectoryTaken` if a server has it, and
-    `DirectoryFailed` if it cannot be read.
+    Raises `DirectoryRefused` if the path is not a data directory, `DirectoryOfBeanstalkd`, `DirectoryTaken` if a server
+    is using it, and `DirectoryFailed` on an I/O error.
     """
     problem: str | None = None
     topology: Topology | None = None
@@ -96,7 +94,7 @@ def _try_topology(files: FileLayer, path: Path) -> Topology | None:
 
 
 def _slots(files: FileLayer, path: Path) -> list[int]:
-    """The slots that have a directory."""
+    """Return the numbers of the slots that have a directory."""
     status = files.status(path / SLOTS)
     names = files.names(path / SLOTS) if status is not None and status.kind == "directory" else ()
     found: list[int] = []
@@ -129,5 +127,5 @@ def _following(files: FileLayer, path: Path, topology: Topology | None, slots: l
         try:
             mark = read_ids(files, path / IDS, topology)
         except (TubesError, OSError):
-            pass  # `look` has said it
+            pass  # already reported by `look`
     return max(mark, highest + 1)

@@ -1,9 +1,9 @@
-"""Jobs in a text file, for people and other programs, and to be imported again.
+"""The JSON Lines export format.
 
-The first line is `{"tubes": 1, "jobs": N, "next": ID}`: the format, how many lines follow, and the first id that was
-never given. Each other line is a job: `id`, `tube`, `priority`, `delay` and `ttr` in seconds, `state`, `created` and,
-for a delayed job, `due`, in seconds since 1970, the counters of `stats-job`, and `body` in base64. Buried jobs have
-their order as `due`. What is 0 may be left out.
+The first line is `{"tubes": 1, "jobs": N, "next": ID}`: the format version, the job count and the first unused ID. Each
+further line is a job, with `id`, `tube`, `priority`, `delay` and `ttr` in seconds, `state`, `created` as a Unix
+timestamp, the counters of `stats-job`, and `body` in base64. `due` is a Unix timestamp for a delayed job, and the
+burial order for a buried job. `due` and the counters may be omitted when 0.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 EXPORT_FORMAT: Final = 1
 PIECE: Final = 1 << 20
-"""Bytes that are written at a time, or a little more."""
+"""Approximate bytes per write."""
 
 Whole: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
 
@@ -51,7 +51,7 @@ class _Line(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
 
 
 def encode_export(jobs: Collection[SavedJob], following: int) -> Iterator[bytes]:
-    """The file, in pieces. Times are seconds since 1970; `following` is the first id that was never given."""
+    """Yield the export file in chunks. Jobs must have Unix timestamps; `following` is the first unused ID."""
     encode = msgspec.json.Encoder().encode
     piece = bytearray(encode(_Head(EXPORT_FORMAT, len(jobs), following)) + b"\n")
     for job in jobs:
@@ -69,7 +69,7 @@ def encode_export(jobs: Collection[SavedJob], following: int) -> Iterator[bytes]
 
 
 def decode_export(file: Path, data: bytes) -> tuple[dict[int, SavedJob], int]:
-    """The jobs by id, and the first id that was never given; `file` is for the errors. Raises `ImportRefused`."""
+    """Return the jobs by ID and the first unused ID. Raises `ImportRefused`, which names `file`."""
     first, _, rest = data.partition(b"\n")
     try:
         head = msgspec.json.decode(first, type=_Head)

@@ -1,4 +1,4 @@
-"""Takes jobs over into a new data directory: those of an export, or of a real beanstalkd."""
+"""Import of an export file or a beanstalkd binlog into a new data directory."""
 
 from __future__ import annotations
 
@@ -37,25 +37,25 @@ if TYPE_CHECKING:
 
 
 GRACE: Final = 10.0
-"""Seconds for closing the files of a log that has failed."""
+"""Timeout in seconds for closing a failed log."""
 
 
 @attrs.frozen
 class Source:
-    """What is to be imported."""
+    """The jobs to import."""
 
     jobs: Mapping[int, SavedJob]
-    """By id. Times are seconds since 1970."""
+    """Jobs by ID, with Unix timestamps."""
     following: int
-    """The first id that was never given."""
+    """The first unused job ID."""
     damage: tuple[Damage, ...] = ()
-    """What could not be read."""
+    """Unreadable regions of the source."""
 
 
 def read_source(files: FileLayer, path: Path) -> Source:
-    """Read an export, or the directory of a beanstalkd that has ended. Writes nothing. Blocking.
+    """Read an export file or the directory of a stopped beanstalkd. Blocking and read-only.
 
-    Raises `ImportRefused`, and `DirectoryFailed` for an OSError.
+    Raises `ImportRefused`, or `DirectoryFailed` on an I/O error.
     """
     try:
         status = files.status(files.resolve(path))
@@ -71,11 +71,10 @@ def read_source(files: FileLayer, path: Path) -> Source:
 
 
 def import_jobs(files: FileLayer, path: Path, source: Source, slots: int | None = None) -> Topology:
-    """Make an empty directory a data directory with these jobs, which keep their ids. Blocking, and not in Trio.
+    """Initialize an empty directory with the jobs of `source`, keeping their IDs. Blocking; call it outside Trio.
 
-    When it returns, all is on the disk. If it ends before, no server starts with the directory, and it has to be
-    emptied before another attempt. Raises what `open_directory` raises, `LogFailed`, and `ImportStopped` for a full
-    disk.
+    On return, all jobs are durable. After an interruption, servers refuse the directory, and it must be emptied before
+    a retry. Raises the errors of `open_directory`, `LogFailed`, and `ImportStopped` if the disk is full.
     """
 
     def fill(topology: Topology) -> int:
@@ -93,7 +92,7 @@ def import_jobs(files: FileLayer, path: Path, source: Source, slots: int | None 
 
 
 async def _write_log(files: FileLayer, directory: Path, label: LogLabel, saved: list[SavedJob]) -> None:
-    """Write a new log. Its clock is that of the wall, so all times stay as they are."""
+    """Write a new log. Its clock offset is 0, so Unix timestamps are stored unchanged."""
     log, _ = open_log(files, directory, label, LogSettings("never"), now=0.0, wall=0.0)
     jobs: dict[int, Job] = {}
     failure: TubesError | None = None
@@ -119,7 +118,7 @@ async def _put_all(log: SlotLog, saved: list[SavedJob], jobs: dict[int, Job]) ->
         job = jobs[one.id] = restored(one, tubes.setdefault(one.tube, Tube(one.tube, 0)))
         log.put(job)
         if job.state == "ready" and (job.reserves or job.timeouts or job.releases or job.buries or job.kicks):
-            log.change(job)  # a new job has no counters
+            log.change(job)  # the record of a new ready job omits the counters
     return None
 
 
@@ -129,6 +128,6 @@ def _first(group: BaseExceptionGroup[LogFailed]) -> LogFailed:
 
 
 async def _at_once(fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
-    """Nobody else is there who would wait."""
+    """Run a blocking call inline: an import has no clients to delay."""
     await trio.lowlevel.checkpoint()
     return fn(*args)

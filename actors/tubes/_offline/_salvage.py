@@ -1,6 +1,6 @@
-"""Reads the log of a slot past damage, for all that is left of it. Changes nothing. Blocking.
+"""Recovery of the readable records of a corrupt log. Blocking and read-only.
 
-Every record has a checksum with the salt of its file, so the next good one is found wherever it begins.
+Each record's checksum is seeded with its file's salt, so a byte-by-byte scan can find the next valid record.
 """
 
 from __future__ import annotations
@@ -44,19 +44,19 @@ _MARK_HEAD: Final = MARK_SIZE.to_bytes(4, "little") + bytes([MARK])
 
 @final
 class Salvage:
-    """What can be read of a log."""
+    """The data recovered from a log."""
 
     def __init__(self) -> None:
         self.replay: Replay = Replay(lambda name: True, 0.0)
-        """Its times are seconds since 1970."""
+        """The recovered jobs, with Unix timestamps."""
         self.files: int = 0
         self.records: int = 0
         self.damage: list[Damage] = []
         self.lost: set[int] = set()
-        """Ids of jobs that have changed, and of which nothing else is left."""
+        """IDs of jobs that have a change record but no readable full record."""
 
     def take(self, path: Path, number: int, record: Record) -> None:
-        """Take up a record."""
+        """Apply one record."""
         kind, _, data, at, _ = record
         self.records += 1
         self.replay.take(path, number, record)
@@ -69,7 +69,7 @@ class Salvage:
 
 
 def salvage(files: FileLayer, directory: Path) -> Salvage:
-    """Read all files of a log, whosever they are. Raises OSError."""
+    """Read all segments of a log, regardless of their labels. Raises OSError."""
     found = Salvage()
     place = LogDirectory(files, directory, LogLabel(b"", 0))
     numbers = place.numbers()
@@ -91,7 +91,7 @@ def _read_file(found: Salvage, file: OpenFile, number: int) -> None:
     if header is not None:
         seed: int | None = header.seed
     elif is_zero(file, 0):
-        return  # its process was killed while it was made
+        return  # the process was killed while creating the file
     else:
         seed = _find_seed(file)
         found.damage.append(
@@ -105,7 +105,7 @@ def _read_file(found: Salvage, file: OpenFile, number: int) -> None:
 
 
 def _read_piece(found: Salvage, file: OpenFile, number: int, seed: int, start: int) -> int | None:
-    """Read the records from there on up to the next damage, and say where there is a good one after it."""
+    """Read from `start` up to the next corruption, and return the offset of the next valid record, or None."""
     scan = SegmentReader(file, seed)
     scan.end = start
     try:
@@ -125,7 +125,7 @@ def _read_piece(found: Salvage, file: OpenFile, number: int, seed: int, start: i
 
 
 def _next_record(data: bytes, seed: int) -> int | None:
-    """Where the first good record begins, after the first byte."""
+    """Return the offset of the first valid record after byte 0, or None."""
     for at in range(1, len(data) - HEAD_SIZE - SUM_SIZE + 1):
         if JOB <= data[at + HEAD_SIZE - 1] <= max(SIZES) and _is_record(data, at, seed):
             return at
@@ -142,7 +142,7 @@ def _is_record(data: bytes, at: int, seed: int) -> bool:
 
 
 def _find_seed(file: OpenFile) -> int | None:
-    """The salt of a file whose header is damaged, from a mark in it."""
+    """Recover the salt of a file with a corrupt header from one of its `MARK` records."""
     data = file.read(file.status().size, 0)
     at = data.find(_MARK_HEAD, HEADER_SIZE)
     while at >= 0:

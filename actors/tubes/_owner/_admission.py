@@ -1,4 +1,4 @@
-"""Whether a log has room for what commands would write. They are begun only if it has."""
+"""Admission control: a command runs only when the log has space for its records."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ if TYPE_CHECKING:
     from transport.beanstalk import Command
 
 OVERHEAD: Final = 512
-"""Bytes that a new job needs in the log beside its body, or any other command, at most."""
+"""An upper bound on the log bytes of one command, excluding a job body."""
 
 CHANGING: Final = (Put, Release, Bury, Kick, KickJob, ReserveJob)
-"""They write into the log, and are refused without room."""
+"""Commands that write to the log and are refused when it is full."""
 
 
 @final
 class WriteAdmission:
-    """The room in a log, and the ids that may be given."""
+    """A check for enough log space and reserved job IDs."""
 
     __slots__ = ("_log", "_numbers")
 
@@ -35,7 +35,7 @@ class WriteAdmission:
         self._numbers = numbers
 
     def is_ample(self, commands: Sequence[Command]) -> bool:
-        """Whether all of them surely have room, one after the other."""
+        """Return whether the whole batch is certain to fit. A fast, conservative check."""
         jobs, size = 0, OVERHEAD * len(commands)
         for command in commands:
             if isinstance(command, Put):
@@ -46,25 +46,28 @@ class WriteAdmission:
         return self._log.is_ample(size) and self._numbers.has(jobs)
 
     def is_there(self, guest: ClientState, command: Command) -> bool:
-        """Whether there is room for all that this command would write. There always is for deletions."""
+        """Return whether all records of `command` fit. Deletions always do."""
         if not isinstance(command, CHANGING):
             return True
         jobs, size = _needs(guest, command)
         return self._log.admits(size) and self._numbers.has(jobs)
 
     def while_there(self, guest: ClientState, commands: Sequence[Command]) -> Iterator[Command]:
-        """The first command, and those after it until one lacks room: the session asks again for the rest."""
+        """Yield the first command, then further ones while they fit. The session resubmits the rest."""
         for number, command in enumerate(commands):
             if number and not self.is_there(guest, command):
                 return
             yield command
 
     async def make(self, guest: ClientState, command: Command) -> None:
-        """Wait until there is room for a command, or none can be had. Never returns if the log fails meanwhile: its
-        owner crashes then, and a client would take it for a full disk."""
+        """Wait until `command` fits or the disk is full.
+
+        If the log fails, wait for the owner's crash instead, because a refusal would look like a full disk to the
+        client.
+        """
         jobs, size = _needs(guest, command)
         log, numbers = self._log, self._numbers
-        while not (log.admits(size) and numbers.has(jobs)):  # others may take what one wait has made, during the next
+        while not (log.admits(size) and numbers.has(jobs)):  # one may run out while we wait for the other
             if not (await numbers.make(jobs) and await log.make_room(size)):
                 break
         if log.has_failed:
@@ -72,7 +75,7 @@ class WriteAdmission:
 
 
 def _needs(guest: ClientState, command: Command) -> tuple[int, int]:
-    """How many ids a command takes, and its room in the log; 0 is for one change."""
+    """Return the job IDs and log bytes that a command needs. A size of 0 means one change record."""
     if isinstance(command, Put):
         return 1, len(command.body) + OVERHEAD
     if isinstance(command, Kick) and guest.used is not None:

@@ -1,4 +1,4 @@
-"""What sessions ask of owners, and what sessions are told."""
+"""Requests from sessions to owners, and events from owners to sessions."""
 
 from __future__ import annotations
 
@@ -17,86 +17,89 @@ if TYPE_CHECKING:
     from transport.beanstalk import Command
 
 AnswerKind = Literal["done", "stranger", "dismissed"]
-"""*stranger*: the owner does not know the session, and has done nothing: it is to introduce itself. *dismissed*: the
-session held jobs of an owner that has crashed since, and they are no longer its own."""
+"""The outcome of a request.
+
+*stranger*: nothing was executed, and the session must register first. *dismissed*: the session lost its reservations in
+an owner crash and must close.
+"""
 
 
 class Answer(Struct, frozen=True, gc=False):
-    """What an owner answers a session."""
+    """An owner's reply to a session."""
 
     generation: int
-    """Which life of the owner has answered."""
+    """The incarnation of the owner that replied."""
     replies: list[bytes]
-    """The replies to the commands that were carried out."""
+    """The protocol replies of the executed commands."""
     is_waiting: bool = False
-    """Whether the session waits for a job now, or did until now."""
+    """Whether the session is waiting for a job or, for `Withdraw`, was still waiting."""
     place: int | None = None
-    """The rank of the best job that it could have."""
+    """The rank of the best available job."""
     is_soon: bool = False
-    """Whether a job that it holds is about to be taken back."""
+    """Whether one of the session's reservations is about to expire."""
     holds: bool = False
-    """Whether it holds any job of this owner."""
+    """Whether the session has reserved any job of this owner."""
     kind: AnswerKind = "done"
 
 
 @attrs.frozen(eq=False)
 class FromSession(Request[Answer]):
-    """What a session asks of an owner. It is carried out also when the session has gone meanwhile."""
+    """The base class of session requests. They are handled even if the session stops waiting for the reply."""
 
     shield: ClassVar[bool] = True
 
     session: Ref[SessionEvent]
     generation: int
-    """The life of the owner that the session knows; 0 while it introduces itself."""
+    """The owner incarnation that the session is registered with, or 0 to register."""
 
 
 @attrs.frozen(eq=False)
 class Work(FromSession):
-    """Carry out commands, in their order, until one has to wait."""
+    """A request to execute commands in order until one blocks."""
 
     commands: Sequence[Command]
     late: float = 0.0
-    """Seconds since they came, if the server was still starting then: the delay of a put runs from there."""
+    """Seconds that the commands waited for the server to start. Counts toward the delay of a put."""
 
 
 @attrs.frozen(eq=False)
 class StopUsing(FromSession):
-    """The session uses a tube of another owner now."""
+    """A request to release the used tube, because the session now uses one in another slot."""
 
 
 @attrs.frozen(eq=False)
 class FindBest(FromSession):
-    """Find the job that the session could have here."""
+    """A request for the rank of the best job available to the session."""
 
     at_once: bool
-    """Whether it will not wait: then it may also have what another was offered and has not taken yet."""
+    """Whether the session will not wait, and may therefore take a job that is offered to another."""
 
 
 @attrs.frozen(eq=False)
 class Claim(FromSession):
-    """Reserve the job of that rank for the session. No reply if it is gone."""
+    """A request to reserve the job with a given rank. `Answer.replies` is empty if it is no longer available."""
 
     place: int
 
 
 @attrs.frozen(eq=False)
 class Stand(FromSession):
-    """Let the session wait here and elsewhere. What it is told bears this number."""
+    """A request to register a wait that spans several owners. Resulting offers carry `number`."""
 
     number: int
 
 
 @attrs.frozen(eq=False)
 class Withdraw(FromSession):
-    """Let the session wait no more. The answer says whether it still did: if not, it has been served."""
+    """A request to cancel a wait. If `Answer.is_waiting` is false, the session has already been served."""
 
 
 @attrs.frozen
 class TubeFigures:
-    """What an owner has, for `stats` and `list-tubes`."""
+    """One owner's contribution to `stats` and `list-tubes`."""
 
     names: tuple[tuple[int, bytes], ...]
-    """Its tubes with their numbers."""
+    """The creation number and name of each tube."""
     urgent: int = 0
     ready: int = 0
     reserved: int = 0
@@ -111,33 +114,31 @@ class TubeFigures:
 
 
 class GetFigures(Request[TubeFigures]):
-    """Ask an owner for its figures."""
+    """A request for an owner's statistics."""
 
     shield: ClassVar[bool] = True
 
 
 SessionMessage: TypeAlias = Work | StopUsing | FindBest | Claim | Stand | Withdraw
-"""What sessions ask an owner."""
 
 OwnerMessage: TypeAlias = SessionMessage | GetFigures
-"""What an owner is asked."""
 
 
 @attrs.frozen(eq=False)
 class Served:
-    """A session that waited at one owner has its reply."""
+    """The reply to a reserve that waited on a single owner."""
 
     reply: bytes
 
 
 @attrs.frozen(eq=False)
 class Offered:
-    """A session that waits at several owners can have a job of this one, or is to look after those that it holds."""
+    """An event for a wait across several owners: a job is available, or a reservation is about to expire."""
 
     slot: int
     number: int
     priority: int | None = None
-    """Of the job; None for none."""
+    """The offered job's priority, or None if a reservation is about to expire."""
     id: int = 0
 
     @property
@@ -148,7 +149,7 @@ class Offered:
 
 @attrs.frozen(eq=False)
 class OwnerLost:
-    """An owner has crashed, and with it what it knew of the session."""
+    """An event reporting that an owner crashed, which cancels the session's registration and wait."""
 
     slot: int
     generation: int
@@ -156,8 +157,7 @@ class OwnerLost:
 
 @attrs.frozen(eq=False)
 class HungUp:
-    """The client has ended its side of the connection."""
+    """An event reporting that the client closed its sending side."""
 
 
 SessionEvent: TypeAlias = Served | Offered | OwnerLost | HungUp
-"""What a session is told."""

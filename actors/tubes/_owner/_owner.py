@@ -1,4 +1,4 @@
-"""The owner of a slot: the one actor that has its tubes."""
+"""The owner actor of a slot."""
 
 from __future__ import annotations
 
@@ -54,15 +54,15 @@ R = TypeVar("R")
 _log = logging.getLogger("tenure.tubes")
 
 LAST_CALLS: Final = 1024
-"""Blocking calls that the log may need after the owner was told to end."""
+"""Blocking calls that the log may still make during shutdown."""
 
 
 class Owner(Actor[OwnerMessage | Terminated]):
-    """Has the tubes of one slot, and does what sessions ask of it, one message at a time.
+    """The actor that holds the tubes of one slot and serializes all operations on them.
 
-    With a log, nobody is told anything before all that it rests on is as durable as the log's policy says. A crash
-    loses no job: the next owner finds them in the log, or, without one, in the slot. Those that were reserved are ready
-    then, and sessions that held any are closed, as if the server had been started again.
+    With a log, each reply is held until all earlier changes are as durable as the fsync policy requires. A crash of the
+    actor loses no jobs: its successor recovers them from the log or, without one, from the `Slot`. As after a server
+    restart, reserved jobs become ready, and the sessions that held them are closed.
     """
 
     mailbox: ClassVar[Mailbox] = Mailbox(limit=100_000)
@@ -83,7 +83,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
 
     @property
     def tubes(self) -> Iterable[Tube]:
-        """Its tubes as they are now, to be looked at."""
+        """The current tubes, for read-only inspection."""
         return self._store.tubes.values()
 
     async def started(self) -> None:
@@ -139,7 +139,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
             self._store.advance(trio.current_time())
             self._settle()
 
-    # ---------------------------------------------------------------- what sessions ask
+    # ---------------------------------------------------------------- request handlers
 
     @handles(Work)
     def work(self, msg: Work) -> Answer | Later[Answer]:
@@ -240,18 +240,21 @@ class Owner(Actor[OwnerMessage | Terminated]):
 
     @handles(Terminated)
     def session_ended(self, msg: Terminated) -> None:
-        """A session is gone, however it ended: nothing here is its own any more."""
+        """Release the jobs and tubes of a session that has exited."""
         guest = self._guests.pop(msg.ref, None)
         if guest is not None:
             self._store.advance(trio.current_time())
             self._store.leave(guest)
             self._settle()
-            guest.key = None  # a stale timer entry may still refer to the guest, and must not retain the session
+            guest.key = None  # a stale timer entry may still refer to the client, and must not retain the session
 
     # ---------------------------------------------------------------- sessions
 
     def _guest_of(self, msg: FromSession) -> ClientState | None:
-        """Who asks. None for one that has not introduced itself to this life of the owner, or may not any more."""
+        """Return the sender's state, registering it if its generation is 0.
+
+        Return None if the session is unregistered, stopped or dismissed.
+        """
         guest = self._guests.get(msg.session)
         if guest is not None and msg.generation == self._generation:
             return guest
@@ -263,11 +266,11 @@ class Owner(Actor[OwnerMessage | Terminated]):
         return guest
 
     def watch(self, session: Ref[SessionEvent]) -> None:
-        """Be told when a session ends."""
+        """Subscribe to the session's exit."""
         self.context.watch(session)
 
     def _guest_now(self, msg: FromSession) -> ClientState | None:
-        """The same, and the time goes on."""
+        """Advance the store's clock, then return the sender's state."""
         self._store.advance(trio.current_time())
         return self._guest_of(msg)
 
@@ -275,14 +278,14 @@ class Owner(Actor[OwnerMessage | Terminated]):
         is_dismissed = self._slot.is_dismissed(msg.session)
         return Answer(self._generation, [], kind="dismissed" if is_dismissed else "stranger")
 
-    # ---------------------------------------------------------------- answers
+    # ---------------------------------------------------------------- replies
 
     def defer(self, msg: Request[R]) -> Later[R]:
-        """Answer the message in hand later."""
+        """Defer the reply to the current request."""
         return self.context.later(msg)
 
     def _finish(self, msg: Request[R], answer: R, guest: ClientState | None = None) -> R | Later[R]:
-        """Answer, now or when the log is durable."""
+        """Return `answer`, or defer it until the log has committed all changes so far."""
         self._settle()
         log = self._log
         if log is None or log.durable >= log.position:
@@ -292,7 +295,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         return later
 
     def _settle(self) -> None:
-        """Tell those who waited, and be woken when there is something to do next."""
+        """Notify waiting clients, log buried poison jobs and update the timer."""
         store = self._store
         if store.served:
             for guest, job in store.served:
@@ -323,7 +326,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         self._when_durable(partial(guest.key.tell_quietly_, event), guest)
 
     def _when_durable(self, tell: Callable[[], object], guest: ClientState | None) -> None:
-        """Tell something when all that was noted by now is durable."""
+        """Call `tell` once the log has committed all changes so far."""
         log = self._log
         if log is None or log.durable >= log.position:
             tell()
@@ -334,7 +337,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
             self._held.append((log.position, tell, None, 0.0))
 
     def _tell_held(self) -> None:
-        """The log has become durable further on."""
+        """Send the held replies that the log has now committed, in order."""
         log, held = self._log, self._held
         assert log is not None
         self._store.now = trio.current_time()
@@ -346,7 +349,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         self._settle()
 
     async def _work_later(self, room: WriteAdmission, guest: ClientState, msg: Work, later: Later[Answer]) -> None:
-        """Make room for the first command. What the disk has no room for is refused."""
+        """Wait for log space, then execute the batch. If the disk is full, its first command is refused."""
         await room.make(guest, msg.commands[0])
         known = self._guest_of(msg)
         if known is None:

@@ -1,4 +1,4 @@
-"""An owner slot: what outlives the crash of an owner."""
+"""Per-slot state that survives owner restarts."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 @final
 class LogLocation:
-    """Where the log of a slot is. It belongs to this process from the first `open` to `release`."""
+    """The directory of a slot's log, locked by this process from the first `open` until `release`."""
 
     __slots__ = ("_directory", "_lock", "_number", "_settings")
 
@@ -42,7 +42,7 @@ class LogLocation:
         self._lock: DirectoryLock | None = None
 
     async def open(self, run_blocking: RunBlocking) -> tuple[SlotLog, list[SavedJob]]:
-        """The log, and the jobs that are in it. Raises `TubesError`."""
+        """Open the log and return it with the recovered jobs. Raises `TubesError`."""
         from actors.tubes._wal._open import open_log
 
         directory, number = self._directory, self._number
@@ -59,12 +59,12 @@ class LogLocation:
 
     @property
     def is_lost(self) -> bool:
-        """Whether another server may have it: see `Fence`."""
+        """Whether another server may have taken over the log. See `Fence`."""
         files = self._directory.files
         return isinstance(files, FencedFiles) and not files.fence.is_open()
 
     def release(self) -> None:
-        """Let others own the slot."""
+        """Unlock the slot."""
         lock, self._lock = self._lock, None
         if lock is not None:
             lock.release()
@@ -76,7 +76,7 @@ def _owns(slot_of: Callable[[bytes], int], number: int, name: bytes) -> bool:
 
 @final
 class Slot:
-    """One of the places at which the tubes of a server are. Owners of it come and go, one at a time."""
+    """One shard of a server's tubes, served by one owner incarnation at a time."""
 
     __slots__ = (
         "_dismissed",
@@ -104,7 +104,7 @@ class Slot:
         self.number: int = number
         self.numbers: IdSequences = numbers
         self.permanent: tuple[bytes, ...] = tuple(permanent)
-        """Tubes that are there always."""
+        """Tubes that exist even when unused."""
         self.log: LogLocation | None = log
         self.memory: JobMemory | None = memory
         self.max_reserves: int | None = max_reserves
@@ -119,11 +119,11 @@ class Slot:
 
     @property
     def is_lost(self) -> bool:
-        """Whether another server may have the log."""
+        """Whether another server may have taken over the log. See `Fence`."""
         return self.log is not None and self.log.is_lost
 
     def keep(self, store: TubeStore, guests: Mapping[AnyRef, ClientState]) -> None:
-        """An owner has crashed. Without a log, its jobs are kept here; whoever held any is to be dismissed."""
+        """Save the clients of a crashed owner and, without a log, its jobs. Dismiss sessions with reservations."""
         if self.log is None:
             self._kept = in_order(save(job) for job in store.jobs.values())
         self._dismissed = {session for session in self._dismissed if session.alive}
@@ -135,10 +135,10 @@ class Slot:
         ]
 
     def take_kept(self) -> list[SavedJob]:
-        """What the owner before has left, in the order for `TubeStore.restore`."""
+        """Remove and return the previous owner's jobs, ordered for `TubeStore.restore`."""
         kept, self._kept = self._kept, []
         return kept
 
     def is_dismissed(self, session: AnyRef) -> bool:
-        """Whether a session held jobs of an owner that has crashed."""
+        """Return whether a session lost its reservations in an owner crash."""
         return session in self._dismissed

@@ -1,4 +1,4 @@
-"""All slots of a server, with the data directory and the numbers that they share."""
+"""The slots of a single-process server, with their shared data directory and ID sequences."""
 
 from __future__ import annotations
 
@@ -58,11 +58,11 @@ class Slots:
         return f"<Slots, {len(self.all)} of {self._directory}>"
 
     async def keep_numbers(self) -> None:
-        """Reserve ids ahead, until cancelled."""
+        """Reserve blocks of job IDs until cancelled."""
         await self.numbers.run(self._run)
 
     async def close(self) -> None:
-        """Keep the last number, and let others have the directory. The owners must have ended."""
+        """Save the next job ID and unlock the directory. The owners must have stopped."""
         if self._directory is not None:
             await self.numbers.close(self._run)
             for slot in self.all:
@@ -72,8 +72,7 @@ class Slots:
 
 
 async def open_slots(context: ServiceContext, settings: TubeSettings) -> Slots:
-    """Make the slots, over the data directory if there is to be one. Raises `TubesError`, and has changed nothing
-    there."""
+    """Create the slots and open the data directory, if any. Raises `TubesError` without changing stored data."""
     run = DrainingLane(context, context.lanes.storage_io, LAST_CALLS)
     if settings.directory is None:
         return Slots(new_topology(settings.slots), IdSequences(), None, run, settings)

@@ -1,4 +1,4 @@
-"""Blocking work that is never left alone: whoever asked for it goes on only when it has ended."""
+"""Blocking calls that are never abandoned, so that no thread still uses a file after its caller has moved on."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 PAUSE: Final = 0.01
-"""Seconds between two looks at work that takes long, or two attempts to begin it."""
+"""Seconds between checks on a slow call, and between attempts to submit one."""
 
 
 @final
 class _Work(Generic[T]):
-    """A closure that remembers whether it was begun, and how it ended."""
+    """A function call that records whether it has started, and its outcome."""
 
     __slots__ = ("_error", "_fn", "_result", "is_begun", "is_over")
 
@@ -48,13 +48,15 @@ class _Work(Generic[T]):
 
 
 async def run_to_its_end(run_blocking: RunBlocking, fn: Callable[[], T]) -> T:
-    """Run it, and return or raise what it does. Neither a cancellation nor the time-out of a lane ends this before the
-    closure has ended; a lane that is full is waited for. Raises the `LifecycleError` of a lane that refuses it.
+    """Run `fn` in a lane and return its result or raise its error.
+
+    Waits through cancellation, lane timeouts and a full lane. Raises `LifecycleError` if the lane rejects the call for
+    another reason.
     """
     work = _Work(fn)
     with trio.CancelScope(shield=True):
         while not work.is_over:
-            if work.is_begun:  # the lane has lost patience
+            if work.is_begun:  # the lane timed out, but the thread is still running
                 await trio.sleep(PAUSE)
                 continue
             try:

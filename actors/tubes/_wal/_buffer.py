@@ -1,7 +1,7 @@
-"""What is noted in a log, and whether there is room for it. Plain: it does no I/O.
+"""Sans-I/O record encoding and space accounting for the write-ahead log.
 
-The room for records is taken from the disk ahead, in whole files. Of it, so much is always kept that every job can be
-deleted, that each can be changed once, and that the jobs of the oldest file can be moved, so that it can go.
+Disk space is preallocated in whole segments. Enough of it stays reserved to delete every job, to change each job once,
+and to compact the oldest segment. Workers can therefore empty the queue on a full disk.
 """
 
 from __future__ import annotations
@@ -44,17 +44,16 @@ if TYPE_CHECKING:
     from ._replay import Replay
 
 OWED: Final = DELETE_SIZE + CHANGE_SIZE
-"""Room that is kept for each job."""
+"""Bytes reserved per job for one change and its deletion."""
 COST: Final = 3 * JOB_SIZE + OWED
-"""What a new job takes of the free room, at most, beside three times the size of its name and body: it is written, and
-must be able to move."""
+"""The fixed part of a new job's worst-case space cost.
+
+Its record counts three times, as do its name and body: once for the write and twice for the compaction reserve.
+"""
 
 
 class WalBuffer:
-    """The journal of a store: encodes what happens, and decides in which file each record will be.
-
-    `take` gives what came since the last time, to be written at once. Records are in the order in which they came.
-    """
+    """A `Journal` that encodes records in order and assigns them to segments. `take` returns the next commit group."""
 
     __slots__ = (
         "_chunks", "_count", "_current", "_first", "_free", "_ids", "_left", "_number", "_offset", "_parts", "_seed",
@@ -63,23 +62,23 @@ class WalBuffer:
 
     def __init__(self, replay: Replay, used: Iterable[LogFile], ahead: Iterable[LogFile], offset: float) -> None:
         self.used: deque[LogFile] = deque(used)
-        """With records, the oldest first. What is noted goes into the last one."""
+        """Segments with records, oldest first. New records go into the last one."""
         self.ahead: deque[LogFile] = deque(ahead)
-        """Empty, in the order in which they will be used."""
+        """Empty preallocated segments, in order of use."""
         self.old: int = sum(one.used for one in self.used if one.is_ended)
-        """Bytes in files that are ended."""
+        """Total bytes in sealed segments."""
         self.floor: int = replay.floor
-        """The first file that is needed."""
+        """The number of the oldest segment that recovery needs."""
         self.highest: int = replay.highest
-        """The highest id that was ever noted, also of jobs that are gone."""
+        """The highest job ID recorded, including deleted jobs."""
         self.position: int = 0
-        """How many changes have been noted."""
+        """The number of changes recorded since the log was opened."""
         self.moved: int = 0
-        """How many jobs have been moved to a newer file."""
+        """The number of jobs relocated by compaction."""
         self.is_idle: bool = False
-        """Whether `wake` is to be called with the next note."""
+        """Whether the next record must call `wake`."""
         self.live: int = sum(JOB_SIZE + len(job.tube) + len(job.body) for job in replay.jobs.values())
-        """Bytes of the records that all jobs would have if each were written once."""
+        """The size in bytes of one full record for every live job."""
         self._offset = offset
         self._count = len(replay.jobs)
         self._widest = max((one.size for one in self.used), default=0)
@@ -93,14 +92,14 @@ class WalBuffer:
         self._begin_group()
 
     def wake(self) -> None:
-        """Something was noted, the first since `is_idle` was set."""
+        """Notify the writer of the first record since `is_idle` was set. Overridden by `SlotLog`."""
 
     def admits(self, size: int) -> bool:
         """See `Journal`."""
         return 3 * size + COST <= self._free or self._admits(size)
 
     def is_ample(self, size: int) -> bool:
-        """Whether there is room without a doubt for several changes, with so many bytes together."""
+        """Return whether a batch of changes totaling `size` bytes is certain to fit."""
         return 3 * size + COST <= self._free
 
     def put(self, job: Job) -> None:
@@ -160,16 +159,16 @@ class WalBuffer:
         if self.is_idle:
             self.wake()
 
-    # ---------------------------------------------------------------- moving
+    # ---------------------------------------------------------------- compaction
 
     @property
     def garbage(self) -> int:
-        """Bytes of records that nobody needs, in all files; roughly."""
+        """The approximate size in bytes of all obsolete records."""
         current = self._current
         return self.old + (0 if current is None else current.size - self._left) - self.live
 
     def move(self, job: Job) -> bool:
-        """Note a job whole, as it is now, so that its old file is not needed for it. False if there is no room."""
+        """Rewrite a job in full so that its old segment is not needed. Return False if there is no space."""
         size = JOB_SIZE + len(job.tube.name) + len(job.body)
         if not self._can_spend(size):
             return False
@@ -184,7 +183,7 @@ class WalBuffer:
         return True
 
     def raise_floor(self, floor: int) -> bool:
-        """Note that older files are not needed. False if there is no room."""
+        """Record that segments below `floor` are obsolete. Return False if there is no space."""
         if not self._can_spend(FLOOR_SIZE):
             return False
         if self._left < FLOOR_SIZE:
@@ -195,15 +194,15 @@ class WalBuffer:
         self._parts.append(floor_record(self._seed, floor, self.highest))
         return True
 
-    # ---------------------------------------------------------------- groups
+    # ---------------------------------------------------------------- commit groups
 
     @property
     def has_notes(self) -> bool:
-        """Whether anything is to be written."""
+        """Whether any records are waiting to be written."""
         return bool(self._chunks) or len(self._parts) > self._first
 
     def take(self) -> list[Chunk]:
-        """All that was noted since the last time."""
+        """Remove and return the pending records as one commit group."""
         chunks, self._chunks = self._chunks, []
         if len(self._parts) > self._first:
             chunks.append(self._chunk(is_end=False))
@@ -211,25 +210,24 @@ class WalBuffer:
         return chunks
 
     def final_mark(self) -> Chunk | None:
-        """Says that all is on the disk, when nothing more will be noted; None if there is no room for it."""
+        """Return a closing `MARK` record with the fsynced offset, or None if there is no space for it."""
         return self._chunk(is_end=False) if self._first else None
 
     def recount(self) -> None:
-        """Files were made or removed."""
+        """Recompute the free space, for example after segments were added or removed."""
         self._free = min(self._left, self.margin())
 
     def margin(self, size: int = 0) -> int:
-        """The room that is not kept for anything; with a `size`, what it would be after a new job with such a record,
-        if it fits into the file that is written now."""
+        """Return the unreserved bytes, optionally after adding a job record of `size` bytes to the current segment."""
         count = self._count + (size > 0)
         return self._room() - size - count * OWED - self._reserve(self.live + size)
 
     def _room(self) -> int:
-        # At the end of a file, less than the size of a small record is left over.
+        # The end of each segment may waste up to the size of a change record.
         return self._left + sum(one.room - CHANGE_SIZE for one in self.ahead)
 
     def _reserve(self, live: int) -> int:
-        """What it takes to move the jobs of one file, with what may be left over at the end of another."""
+        """Return the bytes needed to compact one segment, including waste at a segment boundary."""
         return min(2 * live, self._widest + self._widest // 4)
 
     def _admits(self, size: int) -> bool:
@@ -241,12 +239,12 @@ class WalBuffer:
         return waste is not None and self.margin(size) >= waste
 
     def _can_spend(self, size: int) -> bool:
-        """Whether a record that makes it possible to remove a file has room: only deletions come before it."""
+        """Return whether a compaction record fits. It may use all space except that reserved for deletions."""
         waste = self._waste(size)
         return waste is not None and self._room() - waste - size >= self._count * DELETE_SIZE
 
     def _waste(self, size: int) -> int | None:
-        """What is left unused of files before a record of that size. None if it does not fit into any."""
+        """Return the bytes skipped to reach a segment that fits a record of `size`, or None if none does."""
         if size <= self._left:
             return 0
         waste = self._left
@@ -265,7 +263,7 @@ class WalBuffer:
             if self._free >= MARK_SIZE:
                 self._left -= MARK_SIZE
                 self._free -= MARK_SIZE
-                self._parts.append(b"")  # the mark, when it is known
+                self._parts.append(b"")  # placeholder for the MARK record
                 self._first = 1
         else:
             self._free = 0
@@ -278,7 +276,7 @@ class WalBuffer:
         return Chunk(current, self._start, self._parts, is_end)
 
     def _turn(self, size: int) -> None:
-        """Go on in the next file that has room for a record of this size."""
+        """Roll over to the next segment that fits a record of `size` bytes."""
         assert any(size <= one.room for one in self.ahead), "room is asked for before"
         while size > self._left:
             if self._current is not None:

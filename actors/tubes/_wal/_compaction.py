@@ -1,4 +1,4 @@
-"""Keeps a log near the size of its jobs: moves those of the oldest file to the newest, so that it can go."""
+"""Log compaction: live jobs are copied from the oldest segment to the newest, so that the oldest can be deleted."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ if TYPE_CHECKING:
 
 MOST_LOOKED_AT: Final = 2000
 MOST_BYTES: Final = 256 * 1024
-"""What one step may do: others wait meanwhile."""
+"""Limits per compaction step, which blocks the event loop."""
 
 
 @final
 class Compactor:
-    """Moves jobs, a few at a time. Plain: it does no I/O."""
+    """An incremental, sans-I/O log compactor."""
 
     __slots__ = ("_jobs", "_next", "_notes", "is_stuck")
 
@@ -28,10 +28,10 @@ class Compactor:
         self._jobs = jobs
         self._next = 0
         self.is_stuck: bool = False
-        """Whether there was no room to move anything."""
+        """Whether the last step ran out of space."""
 
     def is_wanted(self, is_full: bool) -> bool:
-        """Whether the old files hold much more than the jobs; or, on a full disk, enough that a file can be saved."""
+        """Return whether sealed segments exceed twice the live data or, on a full disk, a segment can be freed."""
         notes = self._notes
         oldest = notes.used[0] if notes.used else None
         if oldest is None or not oldest.is_ended:
@@ -39,8 +39,10 @@ class Compactor:
         return notes.old > 2 * notes.live or (is_full and notes.garbage > oldest.used)
 
     def step(self) -> LogFile | None:
-        """Move some jobs of the oldest file. Returns the file when none is left in it: it may go when all that has been
-        noted by now is on the disk. Stops where there is no room."""
+        """Relocate some jobs from the oldest segment, stopping early if space runs out.
+
+        Returns the segment once it has no live jobs. It may be deleted after all records so far are fsynced.
+        """
         notes, jobs = self._notes, self._jobs
         self.is_stuck = True
         oldest = notes.used[0]

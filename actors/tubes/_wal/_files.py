@@ -1,4 +1,4 @@
-"""The files of a log on the disk: made ahead, written, and removed. Blocking: for a lane."""
+"""Creation, writing and deletion of log segments. These calls block, so run them in a lane."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _NAME: Final = re.compile(r"log\.([1-9][0-9]{0,18})")
 
 @final
 class LogFile:
-    """One file of a log."""
+    """One segment of a log."""
 
     __slots__ = ("file", "ids", "is_done", "is_ended", "number", "reopen", "seed", "size", "synced", "used")
 
@@ -45,17 +45,17 @@ class LogFile:
         self.number: int = number
         self.seed: int = seed
         self.size: int = size
-        """Bytes that it has on the disk."""
+        """The allocated size in bytes."""
         self.used: int = used
-        """Bytes that are written."""
+        """The offset of the end of the records."""
         self.synced: int = used
-        """Bytes that outlive a power cut."""
+        """The offset up to which the file is fsynced."""
         self.is_ended: bool = False
-        """Whether the log goes on in the next file."""
+        """Whether the segment is sealed with an `END` record."""
         self.is_done: bool = False
-        """Whether all of that is written."""
+        """Whether the sealed segment has been completely written."""
         self.ids: array[int] = array("Q")
-        """Of the jobs that were written here whole; some may be gone, or have moved."""
+        """IDs of the jobs with a full record here. Some may have been deleted or relocated since."""
 
     def __repr__(self) -> str:
         return f"<LogFile {self.number}, {self.used} of {self.size} bytes>"
@@ -68,24 +68,27 @@ class LogFile:
 
     @property
     def room(self) -> int:
-        """Bytes for records in a file that is not begun."""
+        """The bytes available for records while the segment is empty."""
         return self.size - HEADER_SIZE - FLOOR_SIZE - END_SIZE
 
 
 @attrs.frozen
 class Chunk:
-    """What is to be written to one file in one piece."""
+    """One contiguous write to a segment."""
 
     log: LogFile
     start: int
     parts: Sequence[bytes]
     is_end: bool
-    """Whether nothing comes after it in this file."""
+    """Whether this write seals the segment."""
 
 
 def write_chunks(chunks: Sequence[Chunk], sync: bool) -> None:
-    """Write a group. A file that is ended gives back what it has not used, and is on the disk before the next one is
-    begun; the last one only if that is wanted."""
+    """Write a commit group.
+
+    A sealed segment is truncated and fsynced before the next one is written. The last segment is fsynced only if `sync`
+    is true.
+    """
     for chunk in chunks:
         data = b"".join(chunk.parts)
         was_closed = chunk.log.reopen is not None
@@ -101,28 +104,31 @@ def write_chunks(chunks: Sequence[Chunk], sync: bool) -> None:
 
 
 def sync_file(log: LogFile) -> None:
-    """Return when what was written to a file is on the disk."""
+    """Fsync a segment's data."""
     log.file.sync(data_only=True)
 
 
 @final
 @attrs.frozen
 class LogDirectory:
-    """Where the files of one log are."""
+    """The directory that holds the segments of one log."""
 
     files: FileLayer
     path: Path
     label: LogLabel
     fills: bool = False
-    """Whether new files are written full of zeros. Where every write is synced that pays: the file system has nothing
-    to note about the file then, and a sync takes half the time."""
+    """Whether to zero-fill new segments.
+
+    Later writes then change no file system metadata, which makes each fsync cheaper. This pays off when every write is
+    fsynced.
+    """
 
     def file_path(self, number: int) -> Path:
-        """Where a file is."""
+        """Return the path of a segment."""
         return self.path / f"log.{number}"
 
     def numbers(self) -> list[int]:
-        """The numbers of the files that are there, in order."""
+        """Return the numbers of the existing segments in ascending order."""
         found = (_NAME.fullmatch(name) for name in self.files.names(self.path))
         return sorted(int(match[1]) for match in found if match)
 
@@ -136,7 +142,7 @@ class LogDirectory:
         try:
             try:
                 file = self.files.create(path, 0o600)
-            except FileExistsError:  # an attempt that failed, and could not be undone
+            except FileExistsError:  # left by a failed attempt
                 self.files.remove(path)
                 file = self.files.create(path, 0o600)
             try:
@@ -166,7 +172,7 @@ class LogDirectory:
         ahead.append(log)
 
     def remove(self, number: int) -> None:
-        """Remove a file that nobody needs. One after the other: a power cut leaves no gap between two others."""
+        """Delete a segment and fsync the directory, so that a power loss cannot leave a gap in the sequence."""
         self.files.remove(self.file_path(number))
         self.files.sync_directory(self.path)
 

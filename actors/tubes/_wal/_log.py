@@ -1,4 +1,4 @@
-"""The log of an owner slot: writes what its store notes, as durable as is wanted, and keeps the files few."""
+"""The log writer: group commit, the fsync policy and shutdown."""
 
 from __future__ import annotations
 
@@ -35,24 +35,24 @@ Ts = TypeVarTuple("Ts")
 
 @attrs.frozen
 class LogFigures:
-    """What `stats` tells of a log."""
+    """Log statistics for `stats`."""
 
     oldest: int
-    """Number of the oldest file; 0 if there is none."""
+    """The number of the oldest segment, or 0 if there is none."""
     current: int
     written: int
-    """Records since it was opened."""
+    """Records written since the log was opened."""
     moved: int
-    """How many of them were written to make an old file superfluous."""
+    """The subset of `written` that compaction produced."""
     file_size: int
 
 
 @final
 class SlotLog(WalBuffer):
-    """The journal of a store, on the disk. `open_log` opens one.
+    """The on-disk `Journal` of one slot. Create it with `open_log`.
 
-    What is noted is written by `run`, all that has come meanwhile at once. When `durable` has reached the `position`
-    that something had, that is as safe as the settings promise.
+    `run` writes all pending records as one group. A change is committed, to the degree that the fsync policy
+    guarantees, once `durable` reaches the value that `position` had after the change.
     """
 
     __slots__ = (
@@ -64,9 +64,9 @@ class SlotLog(WalBuffer):
     def __init__(self, place: LogDirectory, settings: LogSettings, found: FoundLog, offset: float) -> None:
         super().__init__(found.replay, found.used, found.ahead, offset)
         self.durable: int = 0
-        """Up to this position, what was noted is as safe as the settings promise."""
+        """The position up to which changes are committed under the fsync policy."""
         self.tell: Callable[[], object] = lambda: None
-        """Called in Trio's thread whenever `durable` has grown."""
+        """Called in the Trio thread after each commit."""
         self._directory = place.path
         self._sync = settings.sync
         self._file_size = max(settings.file_size, LEAST_FILE)
@@ -77,15 +77,15 @@ class SlotLog(WalBuffer):
         self._has_begun = self._is_closing = self._is_over = False
         self._ended = trio.Event()
         self._bell = trio.lowlevel.ParkingLot()
-        # Groups of records, by number.
+        # Commit groups are numbered from 1.
         self._groups = 0
         self._written: tuple[int, LogFile, int] | None = None
-        """The last group, its file, and where it ends."""
+        """The number, segment and end offset of the last written group."""
         self._synced = 0
         self._syncing: LogFile | None = None
         self._sync_lock = trio.Lock()
         self._unsynced = inf
-        """Since when something is written and not on the disk."""
+        """The time of the oldest write that is not fsynced, or infinity."""
         self._unsynced_bell = trio.lowlevel.ParkingLot()
 
     def __repr__(self) -> str:
@@ -93,7 +93,7 @@ class SlotLog(WalBuffer):
 
     @property
     def figures(self) -> LogFigures:
-        """What `stats` tells. Sync."""
+        """The current log statistics."""
         doomed = self._upkeep.doomed
         oldest = doomed[0][1].number if doomed else self.used[0].number if self.used else 0
         current = self.used[-1].number if self.used else 0
@@ -105,17 +105,20 @@ class SlotLog(WalBuffer):
         return self._failure is not None
 
     async def make_room(self, size: int) -> bool:
-        """Wait until `admits(size)` is true, and say whether it is: false when the disk is full. Then note at once: the
-        room is for whoever comes first. No checkpoint if there is room."""
+        """Wait until `admits(size)` is true, or return False if the disk is full or the log has stopped.
+
+        Record the change before the next checkpoint, because the space is not held for the caller. Not a checkpoint if
+        space is already available.
+        """
         return await self._upkeep.make_room(size)
 
-    # ---------------------------------------------------------------- its life
+    # ---------------------------------------------------------------- lifecycle
 
     async def run(self, run_blocking: RunBlocking, jobs: Mapping[int, Job]) -> None:
-        """Write, until `close` or cancelled. `jobs` are those of the store, always as they are now.
+        """Write records until closed or cancelled. `jobs` is the store's live mapping, which compaction reads.
 
-        A call that has begun is waited for, also when cancelled: nobody else may use the files before. Raises
-        `LogFailed`; the log cannot be used after that, and another one must be opened.
+        Cancellation waits for running I/O, so that the files are safe to reopen afterward. After `LogFailed`, this
+        object is unusable and the log must be reopened.
         """
         if self._is_over:
             return
@@ -131,7 +134,7 @@ class SlotLog(WalBuffer):
                 await self._write_groups()
                 nursery.cancel_scope.cancel()
         except* LogFailed:
-            pass  # the first one is kept
+            pass  # the first failure is raised below, without a group
         finally:
             self._upkeep.end()
             self._ended.set()
@@ -139,13 +142,16 @@ class SlotLog(WalBuffer):
             raise self._failure
 
     async def close(self) -> None:
-        """Write all that was noted, make it durable under every policy, and close the files. Nothing may be noted any
-        more. Raises `LogFailed`. Makes a few blocking calls, whether `run` has ended or not; none after `give_up`."""
+        """Write and fsync all pending records, regardless of the policy, and close the files.
+
+        No changes may be recorded afterward. Makes a few blocking calls even if `run` has exited, but does nothing
+        after `give_up`. Raises `LogFailed`.
+        """
         if self._is_over:
             return
         self._is_closing = True
         try:
-            if self._has_begun or self.has_notes:  # then `run` will begin
+            if self._has_begun or self.has_notes:  # pending records imply that `run` is about to start
                 self.wake()
                 await self._ended.wait()
                 if self._failure is not None:
@@ -160,7 +166,7 @@ class SlotLog(WalBuffer):
             self._close_files()
 
     async def give_up(self) -> None:
-        """Close the files and write nothing more, after a crash of who used the log. Waits for a call that runs."""
+        """Close the files without writing pending records, as after an owner crash. Waits for running I/O."""
         if self._has_begun:
             self._scope.cancel()
             with trio.CancelScope(shield=True):
@@ -186,7 +192,7 @@ class SlotLog(WalBuffer):
     # ---------------------------------------------------------------- writing
 
     def wake(self) -> None:
-        """Let what is noted be written."""
+        """Wake the writer."""
         self.is_idle = False
         self._bell.unpark_all()
 
@@ -228,7 +234,7 @@ class SlotLog(WalBuffer):
         self._upkeep.look()
 
     def _finish(self, log: LogFile) -> None:
-        """Nothing more will be written to a file."""
+        """Close a sealed segment. If an fsync is in flight on it, that call closes it instead."""
         log.synced = log.used
         log.is_done = True
         if log is not self._syncing:
@@ -243,7 +249,7 @@ class SlotLog(WalBuffer):
             await self._make_durable(self._groups)
 
     async def _make_durable(self, wanted: int) -> bool:
-        """Return when a group is on the disk, or, if it is not written yet, when the ones before it are: then false."""
+        """Fsync through group `wanted`. If it is not written yet, fsync the earlier groups and return False."""
         async with self._sync_lock:
             if self._written is not None and min(wanted, self._written[0]) > self._synced:
                 group, log, end = self._written

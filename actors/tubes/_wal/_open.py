@@ -1,4 +1,4 @@
-"""Opens the log of a slot: finds its jobs, and leaves the files so that the next records can follow."""
+"""Log recovery: replay the segments and prepare them for appending."""
 
 from __future__ import annotations
 
@@ -41,13 +41,14 @@ def open_log(
     wall: float,
     owns: Callable[[bytes], bool] = lambda name: True,
 ) -> tuple[SlotLog, list[SavedJob]]:
-    """The log in a directory that is there, and its jobs in the order for `TubeStore.restore`. An empty directory is an
-    empty log. `now` and `wall` are the same moment on the owner's clock and in seconds since 1970.
+    """Open the log in an existing directory, and return it with its jobs, ordered for `TubeStore.restore`.
 
-    Blocking: run it in a lane. Whoever opens a log must have the directory to himself, and ends with `SlotLog.close` or
-    `SlotLog.give_up`. What is returned is on the disk, whatever the policy is. A record that was never finished is cut
-    off and reported. Raises `LogDamaged`, `LogFileMissing`, `LogForeign` and `LogTooNew`, which have changed nothing,
-    and `LogFailed` for an error of the disk.
+    An empty directory is an empty log. `now` and `wall` are the same instant on the owner's clock and in Unix time. The
+    returned jobs are fsynced under every policy. A torn final write is discarded with a warning.
+
+    This call blocks. The caller must hold the directory's lock, and finish with `SlotLog.close` or `SlotLog.give_up`.
+    Raises `LogDamaged`, `LogFileMissing`, `LogForeign` or `LogTooNew` without changing anything, and `LogFailed` on an
+    I/O error.
     """
     replay = Replay(owns, wall - now)
     place = LogDirectory(files, directory, label, fills=settings.sync == "always")
@@ -72,9 +73,9 @@ def open_log(
 
 
 def _settle(place: LogDirectory, found: FoundLog) -> None:
-    """Make sure that all that was read outlives a power cut, and that zeros follow the last record.
+    """Make all replayed records durable, and ensure that only zeros follow the last one.
 
-    What was written last is written again: after a sync that has failed, a second one alone would prove nothing.
+    The tail is rewritten first: after a failed fsync, another fsync can succeed without writing the data.
     """
     if found.unborn is not None:
         place.remove(found.unborn)
@@ -113,7 +114,7 @@ def _each_open(logs: list[LogFile]) -> Iterator[LogFile]:
 
 
 def _write_again(file: OpenFile, log: LogFile) -> None:
-    """Write what may not be on the disk."""
+    """Rewrite and fsync the part of a segment that is not known to be durable."""
     for start in range(log.synced, log.used, PIECE):
         file.write(file.read(min(PIECE, log.used - start), start), start)
     file.sync()
@@ -121,8 +122,10 @@ def _write_again(file: OpenFile, log: LogFile) -> None:
 
 
 def _renew(place: LogDirectory, log: LogFile) -> None:
-    """Put a copy in the place of a file that is to be written to. A server that has lost the directory, and has not
-    noticed, may be in the middle of a write: that goes to the old file, which nobody reads."""
+    """Replace a writable segment with a copy.
+
+    A late write by the previous claim holder then goes to the unlinked file and cannot corrupt the log.
+    """
     path = place.file_path(log.number)
     with create_temporary(place.files, path, 0o600) as copy:
         try:
@@ -140,7 +143,7 @@ def _renew(place: LogDirectory, log: LogFile) -> None:
 
 
 def _clear(file: OpenFile, start: int) -> int:
-    """Fill a file with zeros from there on, and return how many bytes were in use."""
+    """Zero the file from `start`, and return the length of the discarded data."""
     first, last = start, start
     while piece := file.read(PIECE, start):
         if used := len(piece.rstrip(b"\0")):

@@ -1,4 +1,4 @@
-"""Reads one file of a log, record by record, and judges what it finds. Changes nothing. Blocking: for a lane."""
+"""Reading and validation of one log segment. Blocking and read-only."""
 
 from __future__ import annotations
 
@@ -35,15 +35,17 @@ if TYPE_CHECKING:
     from ._settings import LogLabel
 
 PIECE: Final = 1 << 18
-"""Bytes that are read at a time."""
+"""Bytes per read."""
 
 Record: TypeAlias = tuple[int, int, bytes, int, int]
-"""Kind, offset in the file; the bytes that it is in, where it begins there, and where it ends."""
+"""A record's kind, file offset, buffer, and start and end offsets in that buffer."""
 
 
 def open_header(file: OpenFile, number: int, label: LogLabel) -> LogHeader | None:
-    """The header of a file that is to be `number` in the log with this label; None if the file was being made when its
-    process ended, and nothing is in it. Raises `LogDamaged`, `LogForeign`, `LogTooNew`."""
+    """Read a segment's header and check it against `number` and `label`.
+
+    Returns None for an empty file whose creation was interrupted. Raises `LogDamaged`, `LogForeign` or `LogTooNew`.
+    """
     header = read_header(file.read(HEADER_SIZE, 0))
     if header is None:
         if is_zero(file, HEADER_SIZE):
@@ -62,7 +64,7 @@ def open_header(file: OpenFile, number: int, label: LogLabel) -> LogHeader | Non
 
 
 def is_zero(file: OpenFile, start: int) -> bool:
-    """Whether nothing but zeros is in a file from there on."""
+    """Return whether the file contains only zeros from offset `start`."""
     while piece := file.read(PIECE, start):
         if piece.count(0) != len(piece):
             return False
@@ -72,7 +74,7 @@ def is_zero(file: OpenFile, start: int) -> bool:
 
 @final
 class SegmentReader:
-    """Goes through the records of a file. Afterwards it knows where they end, and why."""
+    """A scanner for the records of a segment. Its attributes show where and why the scan stopped."""
 
     __slots__ = ("_file", "_seed", "_size", "end", "is_ended", "problem", "synced")
 
@@ -81,16 +83,16 @@ class SegmentReader:
         self._seed = seed
         self._size = file.status().size
         self.end: int = HEADER_SIZE
-        """Where the next record would begin."""
+        """The offset after the last valid record."""
         self.synced: int = HEADER_SIZE
-        """Up to here the file was on the disk, as it says itself."""
+        """The fsynced offset according to the last `MARK` record."""
         self.is_ended: bool = False
-        """Whether the log goes on in the next file."""
+        """Whether the segment is sealed with an `END` record."""
         self.problem: str | None = None
-        """What is wrong with the record that begins at the end; None if there are zeros, or nothing."""
+        """The defect of the record at `end`, or None if zeros or EOF follow."""
 
     def records(self) -> Iterator[Record]:
-        """The records, up to the first that is not good."""
+        """Yield records until the end of the data or the first invalid one."""
         data, base = b"", self.end
         while not self.is_ended:
             at = self.end - base
@@ -126,10 +128,10 @@ class SegmentReader:
             self.end += size
 
     def settle_end(self) -> bool:
-        """Find out whether the records end where the writing did. True if something half-written follows, which nobody
-        was promised. Raises `LogDamaged` if what follows was on the disk once.
+        """Return whether a torn write follows the last valid record.
 
-        A mark says up to where it was, and none can be forged: it has the salt in it.
+        Raises `LogDamaged` if a later `MARK` record proves that the invalid region had been fsynced. A job body cannot
+        forge such a record, because it contains the file's random salt.
         """
         needle = pack_sum(self._seed)
         start, is_torn = self.end, self.problem is not None

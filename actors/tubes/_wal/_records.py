@@ -1,12 +1,11 @@
-"""What stands in the files of a log, byte by byte. All numbers are little-endian.
+"""The binary format of log segments. Numbers are little-endian, and times are Unix timestamps.
 
-A file begins with a header of 128 bytes: magic, format, slot, number of the file, salt, fingerprint, checksum. Records
-follow, one after another, until the *end* record, or until zeros. A record is
+A segment starts with a 128-byte header: magic, format version, slot, segment number, salt, topology fingerprint and
+checksum. Records follow until an `END` record or zeros. Each record is:
 
-    size u32, of all of it · kind u8 · what belongs to the kind · xxh3_64 of all before, seeded with the file's salt
+    total size (u32) | kind (u8) | payload | xxh3_64 of the preceding bytes, seeded with the salt
 
-The salt is random, so that nothing that a client puts into a job, and nothing that an older file left on the disk, can
-be taken for a record. Times are seconds since 1970.
+The salt is random, so neither a job body nor leftover data from an older file can pass for a record.
 """
 
 from __future__ import annotations
@@ -29,21 +28,21 @@ LOG_FORMAT: Final = 1
 # ---------------------------------------------------------------- records
 
 JOB: Final = 1
-"""A job with all that belongs to it: a new one, or one that is moved out of an old file."""
+"""A full job record, written by a put or by compaction."""
 CHANGE: Final = 2
 """The state, priority and counters of a job."""
 DELETE: Final = 3
 MARK: Final = 4
-"""Stands before a group of records: the file's salt, and up to where the file was on the disk by then."""
+"""The start of a commit group: the segment's salt, and the offset that had been fsynced by then."""
 FLOOR: Final = 5
-"""The first file that is still needed, and the highest id so far."""
+"""The oldest segment that recovery needs, and the highest job ID so far."""
 END: Final = 6
-"""The log goes on in the next file."""
+"""The last record of a sealed segment."""
 
 # id · priority, delay, state, due, reserves, timeouts, releases, buries, kicks · ttr, created, length of the name
 pack_job = Struct("<IBQIIBdIIIIIIdB").pack
 pack_new = Struct("<IBQII29xIdB").pack
-"""The same for a job that is ready, and to which nothing has happened."""
+"""A faster `pack_job` for a ready job whose counters are all 0."""
 pack_change = Struct("<IBQIIBdIIIII").pack
 pack_delete = Struct("<IBQ").pack
 pack_sum = Struct("<Q").pack
@@ -60,7 +59,7 @@ _END = Struct("<IB")
 HEAD_SIZE: Final = 5
 SUM_SIZE: Final = 8
 JOB_BODY: Final = HEAD_SIZE + 58
-"""Where the name of the tube begins in a job's record; its body follows."""
+"""The offset of the tube name in a job record. The body follows the name."""
 JOB_SIZE: Final = JOB_BODY + SUM_SIZE
 """The size of a job's record without the name of the tube and the body."""
 CHANGE_SIZE: Final = HEAD_SIZE + 45 + SUM_SIZE
@@ -69,14 +68,14 @@ MARK_SIZE: Final = _MARK.size + SUM_SIZE
 FLOOR_SIZE: Final = _FLOOR.size + SUM_SIZE
 END_SIZE: Final = _END.size + SUM_SIZE
 SIZES: Final = {CHANGE: CHANGE_SIZE, DELETE: DELETE_SIZE, MARK: MARK_SIZE, FLOOR: FLOOR_SIZE, END: END_SIZE}
-"""Of the kinds whose records are all alike."""
+"""The sizes of the fixed-size record kinds."""
 
 STATES: Final[tuple[SavedState, ...]] = ("ready", "delayed", "buried")
 STATE_NUMBERS: Final = {"ready": 0, "offered": 0, "reserved": 0, "delayed": 1, "buried": 2}
 
 
 def job_record(job: Job, seed: int, offset: float) -> bytes:
-    """A job as it is now. `offset` is what wall time is ahead of the owner's clock."""
+    """Encode a `JOB` record. `offset` is Unix time minus the owner's clock."""
     name, body = job.tube.name, job.body
     state = STATE_NUMBERS[job.state]
     due = job.due + offset if state == 1 else job.due if state == 2 else 0.0
@@ -88,27 +87,27 @@ def job_record(job: Job, seed: int, offset: float) -> bytes:
 
 
 def mark_record(seed: int, synced: int) -> bytes:
-    """Says that the file is on the disk up to `synced`."""
+    """Encode a `MARK` record, stating that the segment is fsynced up to offset `synced`."""
     return _sealed(_MARK.pack(MARK_SIZE, MARK, seed, synced), seed)
 
 
 def floor_record(seed: int, floor: int, highest: int) -> bytes:
-    """Says which is the first file that is needed, and the highest id."""
+    """Encode a `FLOOR` record."""
     return _sealed(_FLOOR.pack(FLOOR_SIZE, FLOOR, floor, highest), seed)
 
 
 def end_record(seed: int) -> bytes:
-    """Closes a file."""
+    """Encode an `END` record."""
     return _sealed(_END.pack(END_SIZE, END), seed)
 
 
 def read_mark(data: bytes, at: int) -> int:
-    """Up to where the file was on the disk."""
+    """Return the fsynced offset from a `MARK` record."""
     return int(_MARK.unpack_from(data, at)[3])
 
 
 def read_floor(data: bytes, at: int) -> tuple[int, int]:
-    """The first file that is needed, and the highest id."""
+    """Return the oldest needed segment and the highest job ID from a `FLOOR` record."""
     _, _, floor, highest = _FLOOR.unpack_from(data, at)
     return floor, highest
 
@@ -123,20 +122,20 @@ _MAGIC: Final = b"tubeslog"
 _HEADER = Struct("<8sIIQQB64s23x")
 HEADER_SIZE: Final = _HEADER.size + SUM_SIZE
 LEAST_USED: Final = HEADER_SIZE + FLOOR_SIZE + END_SIZE
-"""What a file holds beside the records of jobs, at least."""
+"""The minimum bytes in a segment besides job records."""
 
 
 @attrs.frozen
 class LogHeader:
-    """How a file begins."""
+    """The header of a segment."""
 
     label: LogLabel
     number: int
     seed: int
-    """The salt of the checksums in it."""
+    """The salt for the segment's checksums."""
 
     def pack(self) -> bytes:
-        """The first bytes of the file."""
+        """Encode the header with its checksum."""
         label = self.label
         data = _HEADER.pack(
             _MAGIC, LOG_FORMAT, label.slot, self.number, self.seed, len(label.fingerprint), label.fingerprint
@@ -145,7 +144,7 @@ class LogHeader:
 
 
 def read_header(data: bytes) -> LogHeader | int | None:
-    """The header of a file; the number of its format, if that is newer; None if it is none, or not all of one."""
+    """Decode a header. Return only the format version if it is too new, or None if the header is invalid."""
     if len(data) < HEADER_SIZE or xxh3_64_intdigest(data[: _HEADER.size], 0) != unpack_sum(data, _HEADER.size)[0]:
         return None
     magic, version, slot, number, seed, length, fingerprint = _HEADER.unpack_from(data)

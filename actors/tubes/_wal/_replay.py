@@ -1,4 +1,4 @@
-"""Finds the jobs that a log holds. Changes nothing. Blocking: for a lane."""
+"""Log replay, which rebuilds the jobs from their records. Blocking and read-only."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 @final
 class Replay:
-    """What a log holds, taken up record by record."""
+    """The state accumulated by applying log records in order."""
 
     __slots__ = ("_names", "_offset", "_owns", "floor", "highest", "jobs", "slot")
 
@@ -49,14 +49,14 @@ class Replay:
         self._names: dict[bytes, bytes] = {}
         self.jobs: dict[int, SavedJob] = {}
         self.floor: int = 1
-        """The first file that is needed."""
+        """The number of the oldest segment that recovery needs."""
         self.highest: int = 0
-        """The highest id that was ever noted, also of jobs that are gone."""
+        """The highest job ID recorded, including deleted jobs."""
         self.slot: int = 0
-        """Whose log is read."""
+        """The slot whose log is being read, for error messages."""
 
     def take(self, path: Path, number: int, record: Record) -> None:
-        """Take up a record of a file. Raises `LogForeign` for a tube that belongs elsewhere."""
+        """Apply a record from segment `number`. Raises `LogForeign` if its tube belongs to another slot."""
         kind, offset, data, at, stop = record
         if kind == JOB:
             job = self._read_job(data, at, stop, number)
@@ -97,7 +97,7 @@ class Replay:
         state: int
         number, priority, delay, state, due, reserves, timeouts, releases, buries, kicks = unpack_change(data, at)
         job = self.jobs.get(number)
-        if job is not None:  # or else it is deleted further on, or stands whole in a later file
+        if job is not None:  # otherwise it is deleted or rewritten in full later
             self.jobs[number] = SavedJob(
                 number, job.tube, priority, delay, job.ttr, job.body, job.created,
                 STATES[state], due - self._offset if state == 1 else due,
@@ -107,21 +107,21 @@ class Replay:
 
 @attrs.define
 class FoundLog:
-    """The files of a log, and what they hold."""
+    """The segments and jobs found by `read_log`."""
 
     replay: Replay
     used: list[LogFile] = attrs.field(factory=list)
-    """With records, the oldest first. Only the last one is open, if the log does not go on after it."""
+    """Segments with records, oldest first. Only an unsealed last segment is open."""
     ahead: list[LogFile] = attrs.field(factory=list)
     """Preallocated, without records. Only the first few are open."""
     unborn: int | None = None
-    """A file that was being made."""
+    """The number of a segment whose creation was interrupted."""
     torn: LogFile | None = None
-    """Where something half-written follows after the last record."""
+    """The segment that ends with a torn write, if any."""
 
     @property
     def last(self) -> LogFile | None:
-        """The file before the one that is read next."""
+        """The last segment read so far."""
         return self.ahead[-1] if self.ahead else self.used[-1] if self.used else None
 
     def close(self) -> None:
@@ -131,8 +131,10 @@ class FoundLog:
 
 
 def read_log(place: LogDirectory, replay: Replay, *, write: bool = False) -> FoundLog:
-    """Read all files of a log; `write` opens them for writing too. Raises the errors of a log that cannot be trusted,
-    and OSError; then nothing is open."""
+    """Replay all segments, opening them for writing too if `write` is true.
+
+    On `LogDamaged`, `LogFileMissing`, `LogForeign`, `LogTooNew` or OSError, all files are closed.
+    """
     replay.slot = place.label.slot
     found = FoundLog(replay)
     numbers = place.numbers()
@@ -154,7 +156,7 @@ def read_log(place: LogDirectory, replay: Replay, *, write: bool = False) -> Fou
 
 
 def _read_file(file: OpenFile, number: int, place: LogDirectory, found: FoundLog, is_last: bool) -> bool:
-    """Read a file, and say whether it is to stay open."""
+    """Replay one segment and return whether it must stay open."""
     header = open_header(file, number, place.label)
     if header is None:
         if not is_last:
@@ -180,11 +182,11 @@ def _read_file(file: OpenFile, number: int, place: LogDirectory, found: FoundLog
 
 
 def _check_numbers(place: LogDirectory, numbers: set[int], found: FoundLog) -> None:
-    """A file may be missing only before the first one that is needed."""
+    """Raise `LogFileMissing` if a segment at or above the floor is missing."""
     if numbers:
         last = max(numbers)
         if found.last is not None and found.last.is_ended and found.unborn is None:
-            last += 1  # it was there before the one before it was ended
+            last += 1  # a segment is sealed only after its successor exists
         for number in range(found.replay.floor, last + 1):
             if number not in numbers:
                 raise LogFileMissing(place.file_path(number))

@@ -1,4 +1,4 @@
-"""Makes the files of a log before they are needed, and removes them when they are not needed any more."""
+"""Background preallocation and deletion of log segments."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 RETRY: Final = 1.0
-"""Seconds until a full disk is asked for room again."""
+"""Seconds between retries when disk space or file descriptors have run out."""
 
 
 class Caller(Protocol):
-    """Runs blocking work for the log."""
+    """A function that runs the log's blocking calls."""
 
     async def __call__(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T: ...
 
 
 @final
 class SegmentManager:
-    """The room of a log. `run` works; the others tell it what is wanted."""
+    """The manager of a log's disk space. `run` does the I/O; other methods only wake it or wait for it."""
 
     __slots__ = (
         "_changed", "_file_size", "_is_over", "_last_number", "_needed", "_notes", "_place", "_retry", "_wanted",
@@ -41,9 +41,9 @@ class SegmentManager:
 
     def __init__(self, notes: WalBuffer, place: LogDirectory, file_size: int, last_number: int) -> None:
         self.doomed: deque[tuple[int, LogFile]] = deque()
-        """Files that may go, each with the group of records that must be on the disk before."""
+        """Segments to delete, each with the commit group that must be fsynced first."""
         self.is_full: bool = False
-        """Whether the disk has refused the last file."""
+        """Whether the last attempt to create a segment failed."""
         self.mover: Compactor = Compactor(notes, {})
         self._notes = notes
         self._place = place
@@ -68,22 +68,24 @@ class SegmentManager:
         return True
 
     def _can_save(self) -> bool:
-        """Whether a full disk will have room again as soon as some jobs have moved."""
+        """Return whether compaction is about to free space on a full disk."""
         return bool(self.doomed) or (self.mover.is_wanted(True) and not self.mover.is_stuck)
 
     def look(self) -> None:
-        """Something was written: see whether there is something to do."""
+        """Wake `run` if a segment must be created or deleted. Called after each write."""
         if self.doomed or self._lacks_room() or self._has_surplus():
             self._wanted.unpark_all()
 
     def end(self) -> None:
-        """Nothing will be done any more; whoever waits is told so."""
+        """Mark the manager as stopped and wake the tasks that wait for space."""
         self._is_over = True
         self._changed.unpark_all()
 
     async def run(self, call: Caller, make_durable: Callable[[int], Awaitable[bool]]) -> None:
-        """Do what there is to do, until cancelled. `make_durable` puts a group on the disk; false if it is not even
-        written."""
+        """Create and delete segments until cancelled.
+
+        `make_durable` fsyncs a commit group, or returns False if the group is not written yet.
+        """
         while True:
             if self.is_full and trio.current_time() >= self._retry:
                 self.is_full = False
@@ -123,7 +125,7 @@ class SegmentManager:
             self._place.add_ahead(self._notes.ahead, file)
             self._notes.recount()
         self._changed.unpark_all()
-        self._notes.wake()  # there may be room to move jobs, or a reason
+        self._notes.wake()  # compaction may now be possible, or necessary
 
     async def _drop(self, call: Caller) -> None:
         file = self._notes.ahead.pop()

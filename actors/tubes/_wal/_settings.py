@@ -1,4 +1,4 @@
-"""How a log is kept, and whose it is."""
+"""The settings and identity of a log."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ import attrs
 from actors.tubes._errors import TubeSettingsInvalid
 
 SyncPolicy: TypeAlias = "Literal['always', 'never'] | float"
-"""When what is written is made durable: before anybody is told of it, never, or within so many seconds."""
+"""The fsync policy: before every reply, never, or within this many seconds of a write."""
 
 LEAST_FILE: Final = 4096
-"""Bytes that a log file has at least, whatever the settings say."""
+"""The minimum segment size in bytes, regardless of the settings."""
 
 
 @attrs.frozen
 class LogSettings:
-    """How the log of a slot is kept. Raises `TubeSettingsInvalid`.
+    """The fsync policy and segment size of a log. Raises `TubeSettingsInvalid`.
 
-    With *always*, what was told outlives a power cut. With seconds, and with *never*, it outlives the process; a power
-    cut takes at most what was written in the last so many seconds, or what is in the newest file. In every case what is
-    left is as it was at some moment: never a later change without an earlier one.
+    Acknowledged changes survive a process crash under every policy. A power loss loses nothing with `"always"`, at most
+    the last interval with a number of seconds, and at most the newest segment with `"never"`. Recovery always yields a
+    prefix of the changes.
     """
 
     sync: SyncPolicy = 0.05
     file_size: int = 10 * 1024 * 1024
-    """Bytes of one file. A job that does not fit in has a larger one to itself."""
+    """The segment size in bytes. A job that does not fit gets a larger segment."""
 
     def __attrs_post_init__(self) -> None:
         mistakes: list[str] = []
@@ -45,8 +45,8 @@ def _is_sync(value: object) -> bool:
 
 @attrs.frozen
 class LogLabel:
-    """Whose log it is; stands in each of its files."""
+    """The identity of a log, stored in each segment's header."""
 
     fingerprint: bytes
-    """Of the topology, at most 64 bytes."""
+    """The topology's fingerprint, at most 64 bytes."""
     slot: int
