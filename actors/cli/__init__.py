@@ -1,9 +1,10 @@
-"""The program `tenure`.
+"""The `tenure` command-line program.
 
-What is not needed for the command that was chosen is not imported. Exit status: 0 when all went well and ended in
-order, 1 when something failed or the shutdown report is not healthy, 2 when the arguments or what they name cannot be
-used, 70 when something did not end by the deadline (the report names it), 130 when it was interrupted and could not
-finish what was in hand.
+`_program` looks up the command in `_registry` and imports only that module from `_commands`. Every command parses its
+arguments with argparse, which loads quickly and needs no extra. Trio is imported only after parsing.
+
+Exit status: 0 success; 1 failure or unhealthy shutdown report; 2 invalid arguments; 70 shutdown timeout; 130
+interrupted with work still in flight.
 """
 
 from __future__ import annotations
@@ -16,20 +17,20 @@ __all__ = ["main"]
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the program with these arguments (default: those of the process) and return its exit status."""
+    """Run the program with `argv` (default: `sys.argv[1:]`) and return its exit status."""
     reconfigure = getattr(sys.stdout, "reconfigure", None)
     if reconfigure is not None:
-        reconfigure(errors="backslashreplace")  # a terminal that cannot show a sign is no reason to fail
+        reconfigure(errors="backslashreplace")  # escape characters that the terminal cannot encode
     try:
         from ._program import run
 
         status = run(sys.argv[1:] if argv is None else list(argv))
         sys.stdout.flush()
-    except KeyboardInterrupt:  # before a runtime has taken the signals, or after
+    except KeyboardInterrupt:  # no runtime is handling signals at this point
         print("tenure: interrupted", file=sys.stderr)
         return 130
     except BrokenPipeError:
-        # Nobody reads on. Python would complain again at its end.
+        # The reader closed the pipe. Redirect stdout so that the flush at exit does not fail too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
     return status

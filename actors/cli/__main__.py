@@ -1,4 +1,4 @@
-"""`python -m actors.cli` is `tenure`."""
+"""Entry point for `python -m actors.cli`."""
 
 from __future__ import annotations
 

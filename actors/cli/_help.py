@@ -1,4 +1,4 @@
-"""The one layout of all help pages, and the one line of all errors. Loads nothing that takes time."""
+"""Format help pages and one-line errors. Keep imports cheap: every command loads this module."""
 
 from __future__ import annotations
 
@@ -8,72 +8,72 @@ import sys
 from collections.abc import Iterable
 from textwrap import fill, wrap
 
-WIDEST = 110
-"""Columns of a help page, at most."""
+MAX_WIDTH = 110
+"""Maximum width of a help page, in columns."""
 
-BESIDE = 26
-"""Columns of a label that has its text beside it; below a longer one the text begins on a line of its own."""
+MAX_LABEL_WIDTH = 26
+"""A label wider than this gets a line of its own."""
 
 PASSWORD = re.compile(r"(\w+:/*)[^\s/]\S*@")
-"""The part of a URL that may have one."""
+"""Matches the credentials in a URL."""
 
 
 class UsageError(Exception):
-    """What a command was given cannot be used. The text says why, and what to do."""
+    """An invalid argument, reported with exit status 2."""
 
 
 def usage(text: str) -> str:
-    """How the command is called."""
-    return f"{_head('Usage:')} {text}"
+    """Format the usage line."""
+    return f"{_bold('Usage:')} {text}"
 
 
 def prose(text: str) -> str:
-    """Paragraphs, broken anew for the terminal."""
+    """Wrap paragraphs to the terminal width."""
     width = _width()
     return "\n\n".join(fill(" ".join(part.split()), width, break_on_hyphens=False) for part in text.split("\n\n"))
 
 
 def section(title: str, rows: Iterable[tuple[str, str]]) -> str:
-    """A list with a title: labels, and what each means. Nothing if it has no rows."""
+    """Format a titled list of labels and descriptions, or return an empty string if there are no rows."""
     rows = list(rows)
     if not rows:
         return ""
-    room = min(BESIDE, max(len(label) for label, _ in rows))
-    lines = [_head(f"{title}:")]
+    label_width = min(MAX_LABEL_WIDTH, max(len(label) for label, _ in rows))
+    lines = [_bold(f"{title}:")]
     for label, text in rows:
-        first, *rest = wrap(text, max(20, _width() - room - 4), break_on_hyphens=False) or [""]
-        if len(label) > room:
+        first, *rest = wrap(text, max(20, _width() - label_width - 4), break_on_hyphens=False) or [""]
+        if len(label) > label_width:
             lines.append(f"  {label}")
             label = ""
-        lines.append(f"  {label:{room}}  {first}".rstrip())
-        lines += [" " * (room + 4) + line for line in rest]
+        lines.append(f"  {label:{label_width}}  {first}".rstrip())
+        lines += [" " * (label_width + 4) + line for line in rest]
     return "\n".join(lines)
 
 
 def page(*parts: str) -> str:
-    """Parts with a line between them; empty ones are left out."""
+    """Join the non-empty parts with blank lines."""
     return "\n\n".join(part for part in parts if part)
 
 
 def fail(command: str, problem: str, status: int) -> int:
-    """Say in one line what is wrong, and return the exit status."""
+    """Print a one-line error to standard error and return `status`."""
     print(f"tenure {command}".rstrip() + f": {' '.join(problem.splitlines())}", file=sys.stderr)
     return status
 
 
-def misused(command: str, problem: str) -> int:
-    """Say which argument cannot be used, without any password that is in it, and return the exit status."""
+def usage_error(command: str, problem: str) -> int:
+    """Print a usage error with URL credentials redacted, and return exit status 2."""
     problem = PASSWORD.sub(r"\1...@", problem).rstrip(".")
     return fail(command, f"{problem}; see `{f'tenure {command}'.rstrip()} --help`", 2)
 
 
 def _width() -> int:
-    from shutil import get_terminal_size  # loads the modules of all archives
+    from shutil import get_terminal_size  # slow: shutil imports the compression modules
 
-    return max(40, min(WIDEST, get_terminal_size().columns))
+    return max(40, min(MAX_WIDTH, get_terminal_size().columns))
 
 
-def _head(text: str) -> str:
-    """Bold, where a terminal shows it."""
+def _bold(text: str) -> str:
+    """Make `text` bold if the terminal supports it."""
     is_shown = sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
     return f"\x1b[1m{text}\x1b[0m" if is_shown else text

@@ -1,26 +1,38 @@
-"""argparse, for the commands that work without the extra `cli`: its help and its errors look as those of the others."""
+"""The argument parser shared by all commands: argparse with Tenure's help layout and one-line errors."""
 
 from __future__ import annotations
 
 import argparse
 import math
+import os
 from collections.abc import Callable, Iterator, Mapping
 from typing import NoReturn
 
 from . import _help
+from ._registry import COMMANDS
+
+TRUE_VALUES = ("true", "t", "yes", "y", "1")
+FALSE_VALUES = ("false", "f", "no", "n", "0")
 
 
 class Parser(argparse.ArgumentParser):
-    """The parser of the command `tenure NAME`.
+    """The argument parser for `tenure NAME`.
 
     Args:
-        name: the command, and its own command after a space.
-        description, epilog: paragraphs before and after the options.
-        commands: what else can follow the name, and what it does.
+        name: The command, optionally followed by a space and a subcommand.
+        description: Help text between the command's summary and its options.
+        epilog: Help text after the options.
+        commands: Subcommand names and summaries.
     """
 
     def __init__(self, name: str, description: str, epilog: str, commands: Mapping[str, str] | None = None) -> None:
-        super().__init__(prog=f"tenure {name}", description=description, epilog=epilog, add_help=False)
+        if name in COMMANDS:
+            description = f"{COMMANDS[name].summary}\n\n{description}"
+        super().__init__(
+            prog=f"tenure {name}", description=description, epilog=epilog, add_help=False, allow_abbrev=False
+        )
+        self.environment: Mapping[str, str] = {}
+        """Maps an option to the environment variable that supplies its default."""
         self.name = name
         self.commands: Mapping[str, str] = commands or {}
         self.add_argument("-h", "--help", action="help", help="Show this help and exit.")
@@ -30,34 +42,69 @@ class Parser(argparse.ArgumentParser):
         """All arguments and options."""
         return tuple(self._actions)
 
+    def parse(self, arguments: list[str]) -> argparse.Namespace:
+        """Parse options and positional arguments in any order. Raises `SystemExit` after help or a usage error."""
+        end = arguments.index("--") if "--" in arguments else len(arguments)
+        words = list(self._normalize(arguments[:end]))
+        given = {word.partition("=")[0] for word in words}
+        for option, variable in self.environment.items():
+            if option not in given and (value := os.environ.get(variable)):
+                words.append(f"{option}={value}")
+        words += arguments[end:]
+        options, unknown = self.parse_known_args(words)
+        if unknown:
+            # An optional positional may follow an option. This mode comes second because it garbles the usage line.
+            options, unknown = self.parse_known_intermixed_args(words)
+        if unknown:
+            from difflib import get_close_matches
+
+            near = get_close_matches(unknown[0], [name for action in self.actions for name in action.option_strings], 1)
+            self.error(f"unrecognized arguments: {' '.join(unknown)}" + (f" (did you mean {near[0]}?)" if near else ""))
+        return options
+
+    def _normalize(self, words: list[str]) -> Iterator[str]:
+        """Rewrite the supported spellings that argparse lacks: `--log_level` and `--json=true`."""
+        actions = {name: action for action in self.actions for name in action.option_strings if name.startswith("--")}
+        for word in words:
+            name, equals, value = word.partition("=")
+            name = name.replace("_", "-")
+            if not word.startswith("--") or name not in actions:
+                yield word
+            elif actions[name].nargs != 0 or value.lower() not in TRUE_VALUES + FALSE_VALUES:
+                yield name + equals + value
+            elif value.lower() in TRUE_VALUES:
+                yield name
+
     def error(self, message: str) -> NoReturn:
-        """End the process with one line."""
-        self.exit(_help.misused(self.name, message))
+        """Print a one-line usage error and exit with status 2."""
+        self.exit(_help.usage_error(self.name, message))
 
     def format_help(self) -> str:
-        """The page of `--help`."""
-        places = [action for action in self.actions if not action.option_strings]
+        """Return the `--help` text."""
+        positionals = [action for action in self.actions if not action.option_strings]
         options = [action for action in self.actions if action.option_strings]
         options.append(options.pop(0))  # the help comes last
-        call = " ".join([self.prog, "[OPTIONS]", *map(_place, places)])
+        call = " ".join([self.prog, "[OPTIONS]", *map(_positional_usage, positionals)])
         parts = (
             _help.usage(call),
             _help.prose(self.description or ""),
-            _help.section("Arguments", map(_row, places)),
+            _help.section("Arguments", map(_row, positionals)),
             _help.section("Options", map(_row, options)),
             _help.section("Commands", self.commands.items()),
+            _help.section("Environment", [(name, f"Default for {flag}.") for flag, name in self.environment.items()]),
             _help.prose(self.epilog or ""),
         )
         return _help.page(*parts) + "\n"
 
 
-def _place(action: argparse.Action) -> str:
+def _positional_usage(action: argparse.Action) -> str:
     name = str(action.metavar)
     return {"?": f"[{name}]", "+": f"{name}..."}.get(str(action.nargs), name)
 
 
 def _row(action: argparse.Action) -> tuple[str, str]:
-    return "".join(_label(action)), explained(action)
+    choices = f" Choices: {', '.join(action.choices)}." if action.choices else ""
+    return "".join(_label(action)), help_text(action) + choices
 
 
 def _label(action: argparse.Action) -> Iterator[str]:
@@ -67,36 +114,36 @@ def _label(action: argparse.Action) -> Iterator[str]:
         yield f"[{action.metavar}]" if action.option_strings and action.nargs == "?" else str(action.metavar)
 
 
-def explained(action: argparse.Action) -> str:
-    """What an argument is for."""
+def help_text(action: argparse.Action) -> str:
+    """Return an argument's help text with its placeholders filled in."""
     return (action.help or "") % vars(action)
 
 
 # ---------------------------------------------------------------- values
 
 
-def whole(least: int, most: int) -> Callable[[str], int]:
-    """Reads a whole number in a range."""
+def integer(minimum: int, maximum: int) -> Callable[[str], int]:
+    """Return an argparse type that accepts an integer in the inclusive range."""
 
     def read(text: str) -> int:
-        value = int(text) if text.isascii() and text.isdigit() and len(text) < 20 else least - 1
-        if not least <= value <= most:
-            raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from {least} to {most}")
+        value = int(text) if text.isascii() and text.isdigit() and len(text) < 20 else minimum - 1
+        if not minimum <= value <= maximum:
+            raise argparse.ArgumentTypeError(f"{text!r} is not an integer from {minimum} to {maximum}")
         return value
 
     return read
 
 
-def number(least: float, most: float) -> Callable[[str], float]:
-    """Reads a number in a range."""
+def number(minimum: float, maximum: float) -> Callable[[str], float]:
+    """Return an argparse type that accepts a float in the inclusive range."""
 
     def read(text: str) -> float:
         try:
             value = float(text)
         except ValueError:
             value = math.nan
-        if not least <= value <= most:
-            raise argparse.ArgumentTypeError(f"{text!r} is not a number from {least:g} to {most:g}")
+        if not minimum <= value <= maximum:
+            raise argparse.ArgumentTypeError(f"{text!r} is not a number from {minimum:g} to {maximum:g}")
         return value
 
     return read

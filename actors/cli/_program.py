@@ -1,11 +1,11 @@
-"""From the arguments to a command. What is answered here is answered at once."""
+"""Dispatch to a command. `--help` and `--version` are answered without importing one."""
 
 from __future__ import annotations
 
 from importlib import import_module
 from typing import TYPE_CHECKING, cast
 
-from ._help import fail, misused, page, prose, section, usage
+from ._help import fail, page, prose, section, usage, usage_error
 from ._registry import COMMANDS, DESCRIPTION, EPILOG
 
 if TYPE_CHECKING:
@@ -15,33 +15,31 @@ NO_EXTRA = "needs the extra `cli`, which is not installed: pip install cyclopts 
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run the command that was chosen and return the exit status."""
+    """Run the command named by the first argument and return its exit status."""
     name, *rest = arguments or ("",)
     if name in ("-h", "--help"):
-        print(top_page())
+        print(main_help())
         return 0
     if name == "--version":
         print(version())
         return 0
     if name not in COMMANDS:
-        return misused("", _unknown(name))
-    if COMMANDS[name].is_light:
-        command = cast("Callable[[list[str]], int]", import_module(f"actors.cli._commands._{name}").run)
-        try:
-            return command(rest)
-        except SystemExit as ended:  # argparse has answered by itself
-            return int(ended.code or 0)
+        return usage_error("", _unknown_command_message(name))
+    command = cast("Callable[[list[str]], int]", import_module(f"actors.cli._commands._{name}").run)
     try:
-        from ._app import run as run_app
+        return command(rest)
+    except SystemExit as exited:  # from argparse, or from the application under `tenure run`
+        if not isinstance(exited.code, int):
+            raise
+        return exited.code
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] not in ("cyclopts", "rich"):
             raise
         return fail(name, NO_EXTRA, 2)
-    return run_app(arguments)
 
 
-def top_page() -> str:
-    """The page of `tenure --help`."""
+def main_help() -> str:
+    """Return the text of `tenure --help`."""
     return page(
         usage("tenure COMMAND"),
         prose(DESCRIPTION),
@@ -52,7 +50,7 @@ def top_page() -> str:
 
 
 def version() -> str:
-    """Which Tenure this is."""
+    """Return the text of `tenure --version`."""
     from importlib.metadata import PackageNotFoundError, version
 
     try:
@@ -61,12 +59,12 @@ def version() -> str:
         return "tenure, not installed: run from its sources"
 
 
-def _unknown(name: str) -> str:
+def _unknown_command_message(name: str) -> str:
     from difflib import get_close_matches
 
     if not name:
-        return f"a command is missing: {', '.join(COMMANDS)}"
+        return f"missing command; choose from {', '.join(COMMANDS)}"
     near = get_close_matches(name, COMMANDS, 1)
-    return f"there is no {'option' if name.startswith('-') else 'command'} {name!r}" + (
+    return f"unknown {'option' if name.startswith('-') else 'command'} {name!r}" + (
         f"; did you mean {near[0]!r}?" if near else ""
     )

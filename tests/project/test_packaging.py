@@ -110,7 +110,7 @@ def test_the_wheel_works_without_extras(installed_wheel: Path, tmp_path: Path) -
         return done.returncode, done.stdout, done.stderr
 
     assert tenure("--version")[:2] == (0, f"tenure {_version()}\n")
-    assert tenure("bench") == (2, "", f"tenure bench: {NO_EXTRA}\n")
+    assert tenure("top", "1") == (2, "", f"tenure top: {NO_EXTRA}\n")
     place = tmp_path / "files"
     place.mkdir()
     (place / "file.txt").write_text("some words")

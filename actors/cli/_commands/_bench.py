@@ -6,30 +6,38 @@ import json
 import os
 import platform
 import statistics
-from typing import Annotated
 
-from cyclopts import Parameter
-from cyclopts.validators import Number
-
-from actors.cli._app import AsJson
 from actors.cli._format import columns
+from actors.cli._parser import Parser, number
+
+DESCRIPTION = """\
+Each case alternates with its closest raw Trio equivalent in the same process. Results are medians of five rounds."""
+
+EPILOG = """\
+Exit status: 0 success; 2 invalid arguments; 130 interrupted."""
 
 
-def bench(
-    *, seconds: Annotated[float, Parameter(metavar="SECONDS", validator=Number(gte=0.1, lte=3600))] = 3.0,
-    as_json: AsJson = False,
-) -> int:  # fmt: skip
-    """Measure how fast messages between actors are on this machine.
+def parser() -> Parser:
+    """Build the argument parser."""
+    parser = Parser("bench", DESCRIPTION, EPILOG)
+    add = parser.add_argument
+    add(
+        "--seconds",
+        type=number(0.1, 3600),
+        default=3.0,
+        metavar="SECONDS",
+        help="Approximate duration (default: %(default)g).",
+    )
+    add("--json", dest="as_json", action="store_true", help="Print JSON.")
+    return parser
 
-    Each measurement is taken in turn with the nearest thing that raw Trio can do, in the same process; the median of
-    five rounds is shown.
 
-    Exit status: 0 it was measured; 2 the arguments cannot be used; 130 interrupted.
+def run(arguments: list[str]) -> int:
+    """Run `tenure bench` and return its exit status."""
+    return _execute(**vars(parser().parse(arguments)))
 
-    Args:
-        seconds: About how long it takes.
-    """
-    # Only now: this loads Trio and the actors.
+
+def _execute(*, seconds: float, as_json: bool) -> int:
     import trio
 
     from ._bench_cases import PAIRS, measure
@@ -48,8 +56,8 @@ def bench(
         about = {"python": python, "trio": trio.__version__, "processors": os.cpu_count(), "per_second": found}
         print(json.dumps(about, indent=2))
         return 0
-    print(f"{python}, Trio {trio.__version__}, {os.cpu_count()} processors; per second of processor time:\n")
-    rows = [["", "ACTORS", "RAW TRIO", "RATIO", "WHAT"]]
+    print(f"{python}, Trio {trio.__version__}, {os.cpu_count()} CPUs; operations per CPU second:\n")
+    rows = [["", "ACTORS", "RAW TRIO", "RATIO", "DESCRIPTION"]]
     for pair in PAIRS:
         rates = found[pair.name]
         rows.append([pair.name, f"{rates['actors']:,.0f}", f"{rates['trio']:,.0f}", f"{rates['ratio']:.1f}", pair.what])

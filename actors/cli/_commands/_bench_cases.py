@@ -1,4 +1,4 @@
-"""What `tenure bench` measures: what actors do, each with the nearest thing in raw Trio."""
+"""Benchmark cases for `tenure bench`, each paired with its closest raw Trio equivalent."""
 
 from __future__ import annotations
 
@@ -17,28 +17,28 @@ if TYPE_CHECKING:
     from actors import Ref
 
 Step: TypeAlias = Callable[[], Awaitable[int]]
-"""Does some operations, and returns how many."""
+"""Runs a batch of operations and returns their count."""
 
 BURST: Final = 500
-"""Messages that are sent before the sender waits for the receiver; fewer than a mailbox takes."""
+"""Messages per batch. Must be below the default mailbox capacity."""
 
 ROUNDS: Final = 5
 
 
 @attrs.frozen
 class Told:
-    """A message that is told; the last one of a burst says so."""
+    """A one-way message. The last one in a batch carries an event to set."""
 
     done: trio.Event | None
 
 
 @attrs.frozen
 class Asked(Request[int]):
-    """A message that is asked."""
+    """A request with a constant reply."""
 
 
 class Target(Actor[Told | Asked]):
-    """Does as little as can be."""
+    """An actor with minimal handlers."""
 
     @handles(Told)
     def told(self, msg: Told) -> None:
@@ -69,30 +69,30 @@ async def _ask(ref: Ref[Asked]) -> int:
 
 
 class Echo:
-    """A task behind two memory channels."""
+    """The raw Trio baseline: a task with request and reply memory channels."""
 
     def __init__(self) -> None:
-        self.there, self.requests = trio.open_memory_channel[Told | Asked](BURST)
-        self.back, self.replies = trio.open_memory_channel[int](0)
+        self.send_request, self.requests = trio.open_memory_channel[Told | Asked](BURST)
+        self.send_reply, self.replies = trio.open_memory_channel[int](0)
 
     async def run(self) -> None:
         async for msg in self.requests:
             if isinstance(msg, Asked):
-                await self.back.send(1)
+                await self.send_reply.send(1)
             elif msg.done is not None:
                 msg.done.set()
 
     async def tell(self) -> int:
         done = trio.Event()
         for _ in range(BURST - 1):
-            self.there.send_nowait(Told(None))
-        self.there.send_nowait(Told(done))
+            self.send_request.send_nowait(Told(None))
+        self.send_request.send_nowait(Told(done))
         await done.wait()
         return BURST
 
     async def ask(self) -> int:
         for _ in range(BURST):
-            await self.there.send(Asked())
+            await self.send_request.send(Asked())
             await self.replies.receive()
         return BURST
 
@@ -101,7 +101,7 @@ class Echo:
 
 
 class Pair(NamedTuple):
-    """One of ours, and its counterpart."""
+    """The name and description of a benchmark case."""
 
     name: str
     what: str
@@ -109,13 +109,13 @@ class Pair(NamedTuple):
 
 PAIRS: Final = (
     Pair("tell", "messages to an actor / through a memory channel to a task"),
-    Pair("ask", "questions to an idle actor / to a task, and answers back"),
-    Pair("ask queued", "the same through its mailbox, as when it is busy"),
+    Pair("ask", "round trips to an idle actor / to a task"),
+    Pair("ask queued", "round trips through the mailbox, as for a busy actor"),
 )
 
 
 async def measure(seconds: float) -> dict[str, list[tuple[float, float]]]:
-    """Rates of ours and of theirs by the name of the pair, for each round. Takes about so many seconds."""
+    """Run for about `seconds`. Return each case's (actor rate, Trio rate) for every round."""
     share = seconds / (2 * len(PAIRS) * ROUNDS)
     echo = Echo()
     rounds: dict[str, list[tuple[float, float]]] = {pair.name: [] for pair in PAIRS}
@@ -127,7 +127,7 @@ async def measure(seconds: float) -> dict[str, list[tuple[float, float]]]:
             "ask": (partial(_ask, idle), echo.ask),
             "ask queued": (partial(_ask, queued), echo.ask),
         }
-        for ours, theirs in steps.values():  # the first calls are slower
+        for ours, theirs in steps.values():  # warm up
             await ours()
             await theirs()
         for _ in range(ROUNDS):
@@ -138,7 +138,7 @@ async def measure(seconds: float) -> dict[str, list[tuple[float, float]]]:
 
 
 async def _rate(step: Step, seconds: float) -> float:
-    """Operations per second of processor time, which other programs do not take."""
+    """Measure operations per CPU second, which is less sensitive to machine load than wall time."""
     gc.collect()
     count, began = 0, time.process_time()
     while (passed := time.process_time() - began) < seconds or not count:

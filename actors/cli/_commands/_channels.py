@@ -6,53 +6,65 @@ import json
 import logging
 from collections.abc import Sequence
 from math import inf
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
-from cyclopts import Parameter
-
-from actors.cli._app import AsJson
 from actors.cli._help import fail
+from actors.cli._parser import Parser
 
 if TYPE_CHECKING:
     from actors.mq import ChannelSnapshot
 
-EMBEDDED = "an embedded store is only in the process that made it: look from there, by `await kv.channels()`"
+EMBEDDED = "an embedded store is private to its process; inspect it there with `await kv.channels()`"
 
 
-def channels(
-    url: str,
-    channel: str | None = None,
-    /,
+DESCRIPTION = """\
+Lists members, waiting messages and their age. It changes nothing unless you name a CHANNEL and one of --retention,
+--redrive, --purge, --purge-dead-letters and --delete."""
+
+EPILOG = """\
+Exit status: 0 success; 1 store error, unreadable records (listed last), or dead letters left after --redrive; 2
+invalid arguments or no such channel; 130 interrupted."""
+
+
+def parser() -> Parser:
+    """Build the argument parser."""
+    parser = Parser("channels", DESCRIPTION, EPILOG)
+    add = parser.add_argument
+    add("url", metavar="URL", help="Coordination store, such as etcd://host:2379,host2:2379/prefix.")
+    add("channel", nargs="?", metavar="CHANNEL", help="Name or id of one channel, to show in detail or to change.")
+    add(
+        "--payload",
+        metavar="URL",
+        help="Payload store. Adds its usage to the output; required to change a channel that uses one.",
+    )
+    add("--cluster", default="default", metavar="NAME", help="Cluster name (default: %(default)s).")
+    add("--retention", type=float, metavar="SECONDS", help="Raise the channel's retention to SECONDS, or inf.")
+    add("--redrive", action="store_true", help="Move the dead letters back into the channel.")
+    add("--purge", action="store_true", help="Delete all unacknowledged messages.")
+    add("--purge-dead-letters", action="store_true", help="Delete all dead letters.")
+    add("--delete", action="store_true", help="Delete the channel and everything in it.")
+    add("--json", dest="as_json", action="store_true", help="Print JSON.")
+    return parser
+
+
+def run(arguments: list[str]) -> int:
+    """Run `tenure channels` and return its exit status."""
+    return _execute(**vars(parser().parse(arguments)))
+
+
+def _execute(
     *,
-    payload: Annotated[str | None, Parameter(metavar="URL")] = None,
-    cluster: Annotated[str, Parameter(metavar="NAME")] = "default",
-    as_json: AsJson = False,
-    retention: Annotated[float | None, Parameter(metavar="SECONDS")] = None,
-    redrive: bool = False,
-    purge: bool = False,
-    purge_dead_letters: bool = False,
-    delete: bool = False,
+    url: str,
+    channel: str | None,
+    payload: str | None,
+    cluster: str,
+    as_json: bool,
+    retention: float | None,
+    redrive: bool,
+    purge: bool,
+    purge_dead_letters: bool,
+    delete: bool,
 ) -> int:
-    """Show the channels in a store, or change one.
-
-    Lists members, waiting messages and their age. It changes nothing unless you name a CHANNEL and one of --retention,
-    --redrive, --purge, --purge-dead-letters and --delete.
-
-    Exit status: 0 success; 1 store error, unreadable records (listed last), or dead letters left after --redrive;
-    2 invalid arguments or no such channel; 130 interrupted.
-
-    Args:
-        url: The coordination store, such as etcd://host:2379,host2:2379/prefix.
-        channel: The name or id of one channel, to show in detail or to change.
-        payload: The payload store. Adds its usage to the output; required to change a channel that uses one.
-        cluster: The cluster name.
-        as_json: Print a JSON list of channels with all details.
-        retention: Raise the channel's retention to this many seconds, or inf.
-        redrive: Move the dead letters back into the channel.
-        purge: Delete all unacknowledged messages.
-        purge_dead_letters: Delete all dead letters.
-        delete: Delete the channel and everything in it.
-    """
     flags = {
         "retention": retention is not None,
         "redrive": redrive,
@@ -68,18 +80,17 @@ def channels(
     if url == "embedded:":
         return fail("channels", EMBEDDED, 2)
 
-    # Only now: this loads Trio and the actors.
     import trio
 
     from actors.mq import ChannelError, ChannelNotFound, SettingRefused
     from leases import LeaseContractViolation, LeasesError
 
-    from ._channels_text import one_channel, table
+    from ._channels_text import channel_details, table
 
-    # What went wrong is said once, below.
+    # Errors are printed below; do not log them as well.
     logging.getLogger("tenure").setLevel(logging.CRITICAL)
     try:
-        found = trio.run(_look, url, channel, payload, cluster)
+        found = trio.run(_read_channels, url, channel, payload, cluster)
         if actions:
             logging.getLogger("tenure.mq").setLevel(logging.WARNING)
             return trio.run(_change, url, found[0].id, payload, cluster, actions[0], retention)
@@ -92,12 +103,12 @@ def channels(
     elif channel is None:
         print(table(found))
     else:
-        print("\n\n".join(map(one_channel, found)))
+        print("\n\n".join(map(channel_details, found)))
     return 1 if any(one.damaged for one in found) else 0
 
 
-async def _look(url: str, name: str | None, payload: str | None, cluster: str) -> Sequence[ChannelSnapshot]:
-    """All channels, or the one that is named: by its name, or else by its id."""
+async def _read_channels(url: str, name: str | None, payload: str | None, cluster: str) -> Sequence[ChannelSnapshot]:
+    """Read all channels, or look one up by name and then by id."""
     from actors.mq import ChannelNotFound, channels
 
     if name is None:

@@ -1,4 +1,7 @@
-"""`tenure completion`."""
+"""`tenure completion`.
+
+The scripts are derived from the argparse parsers. cyclopts only generates and installs them; it parses no arguments.
+"""
 
 from __future__ import annotations
 
@@ -8,81 +11,84 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from cyclopts import App, Parameter
-
-from actors.cli._app import AsJson, program
 from actors.cli._help import fail
-from actors.cli._parser import explained
+from actors.cli._parser import Parser, help_text
 from actors.cli._registry import COMMANDS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors.cli._parser import Parser
+    from cyclopts import App
 
-LOADED = {
+ACTIVATION_HINTS = {
     "bash": "new shells load it, if the package bash-completion is installed",
     "zsh": "new shells load it, if its folder is in fpath before compinit",
     "fish": "new shells load it",
-    "powershell": "put `. FILE` with its name into $PROFILE",
+    "powershell": "dot-source this file in $PROFILE",
 }
-"""What it takes that a written script has an effect."""
+"""How each shell activates an installed script."""
 
 
-def completion(
-    shell: Literal["bash", "zsh", "fish", "powershell"] | None = None,
-    /,
-    *,
-    install: Annotated[bool, Parameter(negative=())] = False,
-    as_json: AsJson = False,
-) -> int:
-    """Print or install the completion of commands for a shell.
+DESCRIPTION = """\
+`eval "$(tenure completion bash)"` enables completion in the current shell. Use --install for future shells."""
 
-    `eval "$(tenure completion bash)"` completes commands and options in the shell that runs it. `--install` is for
-    new shells.
+EPILOG = """\
+Exit status: 0 success; 1 cannot write the file; 2 invalid arguments or unknown shell."""
 
-    Exit status: 0 it is printed, or installed; 1 the file cannot be written; 2 the arguments cannot be used, or the
-    shell is not known.
 
-    Args:
-        shell: The shell; without it, the one that runs the command.
-        install: Write the script to where the shell looks for it, and say where that is.
-    """
+def parser() -> Parser:
+    """Build the argument parser."""
+    parser = Parser("completion", DESCRIPTION, EPILOG)
+    add = parser.add_argument
+    add("shell", nargs="?", choices=tuple(ACTIVATION_HINTS), metavar="SHELL", help="Target shell; detected if omitted.")
+    add("--install", action="store_true", help="Write the script to the shell's completion directory.")
+    add("--json", dest="as_json", action="store_true", help="Print JSON.")
+    return parser
+
+
+def run(arguments: list[str]) -> int:
+    """Run `tenure completion` and return its exit status."""
+    return _execute(**vars(parser().parse(arguments)))
+
+
+def _execute(*, shell: Literal["bash", "zsh", "fish", "powershell"] | None, install: bool, as_json: bool) -> int:
     from cyclopts.completion import ShellDetectionError, detect_shell
 
-    app = whole_program()
+    app = completion_spec()
     try:
         shell = shell or detect_shell()
         if install:
-            place = app.install_completion(shell=shell, add_to_startup=False)
-            print(json.dumps({"file": str(place)}) if as_json else f"{place} is written; {LOADED[shell]}")
+            path = app.install_completion(shell=shell, add_to_startup=False)
+            print(json.dumps({"file": str(path)}) if as_json else f"Wrote {path}; {ACTIVATION_HINTS[shell]}")
             return 0
         script = app.generate_completion(shell=shell)
     except ShellDetectionError:
-        return fail("completion", "the shell is not known: name bash, zsh, fish or powershell", 2)
+        return fail("completion", "cannot detect the shell; specify bash, zsh, fish or powershell", 2)
     except OSError as error:
         return fail("completion", f"{error.filename} cannot be written: {error.strerror}", 1)
     print(json.dumps({"script": script}) if as_json else script)
     return 0
 
 
-def whole_program() -> App:
-    """All commands, as cyclopts sees them: those that work without it are described from their parsers."""
-    app = program()
+def completion_spec() -> App:
+    """Describe all commands to the script generator."""
+    from cyclopts import App
+
+    app = App(name="tenure", help_format="plaintext", version_flags=())
     for name, command in COMMANDS.items():
-        if command.is_light:
-            parser: Parser = import_module(f"{__package__}._{name}").parser()
-            part = App(name=name, help=command.summary, version_flags=())
-            part.default(_described(parser))
-            for each in parser.commands:
-                offline = import_module(f"{__package__}._{name}_offline")
-                part.command(_described(offline.parser(each)), name=each)
-            app.command(part)
+        parser: Parser = import_module(f"{__package__}._{name}").parser()
+        part = App(name=name, help=command.summary, version_flags=())
+        part.default(_as_function(parser))
+        for each in parser.commands:
+            offline = import_module(f"{__package__}._{name}_offline")
+            part.command(_as_function(offline.parser(each)), name=each)
+        app.command(part)
     return app
 
 
-def _described(parser: Parser) -> Callable[..., None]:
-    """A function with the options of a parser as its parameters. It is never called."""
+def _as_function(parser: Parser) -> Callable[..., None]:
+    """Return a placeholder function whose signature mirrors the parser's arguments."""
+    from cyclopts import Parameter
 
     def function(**_: object) -> None:
         raise NotImplementedError
@@ -93,8 +99,11 @@ def _described(parser: Parser) -> Callable[..., None]:
             continue
         is_flag = action.nargs == 0
         kind: Any = bool if is_flag else Path if action.type is Path or action.metavar == "DIR" else str
+        if action.choices:
+            literal: Any = Literal
+            kind = literal[tuple(action.choices)]
         names = tuple(action.option_strings) or None
-        about = Parameter(name=names, help=explained(action), negative=())
+        about = Parameter(name=names, help=help_text(action), negative=())
         where = inspect.Parameter.KEYWORD_ONLY if names else inspect.Parameter.POSITIONAL_ONLY
         name = f"{action.dest}_{len(parameters)}" if names else action.dest  # options may share a destination
         parameters.append(inspect.Parameter(name, where, default=None, annotation=Annotated[kind, about]))

@@ -7,32 +7,29 @@ import sys
 from pathlib import Path
 
 from actors.cli._help import fail
-from actors.cli._parser import Parser, number, whole
+from actors.cli._parser import Parser, integer, number
 
 DESCRIPTION = """\
-Count words, lines and functions in a directory of text or log files. Readers take the files to a pool of workers, some
-of which crash on purpose and are started again; a tally adds up and writes a checkpoint every second. Ctrl-C finishes
-what is in hand, Ctrl-C again ends at once; the next run goes on at the checkpoint."""
+Readers send text or log files to a pool of workers, which count words, lines and functions. Injected faults crash some
+workers, and a supervisor restarts them. Totals are checkpointed every second. Ctrl-C finishes the files in flight; a
+second Ctrl-C stops immediately. The next run resumes from the checkpoint."""
 
 EPILOG = """\
-Exit status: 0 all went well; 1 a file could not be counted, or the shutdown report is not healthy; 2 the arguments, the
-directory or the checkpoint cannot be used; 70 something did not end by the deadline; 130 interrupted, and not all that
-was in hand could be finished."""
+Exit status: 0 success; 1 a file failed or the shutdown report is unhealthy; 2 invalid arguments, directory or
+checkpoint; 70 shutdown timeout; 130 interrupted with work still in flight."""
 
 
-WATCHABLE = 5.0
-"""Seconds that a run over the default directory takes at least, so that there is something to see and to interrupt."""
+DEFAULT_PACE = 5.0
+"""Minimum duration in seconds for the default directory, to leave time to watch and interrupt the run."""
 
 
 def run(arguments: list[str]) -> int:
     """Run `tenure demo` and return its exit status."""
-    options = parser().parse_args(arguments)
+    options = parser().parse(arguments)
 
-    # Only now: this loads Trio and the actors.
-    from actors.demo import DemoError, Settings, standard_library
-    from actors.demo import run as run_demo
+    from actors.demo import DemoError, Settings, run as run_demo, standard_library
 
-    # The report is printed below. What is critical comes before the process is ended.
+    # The report is printed below. Critical records stay enabled because they precede a forced exit.
     logging.getLogger("tenure").setLevel(logging.CRITICAL)
     settings = Settings(
         path=options.path or standard_library(),
@@ -43,7 +40,7 @@ def run(arguments: list[str]) -> int:
         within=options.within,
         limit=options.limit,
         every=options.every,
-        pace=options.pace if options.pace is not None else 0.0 if options.path else WATCHABLE,
+        pace=options.pace if options.pace is not None else 0.0 if options.path else DEFAULT_PACE,
         fresh=options.fresh,
         terminal=sys.stderr,
     )
@@ -58,24 +55,25 @@ def run(arguments: list[str]) -> int:
 
 
 def parser() -> Parser:
-    """The options."""
+    """Build the argument parser."""
     parser = Parser("demo", DESCRIPTION, EPILOG)
+    parser.allow_abbrev = True
     add = parser.add_argument
     add("path", nargs="?", type=Path, metavar="PATH",
-        help="The directory (default: the sources of Python's standard library).")  # fmt: skip
-    add("--workers", type=whole(1, 1000), default=4, metavar="N", help="How many there are (default: %(default)s).")
+        help="Input directory (default: the sources of Python's standard library).")  # fmt: skip
+    add("--workers", type=integer(1, 1000), default=4, metavar="N", help="Number of workers (default: %(default)s).")
     add("--checkpoint", type=Path, metavar="FILE",
-        help="Where the checkpoint is (default: a file in the user's cache).")  # fmt: skip
+        help="Checkpoint file (default: a file in the user's cache).")  # fmt: skip
     add("--fault-rate", type=number(0, 1), default=0.02, metavar="F",
-        help="The share of tries that crash a worker on purpose, from 0 to 1 (default: %(default)s).")  # fmt: skip
-    add("--seed", type=int, default=1, metavar="N", help="Which tries these are (default: %(default)s).")
+        help="Fraction of attempts that crash a worker, from 0 to 1 (default: %(default)s).")  # fmt: skip
+    add("--seed", type=int, default=1, metavar="N", help="Random seed for the injected crashes (default: %(default)s).")
     add("--within", type=number(0, 86400), default=10.0, metavar="SECONDS",
-        help="From Ctrl-C to the end of everything (default: %(default)g).")  # fmt: skip
+        help="Graceful shutdown timeout (default: %(default)g).")  # fmt: skip
     add("--every", type=number(0.001, 86400), default=1.0, metavar="SECONDS",
-        help="From one checkpoint to the next (default: %(default)g).")  # fmt: skip
+        help="Checkpoint interval (default: %(default)g).")  # fmt: skip
     add("--pace", type=number(0, 86400), metavar="SECONDS",
-        help=f"Spread the work, to watch it (default: {WATCHABLE:g} without a path, 0 with one).")  # fmt: skip
-    add("--limit", type=whole(1, 10**9), metavar="N", help="Count at most so many files.")
+        help=f"Spread the work over this long (default: {DEFAULT_PACE:g} without a path, 0 with one).")  # fmt: skip
+    add("--limit", type=integer(1, 10**9), metavar="N", help="Count at most N files.")
     add("--json", action="store_true", help="Print the result as JSON.")
-    add("--fresh", action="store_true", help="Start anew instead of at the checkpoint.")
+    add("--fresh", action="store_true", help="Ignore the checkpoint and start over.")
     return parser

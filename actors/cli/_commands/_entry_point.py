@@ -1,4 +1,4 @@
-"""The function that `tenure run` runs: found by its name, and looked at before anything starts."""
+"""Import and validate the MODULE:FUNCTION argument of `tenure run`."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from types import ModuleType
 
-SHAPE = "a topology is an `async def` that takes a `System` or a `ServiceContext`"
+SIGNATURE_HINT = "expected an `async def` that takes a `System` or a `ServiceContext`"
 
 
-class TopologyRefused(UsageError):
-    """There is no such function, or it cannot be run."""
+class InvalidEntryPoint(UsageError):
+    """The entry point is missing, fails to import or has the wrong signature."""
 
     def __init__(self, target: str, problem: str) -> None:
         super().__init__(f"{target}: {problem}")
@@ -28,63 +28,62 @@ class TopologyRefused(UsageError):
         self.problem = problem
 
 
-class Topology(NamedTuple):
-    """A function that can be run."""
+class EntryPoint(NamedTuple):
+    """A validated entry point."""
 
     name: str
-    """That of its module, without the packages."""
+    """The last component of the module name."""
     function: Callable[[Any], Awaitable[object]]
     takes_context: bool
-    """Whether it takes a `ServiceContext`; else it takes a `System`."""
+    """True if the function takes a `ServiceContext`, False for a `System`."""
 
 
-def find_topology(target: str) -> Topology:
-    """The function that `MODULE:FUNCTION` names, from the current directory or what is installed.
+def load_entry_point(target: str) -> EntryPoint:
+    """Import `MODULE:FUNCTION` from the current directory or the installed packages.
 
-    Raises `TopologyRefused`, also for what the module raises when it is imported.
+    Raises `InvalidEntryPoint`, which also wraps exceptions raised during the import.
     """
-    place, _, name = target.partition(":")
-    if not place or not name:
-        raise TopologyRefused(target, "write MODULE:FUNCTION, as in shop.main:open_shop")
-    if place.endswith(".py"):
-        module = place.removesuffix(".py").strip("./").replace("/", ".")
-        raise TopologyRefused(target, f"write the module, not its file: {module}:{name}")
-    function = getattr(_import(target, place), name, None)
+    module_name, _, name = target.partition(":")
+    if not module_name or not name:
+        raise InvalidEntryPoint(target, "expected MODULE:FUNCTION, such as shop.main:open_shop")
+    if module_name.endswith(".py"):
+        module = module_name.removesuffix(".py").strip("./").replace("/", ".")
+        raise InvalidEntryPoint(target, f"use a module name, not a file path: {module}:{name}")
+    function = getattr(_import(target, module_name), name, None)
     if function is None:
-        raise TopologyRefused(target, _missing(sys.modules[place], name))
+        raise InvalidEntryPoint(target, _describe_missing(sys.modules[module_name], name))
     if not inspect.iscoroutinefunction(function):
-        raise TopologyRefused(target, f"{name} is no async function; {SHAPE}")
-    return Topology(place.rpartition(".")[2], function, _takes_context(target, function))
+        raise InvalidEntryPoint(target, f"{name} is not an async function; {SIGNATURE_HINT}")
+    return EntryPoint(module_name.rpartition(".")[2], function, _takes_context(target, function))
 
 
-def _import(target: str, place: str) -> ModuleType:
-    here = os.getcwd()
-    if here not in sys.path:
-        sys.path.insert(0, here)  # as for `python -m`
+def _import(target: str, module_name: str) -> ModuleType:
+    cwd = os.getcwd()
+    if cwd not in sys.path:
+        sys.path.insert(0, cwd)  # as for `python -m`
     try:
-        return import_module(place)
+        return import_module(module_name)
     except ModuleNotFoundError as error:
-        if error.name is None or not f"{place}.".startswith(f"{error.name}."):
-            raise TopologyRefused(target, _broken(place, error)) from error
-        raise TopologyRefused(target, f"there is no module {error.name} in {here}, and none is installed") from error
+        if error.name is None or not f"{module_name}.".startswith(f"{error.name}."):
+            raise InvalidEntryPoint(target, _describe_import_error(module_name, error)) from error
+        raise InvalidEntryPoint(target, f"no module named {error.name} in {cwd} or on sys.path") from error
     except Exception as error:
-        raise TopologyRefused(target, _broken(place, error)) from error
+        raise InvalidEntryPoint(target, _describe_import_error(module_name, error)) from error
 
 
-def _broken(place: str, error: Exception) -> str:
-    """Where the import of a module has failed, and why."""
+def _describe_import_error(module_name: str, error: Exception) -> str:
     if isinstance(error, SyntaxError):
         file, line, why = error.filename, error.lineno, error.msg
     else:
         last = traceback.extract_tb(error.__traceback__)[-1]
         file, line, why = last.filename, last.lineno, str(error)
-    return f"importing {place} has failed at {file}:{line}: {type(error).__name__}: {why}"
+    return f"importing {module_name} failed at {file}:{line}: {type(error).__name__}: {why}"
 
 
-def _missing(module: ModuleType, name: str) -> str:
-    there = [each for each, value in vars(module).items() if inspect.iscoroutinefunction(value)]
-    near = get_close_matches(name, there, 1) or there[:3]
-    return f"{module.__name__} has no {name}; " + (f"it has {', '.join(near)}" if near else SHAPE)
+def _describe_missing(module: ModuleType, name: str) -> str:
+    candidates = [each for each, value in vars(module).items() if inspect.iscoroutinefunction(value)]
+    near = get_close_matches(name, candidates, 1) or candidates[:3]
+    return f"{module.__name__} has no attribute {name!r}; " + (f"try {', '.join(near)}" if near else SIGNATURE_HINT)
 
 
 def _takes_context(target: str, function: Callable[..., object]) -> bool:
@@ -92,12 +91,14 @@ def _takes_context(target: str, function: Callable[..., object]) -> bool:
     try:
         signature.bind(None)
     except TypeError:
-        raise TopologyRefused(target, f"it takes {signature}; {SHAPE}, and nothing else") from None
-    # The names in annotations may be there for type checkers only, so they are read as they are written.
+        raise InvalidEntryPoint(
+            target, f"invalid signature {signature}; {SIGNATURE_HINT} as its only argument"
+        ) from None
+    # Compare annotations as text: their names may be imported only under TYPE_CHECKING.
     annotation = next(iter(signature.parameters.values())).annotation
     if annotation is inspect.Parameter.empty:
         return False
     kind = str(getattr(annotation, "__name__", annotation)).strip("'\"").rpartition(".")[2]
     if kind not in ("System", "ServiceContext"):
-        raise TopologyRefused(target, f"it takes {signature}; {SHAPE}")
+        raise InvalidEntryPoint(target, f"invalid signature {signature}; {SIGNATURE_HINT}")
     return kind == "ServiceContext"

@@ -1,4 +1,4 @@
-"""What `tenure run` logs, and the file that says so while it runs."""
+"""Logging setup for `tenure run`, including level reload on SIGHUP."""
 
 from __future__ import annotations
 
@@ -25,63 +25,62 @@ LEVELS: Final[dict[Level, int]] = {
 _log = logging.getLogger("tenure.cli")
 
 
-class LevelRefused(UsageError):
-    """A file that holds no level."""
+class InvalidLevelFile(UsageError):
+    """The log level file is unreadable or does not contain a valid level."""
 
     def __init__(self, file: Path, problem: str) -> None:
         super().__init__(f"{file} {problem}")
         self.file = file
 
 
-def start_log(level: Level | None) -> None:
-    """Log to the standard error, unless the topology's module has set up another way; then only a level that was asked
-    for is changed."""
+def configure_logging(level: Level | None) -> None:
+    """Log to standard error unless the application configured logging, then apply `level` if given."""
     root = logging.getLogger()
     if not root.handlers:
         handler = logging.StreamHandler()
         handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
-        handler.addFilter(_is_no_report)
+        handler.addFilter(_is_not_report)
         root.addHandler(handler)
         root.setLevel(logging.INFO)
     if level is not None:
         root.setLevel(LEVELS[level])
 
 
-def _is_no_report(record: logging.LogRecord) -> bool:
-    """Shutdown reports are shown by the command itself."""
+def _is_not_report(record: logging.LogRecord) -> bool:
+    """Filter out shutdown reports, which the command prints itself."""
     return not hasattr(record, "healthy")
 
 
 def read_level(file: Path) -> Level:
-    """The level in a file. Raises `LevelRefused`."""
+    """Read a log level from `file`. Raises `InvalidLevelFile`."""
     try:
         with file.open(encoding="utf-8", errors="replace") as source:
             word = source.read(100).strip().lower()
     except OSError as error:
-        raise LevelRefused(file, f"cannot be read: {error.strerror or error}") from error
+        raise InvalidLevelFile(file, f"cannot be read: {error.strerror or error}") from error
     for level in LEVELS:
         if word == level:
             return level
-    raise LevelRefused(file, f"holds {word!r}, which is none of {', '.join(LEVELS)}")
+    raise InvalidLevelFile(file, f"contains invalid log level {word!r}; use one of {', '.join(LEVELS)}")
 
 
-def follow_level(file: Path) -> None:
-    """Read the file again at each SIGHUP, for the rest of the process. Call it within Trio."""
+def reload_level_on_sighup(file: Path) -> None:
+    """Reload the level on every SIGHUP for the rest of the process. Must be called inside Trio."""
     token = trio.lowlevel.current_trio_token()
 
-    def again() -> None:
+    def reload() -> None:
         try:
             level = read_level(file)
-        except LevelRefused as error:
-            _log.error("the level of the log stays as it is: %s", error)
+        except InvalidLevelFile as error:
+            _log.error("Log level unchanged: %s", error)
         else:
             logging.getLogger().setLevel(LEVELS[level])
-            _log.log(LEVELS[level], "the level of the log is %s", level)
+            _log.log(LEVELS[level], "Log level set to %s", level)
 
-    def hear(*_: object) -> None:
+    def on_sighup(*_: object) -> None:
         try:
-            token.run_sync_soon(again, idempotent=True)
+            token.run_sync_soon(reload, idempotent=True)
         except trio.RunFinishedError:
             pass
 
-    signal.signal(signal.SIGHUP, hear)  # no task: the signal must not end the process while it drains either
+    signal.signal(signal.SIGHUP, on_sighup)  # not a task: SIGHUP must stay handled during shutdown

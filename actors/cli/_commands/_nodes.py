@@ -5,91 +5,98 @@ from __future__ import annotations
 import json
 import logging
 import sys
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
-from cyclopts import Parameter
-
-from actors.cli._app import AsJson
-from actors.cli._format import columns, plain
+from actors.cli._format import columns, printable
 from actors.cli._help import fail
+from actors.cli._parser import Parser
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from leases import Member
 
-EMBEDDED = "an embedded store is only in the process that made it: look from there, by `leases.members()`"
+EMBEDDED = "an embedded store is private to its process; inspect it there with `leases.members()`"
 
-WITHIN = 10.0
-"""Seconds for the store to answer."""
+RUN_ID_KEY = "tenure.run"
+"""The metadata key under which a node publishes its run identifier. Part of the stored member record."""
+
+TIMEOUT = 10.0
+"""Store timeout in seconds."""
 
 
-def nodes(
-    url: str, /, *, cluster: Annotated[str, Parameter(metavar="NAME")] = "tenure", as_json: AsJson = False
-) -> int:
-    """Show the members of a cluster.
+DESCRIPTION = """\
+Lists every process that joined the cluster and still holds its lease. The store is not modified."""
 
-    Each is a process that has joined it and whose lease is alive. It only reads.
+EPILOG = """\
+Exit status: 0 success; 1 store error or unreadable records (listed); 2 invalid arguments; 130 interrupted."""
 
-    Exit status: 0 all are shown; 1 the store could not be asked, or some records cannot be read (they are named); 2 the
-    arguments cannot be used; 130 interrupted.
 
-    Args:
-        url: The coordination store, as in etcd://host:2379,host2:2379/prefix.
-        cluster: The cluster that they have joined.
-    """
+def parser() -> Parser:
+    """Build the argument parser."""
+    parser = Parser("nodes", DESCRIPTION, EPILOG)
+    add = parser.add_argument
+    add("url", metavar="URL", help="Coordination store, such as etcd://host:2379,host2:2379/prefix.")
+    add("--cluster", default="tenure", metavar="NAME", help="Cluster name (default: %(default)s).")
+    add("--json", dest="as_json", action="store_true", help="Print JSON.")
+    return parser
+
+
+def run(arguments: list[str]) -> int:
+    """Run `tenure nodes` and return its exit status."""
+    return _execute(**vars(parser().parse(arguments)))
+
+
+def _execute(*, url: str, cluster: str, as_json: bool) -> int:
     if url == "embedded:":
         return fail("nodes", EMBEDDED, 2)
 
-    # Only now: this loads Trio.
     import trio
 
     from leases import LeaseContractViolation, LeasesError
 
-    logging.getLogger("tenure").setLevel(logging.CRITICAL)  # what went wrong is said once, below
+    logging.getLogger("tenure").setLevel(logging.CRITICAL)  # errors are printed below
     try:
-        members, damaged = trio.run(_look, url, cluster)
+        members, damaged = trio.run(_read_members, url, cluster)
     except LeaseContractViolation as error:
         return fail("nodes", str(error), 2)
     except LeasesError as error:
         return fail("nodes", str(error), 1)
     except trio.TooSlowError:
-        return fail("nodes", f"the store has not answered within {WITHIN:.0f} s; is it healthy?", 1)
+        return fail("nodes", f"the store timed out after {TIMEOUT:.0f} s", 1)
     if as_json:
-        print(json.dumps([_facts(member) for member in members], indent=2))
+        print(json.dumps([_to_dict(member) for member in members], indent=2))
     elif members:
         print(_table(members))
     else:
-        print(f"nobody is a member of {plain(cluster)}; `--cluster` names another one")
+        print(f"No nodes found in cluster {cluster!r}. Check the URL's /prefix and --cluster.")
     for problem in damaged:
-        print(f"tenure nodes: {plain(problem)}", file=sys.stderr)
+        print(f"tenure nodes: {printable(problem)}", file=sys.stderr)
     return 1 if damaged else 0
 
 
-async def _look(url: str, cluster: str) -> tuple[list[Member], list[str]]:
-    """Who is a member, by name, and what is wrong with other records."""
+async def _read_members(url: str, cluster: str) -> tuple[list[Member], list[str]]:
+    """Return the members sorted by name, and an error message for each unreadable record."""
     import trio
 
     from leases import open_leases
 
-    with trio.fail_after(WITHIN):
+    with trio.fail_after(TIMEOUT):
         async with open_leases(url) as leases, leases.members(cluster) as members:
             return [members[name] for name in sorted(members)], [str(error) for error in members.unreadable.values()]
 
 
-def _told(member: Member) -> dict[str, str]:
-    """What it tells beside its address, without what is for other nodes."""
-    from actors.node._cluster._peers import RUN
-
-    return {key: value for key, value in sorted(member.metadata.items()) if key != RUN}
+def _user_metadata(member: Member) -> dict[str, str]:
+    """Return the member's metadata without the internal run identifier."""
+    return {key: value for key, value in sorted(member.metadata.items()) if key != RUN_ID_KEY}
 
 
-def _facts(member: Member) -> dict[str, object]:
+def _to_dict(member: Member) -> dict[str, object]:
     return {
         "name": member.name,
         "address": member.address,
         "capabilities": sorted(member.capabilities),
-        "metadata": _told(member),
+        "metadata": _user_metadata(member),
         "incarnation": member.incarnation,
     }
 
@@ -97,11 +104,11 @@ def _facts(member: Member) -> dict[str, object]:
 def _table(members: Sequence[Member]) -> str:
     rows = [
         [
-            plain(member.name),
-            plain(member.address),
-            plain(" ".join(sorted(member.capabilities)) or None),
-            plain(" ".join(f"{key}={value}" for key, value in _told(member).items()) or None),
+            printable(member.name),
+            printable(member.address),
+            printable(" ".join(sorted(member.capabilities)) or None),
+            printable(" ".join(f"{key}={value}" for key, value in _user_metadata(member).items()) or None),
         ]
         for member in members
     ]
-    return "\n".join(columns([["NODE", "ADDRESS", "CAPABILITIES", "TELLS"], *rows], left=(0, 1, 2, 3)))
+    return "\n".join(columns([["NODE", "ADDRESS", "CAPABILITIES", "METADATA"], *rows], left=(0, 1, 2, 3)))

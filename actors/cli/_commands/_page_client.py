@@ -1,32 +1,34 @@
-"""Reads the live page of a running program: one bounded request for each look."""
+"""Client for the dashboard's JSON API, with limits on response time and size.
+
+It runs `http.client` in a worker thread: a few requests per second do not justify an async HTTP dependency.
+"""
 
 from __future__ import annotations
 
-import ssl
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import TYPE_CHECKING, Final, TypeVar
 from urllib.parse import urlencode, urlsplit
 
-import h11
 import msgspec
 import trio
 
-from lifecycle import leaves
+from actors.cli._help import PASSWORD
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
 FORMAT: Final = 1
-"""The format of the answers that this version reads."""
+"""The newest supported response format."""
 
-WITHIN: Final = 5.0
-"""Seconds for a whole answer."""
+TIMEOUT: Final = 5.0
+"""Timeout in seconds for a complete request."""
 
-LARGEST: Final = 16 * 2**20
-"""Bytes of an answer, at most."""
+MAX_RESPONSE_BYTES: Final = 16 * 2**20
 
 
 class PageFailed(Exception):
-    """The page was not read; the message says why, and what to do."""
+    """A dashboard request failed."""
 
     def __init__(self, url: str, problem: str) -> None:
         super().__init__(f"{url} {problem}")
@@ -34,12 +36,12 @@ class PageFailed(Exception):
         self.problem = problem
 
 
-class PageUrlRefused(PageFailed):
-    """The URL, or what was asked of the page, cannot be used."""
+class InvalidPageRequest(PageFailed):
+    """The dashboard URL or the query is invalid."""
 
 
 class ActorRow(msgspec.Struct, frozen=True):
-    """One actor, as the page tells of it."""
+    """One actor in a `/tree.json` response."""
 
     path: str
     level: int
@@ -50,37 +52,37 @@ class ActorRow(msgspec.Struct, frozen=True):
     capacity: int | None
     handled: int
     message: str | None = None
-    """The class of the one in hand."""
+    """Class name of the message being processed."""
     age: float | None = None
-    """Seconds since it was taken."""
+    """Seconds spent on that message so far."""
     error: str | None = None
-    """What the last crash was."""
+    """The most recent crash."""
 
 
 class ActorTree(msgspec.Struct, frozen=True):
-    """The actors of a system, or some of them."""
+    """A `/tree.json` response."""
 
     format: int
     system: str
     uptime: float
     total: int
-    """How many there are."""
+    """Number of actors in the system."""
     omitted: int
-    """How many more would have been wanted."""
+    """Number of matching actors beyond the limit."""
     actors: tuple[ActorRow, ...]
 
 
 class ActorDetails(ActorRow, frozen=True, kw_only=True):
-    """One actor, with what takes longer to find out."""
+    """An `/actor.json` response."""
 
     format: int = FORMAT
     stack: tuple[str, ...] = ()
-    """Where it stands: a line for each frame, the innermost last."""
+    """One line per stack frame, innermost last."""
     children: tuple[str, ...] = ()
     watchers: tuple[str, ...] = ()
 
 
-class _Head(msgspec.Struct):
+class _FormatHeader(msgspec.Struct):
     format: int
 
 
@@ -88,90 +90,77 @@ T = TypeVar("T")
 
 
 class PageClient:
-    """The live page at a URL such as `http://127.0.0.1:9100`. Without a scheme it is http, and a port alone is one of
-    this machine. Raises `PageUrlRefused`."""
+    """A client for the dashboard at `url`: PORT (on loopback), HOST:PORT or a full URL.
+
+    Raises `InvalidPageRequest` for an invalid URL.
+    """
 
     def __init__(self, url: str) -> None:
-        place = f"127.0.0.1:{url}" if url.isascii() and url.isdigit() else url
-        self.url = place if "://" in place else f"http://{place}"
+        address = f"127.0.0.1:{url}" if url.isascii() and url.isdigit() else url
+        self.url = address if "://" in address else f"http://{address}"
+        redacted = repr(PASSWORD.sub(r"\1...@", self.url))
         try:
             parts = urlsplit(self.url)
             port = parts.port
         except ValueError as error:
-            raise PageUrlRefused(url, f"is no URL: {error}") from error
+            raise InvalidPageRequest(redacted, f"is not a valid URL: {error}") from error
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.username is not None:
-            raise PageUrlRefused(parts.scheme, "is no place of a live page: write http://HOST:PORT")
+            raise InvalidPageRequest(redacted, "is not a valid dashboard URL. Use PORT or http://HOST:PORT")
         self._tls = parts.scheme == "https"
         self._host = parts.hostname
         self._port = port or (443 if self._tls else 80)
-        self._authority = parts.netloc
         self._path = parts.path.rstrip("/")
 
     async def tree(self, *, sort: str = "path", limit: int = 1000, under: str = "", filter: str = "") -> ActorTree:
-        """The actors. Raises `PageFailed`; `PageUrlRefused` where the page does not take what is asked."""
+        """List actors. Raises `PageFailed`, or its subclass `InvalidPageRequest` if the query is rejected."""
         wanted = {"sort": sort, "limit": str(limit), "under": under, "filter": filter}
         return await self._get("/tree.json", {key: value for key, value in wanted.items() if value}, ActorTree)
 
     async def actor(self, path: str) -> ActorDetails:
-        """One actor. Raises as `tree`."""
+        """Fetch one actor's details. Raises the same errors as `tree`."""
         return await self._get("/actor.json", {"path": path}, ActorDetails)
 
     async def _get(self, path: str, query: Mapping[str, str], kind: type[T]) -> T:
         try:
-            with trio.fail_after(WITHIN):
-                status, body = await self._ask(f"{self._path}{path}?{urlencode(query)}")
-        except trio.TooSlowError as error:
-            raise PageFailed(self.url, f"has not answered within {WITHIN:.0f} s") from error
-        except (OSError, trio.BrokenResourceError, ssl.SSLError) as error:
-            raise PageFailed(
-                self.url, f"cannot be reached: {_why(error)}; does the program show its page there?"
-            ) from error
-        except h11.RemoteProtocolError as error:
-            raise PageFailed(self.url, f"does not speak HTTP: {error}") from error
+            with trio.fail_after(TIMEOUT):
+                status, body = await self._request(f"{self._path}{path}?{urlencode(query)}")
+        except (trio.TooSlowError, TimeoutError) as error:
+            raise PageFailed(self.url, f"timed out after {TIMEOUT:.0f} s") from error
+        except (OSError, UnicodeError) as error:
+            raise PageFailed(self.url, f"cannot be reached: {error}. Is the dashboard enabled (--page)?") from error
+        except HTTPException as error:
+            raise PageFailed(self.url, f"did not return a valid HTTP response: {error!r}") from error
         if status == 400 or (status == 404 and "path" in query):
-            raise PageUrlRefused(self.url, f"does not take this: {body[:200].decode(errors='replace').strip()}")
+            raise InvalidPageRequest(self.url, f"rejected the request: {body[:200].decode(errors='replace').strip()}")
         if status != 200:
-            raise PageFailed(self.url, f"answers {status} to {path}; is it the live page of a program with actors?")
-        return self._read(body, kind)
+            raise PageFailed(self.url, f"returned HTTP {status} for {path}. Is it a Tenure dashboard?")
+        return self._decode(body, kind)
 
-    def _read(self, body: bytes, kind: type[T]) -> T:
+    def _decode(self, body: bytes, kind: type[T]) -> T:
         try:
-            found = msgspec.json.decode(body, type=_Head).format
+            found = msgspec.json.decode(body, type=_FormatHeader).format
             if found > FORMAT:
-                raise PageFailed(self.url, f"answers in format {found}, this program reads {FORMAT}: take a newer one")
+                raise PageFailed(self.url, f"uses format {found}, but this client supports {FORMAT}. Upgrade Tenure.")
             return msgspec.json.decode(body, type=kind)
         except msgspec.DecodeError as error:
-            raise PageFailed(self.url, f"is no live page of a program with actors: {error}") from error
+            raise PageFailed(self.url, f"is not a Tenure dashboard: {error}") from error
 
-    async def _ask(self, target: str) -> tuple[int, bytes]:
-        """One request on a connection of its own."""
-        client = h11.Connection(h11.CLIENT)
-        headers = [("Host", self._authority), ("Accept", "application/json"), ("Connection", "close")]
-        request = client.send(h11.Request(method="GET", target=target, headers=headers)) or b""
-        request += client.send(h11.EndOfMessage()) or b""
-        async with await self._connect() as stream:
-            await stream.send_all(request)
-            status, body = 0, bytearray()
-            while True:
-                event = client.next_event()
-                if event is h11.NEED_DATA:
-                    client.receive_data(bytes(await stream.receive_some(65536)))
-                elif isinstance(event, h11.Response):
-                    status = event.status_code
-                elif isinstance(event, h11.Data):
-                    body += event.data
-                    if len(body) > LARGEST:
-                        raise PageFailed(self.url, f"answers more than {LARGEST // 2**20} MiB: ask for fewer actors")
-                elif not isinstance(event, h11.InformationalResponse):
-                    return status, bytes(body)
+    async def _request(self, target: str) -> tuple[int, bytes]:
+        """Send a GET request on a new connection, and return the status and body."""
+        connection = (HTTPSConnection if self._tls else HTTPConnection)(self._host, self._port, timeout=TIMEOUT)
 
-    async def _connect(self) -> trio.abc.Stream:
-        if self._tls:
-            return await trio.open_ssl_over_tcp_stream(self._host, self._port, https_compatible=True)
-        return await trio.open_tcp_stream(self._host, self._port)
+        def fetch() -> tuple[int, bytes]:
+            with closing(connection):
+                connection.request("GET", target, headers={"Accept": "application/json"})
+                with connection.getresponse() as response:
+                    body = bytearray()
+                    while chunk := response.read1(65536):
+                        trio.from_thread.check_cancelled()  # a slow response must not keep an abandoned thread alive
+                        body += chunk
+                        if len(body) > MAX_RESPONSE_BYTES:
+                            raise PageFailed(
+                                self.url, f"sent more than {MAX_RESPONSE_BYTES // 2**20} MiB; ask for fewer actors"
+                            )
+                    return response.status, bytes(body)
 
-
-def _why(error: Exception) -> str:
-    """The first of the reasons: Trio tries all addresses of a host."""
-    first = leaves(error.__cause__ or error)[0]
-    return getattr(first, "strerror", None) or str(first) or type(first).__name__
+        return await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)

@@ -5,37 +5,46 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from actors.cli._app import AsJson
 from actors.cli._help import fail
+from actors.cli._parser import Parser
 
-LARGEST = 256 * 2**20
-"""Bytes of a report, at most."""
+MAX_REPORT_BYTES = 256 * 2**20
 
 
-def report(file: Path, /, *, as_json: AsJson = False) -> int:
-    """Show a shutdown report that was saved.
+DESCRIPTION = """\
+Reads a file written by `tenure run --report FILE` or from `report.to_json()`."""
 
-    `tenure run --report FILE` saves one, and so does a program that writes `report.to_json()` into a file.
+EPILOG = """\
+Exit status: 0 healthy; 1 a task failed, timed out or did not stop; 2 cannot read the report."""
 
-    Exit status: 0 the report is healthy; 1 it is not: something failed, ran out of time or did not end; 2 it cannot be
-    read.
 
-    Args:
-        file: The report, as JSON; - reads it from the standard input.
-    """
-    # Only now: this loads Trio.
+def parser() -> Parser:
+    """Build the argument parser."""
+    parser = Parser("report", DESCRIPTION, EPILOG)
+    add = parser.add_argument
+    add("file", type=Path, metavar="FILE", help="JSON report, or - for standard input.")
+    add("--json", dest="as_json", action="store_true", help="Print JSON.")
+    return parser
+
+
+def run(arguments: list[str]) -> int:
+    """Run `tenure report` and return its exit status."""
+    return _execute(**vars(parser().parse(arguments)))
+
+
+def _execute(*, file: Path, as_json: bool) -> int:
     from lifecycle import LifecycleError, ShutdownReport
 
     try:
         if str(file) == "-":
-            data = sys.stdin.buffer.read(LARGEST + 1)
+            data = sys.stdin.buffer.read(MAX_REPORT_BYTES + 1)
         else:
             with file.open("rb") as source:
-                data = source.read(LARGEST + 1)
+                data = source.read(MAX_REPORT_BYTES + 1)
     except OSError as error:
         return fail("report", f"{file} cannot be read: {error.strerror or error}", 2)
-    if len(data) > LARGEST:
-        return fail("report", f"{file} has more than {LARGEST // 2**20} MiB, which no report has", 2)
+    if len(data) > MAX_REPORT_BYTES:
+        return fail("report", f"{file} exceeds the report size limit of {MAX_REPORT_BYTES // 2**20} MiB", 2)
     try:
         found = ShutdownReport.from_json(data)
     except LifecycleError as error:

@@ -5,106 +5,141 @@ from __future__ import annotations
 import sys
 import traceback
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import TYPE_CHECKING, Literal
 
-from cyclopts import Parameter
-from cyclopts.validators import Number
-
-from actors.cli._app import AsJson
 from actors.cli._help import UsageError, fail
+from actors.cli._parser import Parser, number
 
 if TYPE_CHECKING:
     from actors.page import PageSettings
     from lifecycle import RuntimeConfig, ServiceContext, ShutdownReport
 
-    from ._entry_point import Topology
+    from ._entry_point import EntryPoint
 
 INTERRUPTED = 130
 
 
-def run(
-    topology: Annotated[str, Parameter(name="MODULE:FUNCTION")],
-    /,
+DESCRIPTION = """\
+FUNCTION receives a running System. When it returns, the actors drain their mailboxes and the program exits. End it
+with `await system.wait_stopped()` to run until a signal arrives.
+
+SIGTERM or Ctrl-C starts a graceful shutdown; a second signal cancels the remaining work. The shutdown report goes
+to standard error."""
+
+EPILOG = """\
+Exit status: 0 clean shutdown; 1 failure; 2 invalid arguments; 70 a task did not stop by the deadline (see the
+report); 130 interrupted with work still in flight."""
+
+
+def parser() -> Parser:
+    """Build the argument parser."""
+    parser = Parser("run", DESCRIPTION, EPILOG)
+    add = parser.add_argument
+    add(
+        "topology",
+        metavar="MODULE:FUNCTION",
+        help="Async function that takes a System or a ServiceContext, in the current directory or installed.",
+    )
+    add(
+        "--within",
+        type=number(0, 86400),
+        default=30.0,
+        metavar="SECONDS",
+        help="Graceful shutdown timeout (default: %(default)g).",
+    )
+    add(
+        "--drain-delay",
+        type=number(0, 86400),
+        default=0.0,
+        metavar="SECONDS",
+        help="After a signal, fail /readyz but keep serving for this long. Counts toward --within (default: 0).",
+    )
+    add("--report", type=Path, metavar="FILE", help="Write the shutdown report to FILE as JSON instead of printing it.")
+    add(
+        "--log-level",
+        choices=("debug", "info", "warning", "error"),
+        metavar="LEVEL",
+        help="Log level (default: info, unless the module configures logging).",
+    )
+    add("--log-level-file", type=Path, metavar="FILE", help="Read the log level from FILE, and reload it on SIGHUP.")
+    add(
+        "--page",
+        metavar="[HOST:]PORT",
+        help="Serve the dashboard and health probes, and /metrics if prometheus-client is installed.",
+    )
+    add(
+        "--admin-token-file",
+        type=Path,
+        metavar="FILE",
+        help="Token for stopping and restarting actors in the dashboard.",
+    )
+    parser.environment = {
+        "--within": "TENURE_SHUTDOWN_TIMEOUT_SECONDS",
+        "--drain-delay": "TENURE_DRAIN_DELAY_SECONDS",
+        "--log-level": "TENURE_LOG_LEVEL",
+        "--page": "TENURE_PAGE",
+    }
+    add("--json", dest="as_json", action="store_true", help="Print JSON.")
+    return parser
+
+
+def run(arguments: list[str]) -> int:
+    """Run `tenure run` and return its exit status."""
+    return _execute(**vars(parser().parse(arguments)))
+
+
+def _execute(
     *,
-    within: Annotated[
-        float,
-        Parameter(metavar="SECONDS", env_var="TENURE_SHUTDOWN_TIMEOUT_SECONDS", validator=Number(gte=0, lte=86400)),
-    ] = 30.0,
-    drain_delay: Annotated[
-        float, Parameter(metavar="SECONDS", env_var="TENURE_DRAIN_DELAY_SECONDS", validator=Number(gte=0, lte=86400))
-    ] = 0.0,
-    report: Annotated[Path | None, Parameter(metavar="FILE")] = None,
-    log_level: Annotated[
-        Literal["debug", "info", "warning", "error"] | None,
-        Parameter(metavar="LEVEL", env_var="TENURE_LOG_LEVEL"),
-    ] = None,
-    log_level_file: Annotated[Path | None, Parameter(metavar="FILE")] = None,
-    page: Annotated[str | None, Parameter(metavar="[HOST:]PORT", env_var="TENURE_PAGE")] = None,
-    admin_token_file: Annotated[Path | None, Parameter(metavar="FILE")] = None,
-    as_json: AsJson = False,
+    topology: str,
+    within: float,
+    drain_delay: float,
+    report: Path | None,
+    log_level: Literal["debug", "info", "warning", "error"] | None,
+    log_level_file: Path | None,
+    page: str | None,
+    admin_token_file: Path | None,
+    as_json: bool,
 ) -> int:
-    """Run a topology of actors until it has ended, or a signal ends it.
+    from ._entry_point import load_entry_point
 
-    The function is what would stand in the block of `open_system`: when it returns, the actors finish what is in their
-    mailboxes, and the program ends. `await system.wait_stopped()` is how one that serves waits for its signal.
-
-    SIGTERM and Ctrl-C let everything finish what is in hand, within the deadline; a further one ends it at once. The
-    shutdown report at the end goes to the standard error.
-
-    Exit status: 0 everything ended in order; 1 something failed; 2 the arguments, or what they name, cannot be used; 70
-    something did not end by the deadline (the report names it); 130 interrupted, and not all that was in hand could be
-    finished.
-
-    Args:
-        topology: An async function that takes a `System` or a `ServiceContext`, from the current directory or what is
-            installed.
-        within: Graceful shutdown timeout.
-        drain_delay: After a signal, fail /readyz but keep serving for this long. Counts toward --within.
-        report: Write the shutdown report there, as JSON, instead of printing it.
-        log_level: What is logged to the standard error; info, unless the module has set up its log itself.
-        log_level_file: Take the level from this file instead; SIGHUP has it read again.
-        page: Serve the live page there, with probes, and with metrics where prometheus-client is installed.
-        admin_token_file: The token with which actors can be stopped and restarted on the page.
-    """
-    from ._entry_point import find_topology
-
-    shown = None
+    dashboard = None
     try:
-        found = find_topology(topology)
-        # Only now: this loads Trio.
+        found = load_entry_point(topology)
         from lifecycle import RuntimeConfig
 
-        from ._log_level import read_level, start_log
+        from ._log_level import configure_logging, read_level
 
-        sink = _Reporter(report, as_json).take
+        sink = _Reporter(report, as_json).emit
         config = RuntimeConfig(name=found.name, shutdown_within=within, drain_delay=drain_delay, report_sink=sink)
         if config.mistakes():
             raise UsageError(f"Invalid --within or --drain-delay: {'; '.join(config.mistakes())}")
-        start_log(log_level if log_level_file is None else read_level(log_level_file))
+        configure_logging(log_level if log_level_file is None else read_level(log_level_file))
         if report is not None:
             report.open("a").close()
         if page is not None:
             from ._run_page import page_settings
 
             if found.takes_context:
-                raise UsageError(f"{topology}: the live page shows a `System`, and this takes a `ServiceContext`")
-            shown = page_settings(page, admin_token_file)
+                raise UsageError(
+                    f"{topology}: --page requires a function that takes a `System`, not a `ServiceContext`"
+                )
+            dashboard = page_settings(page, admin_token_file)
     except UsageError as error:
         return fail("run", str(error), 2)
     except OSError as error:
         return fail("run", f"{report} cannot be written: {error.strerror or error}", 2)
-    return _run(found, config, log_level_file, shown)
+    return _run(found, config, log_level_file, dashboard)
 
 
-def _run(topology: Topology, config: RuntimeConfig, level: Path | None, page: PageSettings | None) -> int:
+def _run(topology: EntryPoint, config: RuntimeConfig, level: Path | None, page: PageSettings | None) -> int:
     from actors import open_system
     from lifecycle import Runtime
 
-    from ._log_level import follow_level
+    from ._log_level import reload_level_on_sighup
 
     async def main(context: ServiceContext) -> None:
         if level is not None:
-            follow_level(level)
+            reload_level_on_sighup(level)
         if topology.takes_context:
             await topology.function(context)
             return
@@ -135,14 +170,14 @@ def _status(report: ShutdownReport) -> int:
 
 
 class _Reporter:
-    """Writes the report, or shows it."""
+    """A report sink that saves or prints the shutdown report."""
 
     def __init__(self, file: Path | None, as_json: bool) -> None:
         self._file = file
         self._as_json = as_json
 
-    def take(self, report: ShutdownReport) -> None:
-        """Called once, also when the process is about to be ended."""
+    def emit(self, report: ShutdownReport) -> None:
+        """Output the report. Called exactly once, even before a forced exit."""
         is_written = self._file is not None and self._write(self._file, report)
         if self._as_json:
             print(report.to_json(), flush=True)

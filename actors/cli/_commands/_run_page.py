@@ -1,4 +1,4 @@
-"""The live page beside a topology that `tenure run` runs, with its metrics."""
+"""Serve the dashboard, probes and metrics for `tenure run --page`."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ if TYPE_CHECKING:
     from transport import HttpPage
 
 NAME = "live-page"
-"""Of the actor: one that no topology takes by chance."""
+"""The dashboard actor's name, chosen to avoid collisions with application actors."""
 
 
-class PageRefused(UsageError):
-    """There can be no page at that place."""
+class DashboardUnavailable(UsageError):
+    """The dashboard address is invalid, or the dashboard failed to start."""
 
 
-def page_settings(place: str, admin_token_file: Path | None) -> PageSettings:
-    """Of PORT or HOST:PORT. Raises `PageRefused`."""
-    parts = split_host_port(place.strip() if ":" in place else f":{place}")
+def page_settings(address: str, admin_token_file: Path | None) -> PageSettings:
+    """Build settings from PORT or IP:PORT. Raises `DashboardUnavailable`."""
+    parts = split_host_port(address.strip() if ":" in address else f":{address}")
     if parts is None or not is_ip_address(host := parts[0] or "127.0.0.1"):
-        raise PageRefused(f"Invalid --page {place!r}. Use PORT or IP:PORT, such as 127.0.0.1:9100.")
+        raise DashboardUnavailable(f"Invalid --page {address!r}. Use PORT or IP:PORT, such as 127.0.0.1:9100.")
     return PageSettings(host=host, port=parts[1], admin_token_file=admin_token_file)
 
 
 async def open_page(system: System, settings: PageSettings) -> ServiceLifecycle:
-    """Serve the dashboard until the system stops, and print its URL. Raises `PageRefused`.
+    """Serve the dashboard until the system stops, and print its URL. Raises `DashboardUnavailable`.
 
     Returns the service behind the probes, which is not ready yet.
     """
@@ -45,14 +45,14 @@ async def open_page(system: System, settings: PageSettings) -> ServiceLifecycle:
     try:
         await system.supervise(one_for_one(), page)
     except StartFailed as error:
-        raise PageRefused(str(error.cause)) from error
+        raise DashboardUnavailable(str(error.cause)) from error
     host, port = await system.find(f"/{NAME}", LivePage).ask(GetAddress())
-    print(f"tenure run: the live page is at http://{TcpAddress(host, port)}", file=sys.stderr, flush=True)
+    print(f"tenure run: dashboard at http://{TcpAddress(host, port)}", file=sys.stderr, flush=True)
     return service
 
 
 def _metrics(system: System) -> dict[str, HttpPage]:
-    """Those of the runtime and of the actors, where prometheus-client is installed."""
+    """Return the `/metrics` route, or no routes if prometheus-client is not installed."""
     from actors import ActorMetrics
 
     sampler = DiagnosticsSampler(system.service)

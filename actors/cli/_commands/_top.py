@@ -3,50 +3,55 @@
 from __future__ import annotations
 
 import sys
-from typing import Annotated, Literal
+from typing import Literal, get_args
 
-from cyclopts import Parameter
-from cyclopts.validators import Number
-
-from actors.cli._app import AsJson
 from actors.cli._help import fail
+from actors.cli._parser import Parser, number
 
 Sort = Literal["path", "waiting", "handled", "rate", "restarts", "in-hand"]
 
 
-def top(
-    url: str,
-    /,
-    *,
-    sort: Sort = "rate",
-    every: Annotated[float, Parameter(metavar="SECONDS", validator=Number(gte=0.1, lte=3600))] = 1.0,
-    under: Annotated[str, Parameter(metavar="PATH")] = "",
-    filter: Annotated[str, Parameter(metavar="TEXT")] = "",
-    as_json: AsJson = False,
-) -> int:
-    """Watch the actors of a running program.
+DESCRIPTION = """\
+Polls the program's dashboard. In a terminal, the table refreshes until you press q, and the last line lists the
+sort keys. Otherwise it is printed once, after two samples to compute rates."""
 
-    The program shows its live page at the URL. At a terminal the table is renewed until q is pressed; other keys sort
-    it, the last line names them. Elsewhere it is printed once, after two looks, which give the rates.
+EPILOG = """\
+Exit status: 0 success; 1 cannot read the dashboard; 2 invalid arguments; 130 interrupted."""
 
-    Exit status: 0 they were shown; 1 the page could not be read; 2 the arguments cannot be used; 130 interrupted.
 
-    Args:
-        url: The live page, as in http://127.0.0.1:9100.
-        sort: The column that comes first with its largest values; path is the order of the tree.
-        every: Seconds from one look to the next.
-        under: Only this actor and those below it, as in /shop/till.
-        filter: Only those with this text in their path or class.
-    """
-    # Only now: this loads Trio.
+def parser() -> Parser:
+    """Build the argument parser."""
+    parser = Parser("top", DESCRIPTION, EPILOG)
+    add = parser.add_argument
+    add("url", metavar="URL", help="Dashboard address: PORT or http://HOST:PORT.")
+    add(
+        "--sort",
+        choices=get_args(Sort),
+        default="rate",
+        metavar="COLUMN",
+        help="Sort in descending order; path is tree order, in-hand is the BUSY column (default: %(default)s).",
+    )
+    add("--every", type=number(0.1, 3600), default=1.0, metavar="SECONDS", help="Refresh interval (default: 1).")
+    add("--under", default="", metavar="PATH", help="Show only this actor and its descendants.")
+    add("--filter", default="", metavar="TEXT", help="Show only actors whose path or class contains TEXT.")
+    add("--json", dest="as_json", action="store_true", help="Print JSON.")
+    return parser
+
+
+def run(arguments: list[str]) -> int:
+    """Run `tenure top` and return its exit status."""
+    return _execute(**vars(parser().parse(arguments)))
+
+
+def _execute(*, url: str, sort: Sort, every: float, under: str, filter: str, as_json: bool) -> int:
     import trio
 
-    from ._page_client import PageClient, PageFailed, PageUrlRefused
-    from ._top_view import View
+    from ._page_client import InvalidPageRequest, PageClient, PageFailed
+    from ._top_view import TopView
     from ._top_watch import print_once, watch
 
     async def main() -> None:
-        view = View(PageClient(url), sort, under=under, filter=filter)
+        view = TopView(PageClient(url), sort, under=under, filter=filter)
         if sys.stdout.isatty() and not as_json:
             await watch(view, every)
         else:
@@ -55,5 +60,5 @@ def top(
     try:
         trio.run(main)
     except PageFailed as error:
-        return fail("top", str(error), 2 if isinstance(error, PageUrlRefused) else 1)
+        return fail("top", str(error), 2 if isinstance(error, InvalidPageRequest) else 1)
     return 0

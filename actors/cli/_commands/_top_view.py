@@ -1,4 +1,4 @@
-"""What `tenure top` knows between two looks: rates, and the order of the rows."""
+"""The state of `tenure top` between polls: message rates and sort order."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from ._page_client import ActorRow, ActorTree, PageClient
 
-ASKED: Final = {
+API_SORT_KEYS: Final = {
     "path": "path",
     "waiting": "queued",
     "handled": "handled",
@@ -22,13 +22,13 @@ ASKED: Final = {
     "restarts": "restarts",
     "in-hand": "age",
 }
-"""By what the page sorts, for each column. It knows no rates: the busiest are among those that have handled most."""
+"""The server-side sort key for each column. The API has no rates, so the handled count approximates them."""
 
-SHORTEST: Final = 0.1
-"""Seconds between two looks from which a rate is taken: after a key, the next look comes at once."""
+MIN_RATE_INTERVAL: Final = 0.1
+"""Minimum seconds between rate samples. A key press polls immediately, which would give a noisy rate."""
 
 
-class View:
+class TopView:
     """The table of `tenure top`."""
 
     def __init__(self, page: PageClient, sort: str, *, under: str, filter: str) -> None:
@@ -38,41 +38,41 @@ class View:
         self._under = under
         self._filter = filter
         self._handled: dict[str, int] = {}
-        self._at = -inf
+        self._sampled_at = -inf
         self._rates: dict[str, float] = {}
 
-    async def look(self) -> None:
-        """Read the page. Raises as `PageClient.tree`, and then shows what it has shown before."""
-        tree = await self._page.tree(sort=ASKED[self.sort], under=self._under, filter=self._filter)
+    async def poll(self) -> None:
+        """Poll the dashboard. Raises the errors of `PageClient.tree`, keeping the previous data."""
+        tree = await self._page.tree(sort=API_SORT_KEYS[self.sort], under=self._under, filter=self._filter)
         self.tree = tree
         now = trio.current_time()
-        passed = now - self._at
-        if passed < SHORTEST:
+        passed = now - self._sampled_at
+        if passed < MIN_RATE_INTERVAL:
             return
         handled = {row.path: row.handled for row in tree.actors}
         self._rates = {
             path: (count - self._handled[path]) / passed
             for path, count in handled.items()
-            if count >= self._handled.get(path, count + 1)  # fewer than before: it is another actor of that name
+            if count >= self._handled.get(path, count + 1)  # a lower count means a new actor reused the path
         }
-        self._handled, self._at = handled, now
+        self._handled, self._sampled_at = handled, now
 
     @property
     def headline(self) -> str:
-        """What it is of, and how busy that is."""
+        """The system summary and total message rate."""
         assert self.tree is not None
         return f"{headline(self.tree)}, {sum(self._rates.values()):,.0f} messages per second"
 
-    def table(self, most: int | None = None) -> Table:
-        """The rows, at most so many."""
+    def table(self, limit: int | None = None) -> Table:
+        """Build the sorted table with at most `limit` rows."""
         assert self.tree is not None
         rows = list(self.tree.actors)
         if self.sort != "path":
-            rows.sort(key=self._value, reverse=True)
-        return table(rows[:most], as_tree=self.sort == "path", rates=self._rates)
+            rows.sort(key=self._sort_key, reverse=True)
+        return table(rows[:limit], as_tree=self.sort == "path", rates=self._rates)
 
-    def _value(self, row: ActorRow) -> float:
+    def _sort_key(self, row: ActorRow) -> float:
         if self.sort == "rate":
             return self._rates.get(row.path, 0.0)
-        value: float | None = getattr(row, ASKED[self.sort])
+        value: float | None = getattr(row, API_SORT_KEYS[self.sort])
         return value or 0.0

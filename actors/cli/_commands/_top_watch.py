@@ -1,4 +1,4 @@
-"""Shows the view of `tenure top`: live at a terminal, with keys, or once."""
+"""Interactive and one-shot output for `tenure top`."""
 
 from __future__ import annotations
 
@@ -16,61 +16,61 @@ from rich.live import Live
 from rich.text import Text
 
 from ._actors_text import console, show
-from ._page_client import PageFailed, PageUrlRefused
+from ._page_client import InvalidPageRequest, PageFailed
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
     from rich.console import Console
 
-    from ._top_view import View
+    from ._top_view import TopView
 
 KEYS: Final = {"p": "path", "w": "waiting", "h": "handled", "s": "rate", "r": "restarts", "i": "in-hand"}
 
-HELP: Final = "sort by: p path  w waiting  h handled  s per second  r restarts  i in hand    q quits"
+HELP: Final = "sort by: p path  w waiting  h handled  s rate  r restarts  i busy    q quits"
 
 
-async def print_once(view: View, every: float, as_json: bool) -> None:
-    """Look twice, for the rates, and print the table; or look once and print what the page says."""
-    await view.look()
+async def print_once(view: TopView, every: float, as_json: bool) -> None:
+    """Print the table after two polls (rates need both), or the JSON of a single poll."""
+    await view.poll()
     if as_json:
         print(msgspec.json.encode(view.tree).decode())
         return
     await trio.sleep(every)
-    await view.look()
+    await view.poll()
     print(view.headline)
     show(view.table())
 
 
-async def watch(view: View, every: float) -> None:
-    """Renew the table until q is pressed. A page that cannot be read for a while is said above the table."""
-    await view.look()
+async def watch(view: TopView, every: float) -> None:
+    """Refresh the table until q is pressed. Failed polls are reported above the table."""
+    await view.poll()
     target = console()
-    with _single_keys() as keys, _screen(target) as live:
+    with _cbreak_stdin() as keys, _screen(target) as live:
         problem = ""
         while True:
             lines = max(1, target.height - 4)
             head = Text(problem, "red") if problem else Text(view.headline, "bold")
             live.update(Group(head, view.table(lines), Text(HELP, "dim")), refresh=True)
             with trio.move_on_after(every):
-                if await _has_quit(view, keys):
+                if await _handle_key(view, keys):
                     return
             try:
-                await view.look()
+                await view.poll()
                 problem = ""
-            except PageUrlRefused:
+            except InvalidPageRequest:
                 raise
             except PageFailed as error:
                 problem = str(error)
 
 
 def _screen(target: Console) -> Live:
-    """The whole terminal, until the block ends. Without a thread that draws, and without a hand on `sys.stdout`."""
+    """Return a full-screen display that starts no refresh thread and does not redirect output."""
     return Live(console=target, screen=True, auto_refresh=False, redirect_stdout=False, redirect_stderr=False)
 
 
-async def _has_quit(view: View, keys: int | None) -> bool:
-    """Wait for a key that means something: whether that is the end, else the view is sorted otherwise."""
+async def _handle_key(view: TopView, keys: int | None) -> bool:
+    """Wait for a bound key. Return True for quit, or False after changing the sort order."""
     if keys is None:
         await trio.sleep_forever()
     while True:
@@ -84,8 +84,8 @@ async def _has_quit(view: View, keys: int | None) -> bool:
 
 
 @contextmanager
-def _single_keys() -> Generator[int | None]:
-    """The terminal's keys as they are pressed, not shown; None if there is no terminal to read from."""
+def _cbreak_stdin() -> Generator[int | None]:
+    """Put standard input in cbreak mode and yield its descriptor, or None if it is not a terminal."""
     if not sys.stdin.isatty():
         yield None
         return

@@ -2,56 +2,55 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
-from cyclopts import Parameter
-from cyclopts.validators import Number
-
-from actors.cli._app import AsJson
 from actors.cli._help import fail
+from actors.cli._parser import Parser, integer
 
 if TYPE_CHECKING:
     from ._page_client import ActorTree
 
 
-def tree(
-    url: str,
-    actor: str | None = None,
-    /,
-    *,
-    under: Annotated[str, Parameter(metavar="PATH")] = "",
-    filter: Annotated[str, Parameter(metavar="TEXT")] = "",
-    limit: Annotated[int, Parameter(metavar="N", validator=Number(gte=1, lte=100_000))] = 1000,
-    as_json: AsJson = False,
-) -> int:
-    """Show the actors of a running program as a tree.
+DESCRIPTION = """\
+Sends one read-only request to the program's dashboard."""
 
-    The program shows its live page at the URL. It is asked once, and nothing in it changes.
+EPILOG = """\
+Exit status: 0 success; 1 cannot read the dashboard; 2 invalid arguments; 130 interrupted."""
 
-    Exit status: 0 they are shown; 1 the page could not be read; 2 the arguments cannot be used; 130 interrupted.
 
-    Args:
-        url: The live page, as in http://127.0.0.1:9100.
-        actor: Show this one in detail, as in /shop/till: what it does, where it stands, who watches it.
-        under: Only this actor and those below it, as in /shop/till.
-        filter: Only those with this text in their path or class.
-        limit: Show at most so many.
-    """
-    # Only now: this loads Trio.
+def parser() -> Parser:
+    """Build the argument parser."""
+    parser = Parser("tree", DESCRIPTION, EPILOG)
+    add = parser.add_argument
+    add("url", metavar="URL", help="Dashboard address: PORT or http://HOST:PORT.")
+    add("actor", nargs="?", metavar="ACTOR", help="Path of an actor to show with its stack, children and watchers.")
+    add("--under", default="", metavar="PATH", help="Show only this actor and its descendants.")
+    add("--filter", default="", metavar="TEXT", help="Show only actors whose path or class contains TEXT.")
+    add("--limit", type=integer(1, 100_000), default=1000, metavar="N", help="Maximum actors to show (default: 1000).")
+    add("--json", dest="as_json", action="store_true", help="Print JSON.")
+    return parser
+
+
+def run(arguments: list[str]) -> int:
+    """Run `tenure tree` and return its exit status."""
+    return _execute(**vars(parser().parse(arguments)))
+
+
+def _execute(*, url: str, actor: str | None, under: str, filter: str, limit: int, as_json: bool) -> int:
     import msgspec
     import trio
 
     from ._actors_text import details, headline, show, table
-    from ._page_client import ActorDetails, PageClient, PageFailed, PageUrlRefused
+    from ._page_client import ActorDetails, InvalidPageRequest, PageClient, PageFailed
 
-    async def look() -> ActorTree | ActorDetails:
+    async def poll() -> ActorTree | ActorDetails:
         page = PageClient(url)
         return await (page.tree(under=under, filter=filter, limit=limit) if actor is None else page.actor(actor))
 
     try:
-        found = trio.run(look)
+        found = trio.run(poll)
     except PageFailed as error:
-        return fail("tree", str(error), 2 if isinstance(error, PageUrlRefused) else 1)
+        return fail("tree", str(error), 2 if isinstance(error, InvalidPageRequest) else 1)
     if as_json:
         print(msgspec.json.encode(found).decode())
     elif isinstance(found, ActorDetails):

@@ -1,8 +1,7 @@
-"""`tenure tubes`: the server, and what can be done with its data while it does not run.
+"""`tenure tubes`: parse the options, open the socket and start the server.
 
-A client that comes early is not turned away: the socket listens before Trio and the actors are loaded, and
-connections wait there until all jobs are at hand. Only a data directory is looked at first: a server that must not
-start does not listen.
+The socket listens before Trio is imported, so early clients wait in the backlog until recovery finishes. The data
+directory is validated first, so a server that cannot start never accepts connections.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ import sys
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from actors.cli._help import fail
-from actors.cli._parser import Parser, whole
+from actors.cli._parser import Parser, integer
 
 if TYPE_CHECKING:
     import argparse
@@ -23,27 +22,27 @@ if TYPE_CHECKING:
     from actors.tubes._listen import Arrivals
 
 DESCRIPTION = """\
-Run a work-queue server that any beanstalkd client can use. The options with one letter are those of beanstalkd."""
+The single-letter options are the same as beanstalkd's."""
 
 EPILOG = """\
-SIGTERM and Ctrl-C end it at once: what clients were told is durable. SIGUSR1 lets it refuse new jobs from then on. With
-LISTEN_FDS it takes the sockets that a service manager has opened.
+SIGTERM or Ctrl-C flushes acknowledged changes and stops the server. SIGUSR1 enters drain mode, which rejects new jobs.
+Socket activation is supported through LISTEN_FDS.
 
 Exit status: 0 clean shutdown; 1 failure; 2 invalid arguments or data directory; 70 shutdown timeout; 111 cannot listen
 on the address."""
 
 OFFLINE = {
-    "show": "Show where tubes are: their hash, partition and slot.",
-    "check": "Look through a data directory for damage.",
+    "show": "Show the hash, partition and slot of tubes.",
+    "check": "Check a data directory for corruption.",
     "export": "Write the jobs of a data directory into a file.",
-    "import": "Make a data directory of an export, or of a beanstalkd.",
+    "import": "Create a data directory from an export or a beanstalkd binlog.",
 }
-"""What needs no running server."""
+"""Subcommands that need no running server."""
 
-MIN_FILE_SIZE, MAX_FILE_SIZE, LARGEST_JOB = 2**16, 2**31, 2**30
+MIN_FILE_SIZE, MAX_FILE_SIZE, MAX_JOB_SIZE = 2**16, 2**31, 2**30
 
 CANNOT_LISTEN = 111
-"""What beanstalkd exits with."""
+"""The exit status that beanstalkd uses for this error."""
 
 
 def run(arguments: list[str]) -> int:
@@ -52,11 +51,11 @@ def run(arguments: list[str]) -> int:
         from ._tubes_offline import run as run_offline
 
         return run_offline(arguments)
-    made = parser()
-    options = made.parse_args(arguments)
+    command = parser()
+    options = command.parse(arguments)
     if options.claim_in is not None and options.directory is None:
-        made.error("--claim-in is for a directory: say which by -b DIR")
-    _adjust(options)
+        command.error("--claim-in requires -b DIR")
+    _clamp_options(options)
     if options.directory is not None:
         status = _check_directory(options)
         if status:
@@ -64,25 +63,25 @@ def run(arguments: list[str]) -> int:
     from actors.tubes._listen import BACKLOG, Arrivals, close, inherited, listen
 
     try:
-        backlog = BACKLOG if options.claim_in is None else None  # clients are for the server that has the jobs
+        backlog = BACKLOG if options.claim_in is None else None  # a standby must not accept connections
         listeners = inherited() or [listen(options.host, options.port, backlog=backlog)]
     except OSError as error:
         problem = error.strerror or error
         return fail("tubes", f"cannot listen on {options.host} port {options.port}: {problem}", CANNOT_LISTEN)
-    if options.user is not None and (refusal := _become(options.user)):
+    if options.user is not None and (refusal := _drop_privileges(options.user)):
         for listener in listeners:
             close(listener)
         return fail("tubes", f"cannot run as user {options.user!r}: {refusal}", 2)
-    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1})  # until it is handled; by default it would kill us
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1})  # fatal until its handler is installed
     return _serve(options, listeners, Arrivals(listeners))
 
 
-def _adjust(options: argparse.Namespace) -> None:
+def _clamp_options(options: argparse.Namespace) -> None:
     """Accept, with a warning, the values that beanstalkd accepts and this server cannot use."""
     warnings = ["-c and -n are ignored: the log is always compacted"] if options.obsolete else []
-    if options.max_job_size > LARGEST_JOB:
-        options.max_job_size = LARGEST_JOB
-        warnings.append(f"maximum job size (-z) lowered to {LARGEST_JOB} bytes")
+    if options.max_job_size > MAX_JOB_SIZE:
+        options.max_job_size = MAX_JOB_SIZE
+        warnings.append(f"maximum job size (-z) lowered to {MAX_JOB_SIZE} bytes")
     if not MIN_FILE_SIZE <= options.file_size <= MAX_FILE_SIZE:
         options.file_size = min(max(options.file_size, MIN_FILE_SIZE), MAX_FILE_SIZE)
         warnings.append(f"log file size (-s) set to {options.file_size} bytes")
@@ -91,7 +90,6 @@ def _adjust(options: argparse.Namespace) -> None:
 
 
 def _serve(options: argparse.Namespace, listeners: list[socket.socket], arrivals: Arrivals) -> NoReturn:
-    # Only now: this loads Trio and the actors.
     import logging
 
     from ._tubes_server import serve
@@ -101,14 +99,14 @@ def _serve(options: argparse.Namespace, listeners: list[socket.socket], arrivals
     logging.basicConfig(level=levels[min(verbose, 2)], format="%(asctime)s %(levelname)s %(message)s")
     claim = None if options.claim_in is None else (options.claim_in, options.claim_ttl)
     status = serve(_settings(options), listeners, arrivals, options.processes, claim)
-    # All has ended. The interpreter would take longer to take itself apart than the next server needs to start.
+    # Shutdown is complete. Skip interpreter teardown, which takes longer than starting the next server.
     logging.shutdown()
     sys.stdout.flush()
     os._exit(status)
 
 
 def _check_directory(options: argparse.Namespace) -> int:
-    """Look whether the directory is one for this server, and change nothing."""
+    """Validate the data directory without modifying its data. Return an exit status."""
     from pathlib import Path
 
     from actors.tubes import TubesError
@@ -143,7 +141,7 @@ def _settings(options: argparse.Namespace) -> TubeSettings:
     )
 
 
-def _become(user: str) -> str | None:
+def _drop_privileges(user: str) -> str | None:
     """Drop privileges to a user and its primary group. Returns the reason if the server cannot run as that user."""
     import pwd
     from importlib.util import find_spec
@@ -167,8 +165,9 @@ def _become(user: str) -> str | None:
 
 
 def parser() -> Parser:
-    """The options."""
+    """Build the argument parser."""
     parser = Parser("tubes", DESCRIPTION, EPILOG, OFFLINE)
+    parser.allow_abbrev = True
     add: Any = parser.add_argument
     add(
         "-l",
@@ -180,16 +179,16 @@ def parser() -> Parser:
     add(
         "-p",
         dest="port",
-        type=whole(0, 65535),
+        type=integer(0, 65535),
         default=11300,
         metavar="PORT",
         help="Listen on this port (default: %(default)s).",
     )
-    add("-b", dest="directory", metavar="DIR", help="Keep the jobs in this directory.")
+    add("-b", dest="directory", metavar="DIR", help="Persist jobs in a write-ahead log in this directory.")
     add(
         "-f",
         dest="sync",
-        type=whole(0, 2**31),
+        type=integer(0, 2**31),
         default=50,
         metavar="MS",
         help="Fsync within this many milliseconds of a write; 0: before every reply (default: %(default)s).",
@@ -204,74 +203,74 @@ def parser() -> Parser:
     add(
         "-s",
         dest="file_size",
-        type=whole(0, 2**63),
+        type=integer(0, 2**63),
         default=10 * 2**20,
         metavar="BYTES",
-        help="The size of one log file (default: %(default)s).",
+        help="Size of each log file (default: %(default)s).",
     )
     add(
         "-z",
         dest="max_job_size",
-        type=whole(0, 2**63),
+        type=integer(0, 2**63),
         default=65535,
         metavar="BYTES",
-        help="The largest job (default: %(default)s).",
+        help="Maximum job size (default: %(default)s).",
     )
-    add("-u", dest="user", metavar="USER", help="Become this user once it listens.")
+    add("-u", dest="user", metavar="USER", help="Switch to this user after opening the socket.")
     add("-V", dest="verbose", action="count", default=0, help="Log connections; twice: also commands.")
     add("-c", "-n", dest="obsolete", action="store_true", help="Ignored, as in beanstalkd.")
     add("-v", action="version", version="tenure tubes, as beanstalkd 1.13", help="Show the version and exit.")
     add(
         "--slots",
-        type=whole(1, 4096),
+        type=integer(1, 4096),
         default=1,
         metavar="N",
-        help="Owners that the tubes are spread over; fixed once there is a data directory (default: %(default)s).",
+        help="Number of shards for tubes; fixed when the data directory is created (default: %(default)s).",
     )
     add(
         "--processes",
-        type=whole(1, 64),
+        type=integer(1, 64),
         nargs="?",
         const=1,
         metavar="N",
-        help="Run a process for each slot, and N others for the clients (default of N: %(const)s).",
+        help="Run one process per slot, plus N for client connections (default of N: %(const)s).",
     )
     add(
         "--connections",
-        type=whole(1, 2**31),
+        type=integer(1, 2**31),
         default=10_000,
         metavar="N",
         help="Maximum open connections, lowered to fit ulimit -n; further clients wait (default: %(default)s).",
     )
     add(
         "--max-memory",
-        type=whole(1, 2**62),
+        type=integer(1, 2**62),
         metavar="BYTES",
         help="Answer put with OUT_OF_MEMORY when jobs use this much memory (default: no limit).",
     )
     add(
         "--max-reserves",
-        type=whole(1, 2**31),
+        type=integer(1, 2**31),
         metavar="N",
         help="Bury a job that comes back after N reserves (default: no limit).",
     )
     add(
         "--stall",
-        type=whole(1, 2**31),
+        type=integer(1, 2**31),
         default=60,
         metavar="SECONDS",
-        help="Give up a client that sends nothing for so long in the middle of a job (default: %(default)s).",
+        help="Disconnect a client that stalls for this long while sending a job (default: %(default)s).",
     )
     add(
         "--claim-in",
         metavar="URL",
-        help="Claim the directory in this store, such as etcd://host:2379, and wait for other machines that have it.",
+        help="Lock a shared data directory in this store (etcd://host:2379); wait as a standby if it is locked.",
     )
     add(
         "--claim-ttl",
-        type=whole(1, 2**31),
+        type=integer(1, 2**31),
         default=15,
         metavar="SECONDS",
-        help="Let others have it so long after the death of this server (default: %(default)s).",
+        help="Failover delay before a standby takes over from a dead server (default: %(default)s).",
     )
     return parser

@@ -1,4 +1,4 @@
-"""`tenure tubes show`, `check`, `export` and `import`: what needs no running server."""
+"""Offline tools for tube data: `tenure tubes show`, `check`, `export` and `import`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from actors.cli._help import fail
-from actors.cli._parser import Parser, whole
+from actors.cli._parser import Parser, integer
 
 if TYPE_CHECKING:
     import argparse
@@ -16,30 +16,28 @@ if TYPE_CHECKING:
     from actors.tubes._offline._binlog import Damage
     from actors.tubes._offline._check import DirectoryReport, SlotReport
 
-SHOW = "Show the hash, the partition and the owner slot of tubes. No tube is made, and no server is asked."
+SHOW = "Show the hash, the partition and the owner slot of tubes. Creates no tube and contacts no server."
 
 CHECK = """\
-Look through the data directory of a server that has ended, or a copy of one: which jobs there are, where it is damaged,
-and whether a server starts with it. It only reads."""
+Check the data directory of a stopped server, or a copy, without modifying it. Reports job counts, corruption, and
+whether a server can start from it."""
 
 EXPORT = """\
-Write every job that can be read from a data directory into a new text file: a line of JSON for each, after a first one
-with their number. It only reads the directory, which may be damaged."""
+Export every readable job to a new JSON Lines file: a header with the job count, then one line per job. The directory
+may be corrupt and is not modified."""
 
 IMPORT = """\
-Make an empty directory a data directory with the jobs of an export, or of a real beanstalkd that has ended (the
-directory that its option -b names). Jobs keep their ids; the source is only read."""
+Import an export file, or the binlog directory (-b) of a stopped beanstalkd, into an empty directory. Jobs keep their
+ids. The source is not modified."""
 
 EPILOG = """\
-Exit status: 0 all is well; 1 something is damaged (it is named), or the disk has failed; 2 the arguments, or what they
-name, cannot be used."""
+Exit status: 0 success; 1 corruption (listed) or I/O error; 2 invalid arguments or paths."""
 
 
 def run(arguments: list[str]) -> int:
-    """Run one of these commands, which is the first argument, and return its exit status."""
+    """Run the subcommand named by the first argument and return its exit status."""
     name, *rest = arguments
-    options = parser(name).parse_args(rest)
-    # Only now: this loads what reads the files.
+    options = parser(name).parse(rest)
     from actors.tubes._errors import DirectoryFailed, ImportStopped, LogFailed, TubesError
 
     try:
@@ -71,7 +69,7 @@ def _show(options: argparse.Namespace) -> int:
     for name in options.names:
         encoded = name.encode("utf-8", "surrogateescape")
         if not is_tube_name(encoded):
-            return fail("tubes show", f"{name!r} is no name that a tube can have", 2)
+            return fail("tubes show", f"{name!r} is not a valid tube name", 2)
         partition, slot = topology.partition_of(encoded), topology.slot_of(encoded)
         lines.append({"name": name, "hash": f"{hash_of(encoded):016x}", "partition": partition, "slot": slot})
     if options.json:
@@ -91,13 +89,13 @@ def _check(options: argparse.Namespace) -> int:
 
     found = survey(LocalFiles(), options.directory)
     if options.json:
-        print(json.dumps(_facts(found), indent=2))
+        print(json.dumps(_report_dict(found), indent=2))
     else:
-        print("\n".join(_text(found)))
+        print("\n".join(_report_lines(found)))
     return 0 if found.problem is None else 1
 
 
-def _facts(found: DirectoryReport) -> dict[str, Any]:
+def _report_dict(found: DirectoryReport) -> dict[str, Any]:
     topology = found.topology
     return {
         "directory": str(found.path),
@@ -106,11 +104,11 @@ def _facts(found: DirectoryReport) -> dict[str, Any]:
         "cluster": None if topology is None else topology.cluster,
         "fingerprint": None if topology is None else topology.fingerprint.hex(),
         "next_id": found.following,
-        "slots": [_slot_facts(slot) for slot in found.slots],
+        "slots": [_slot_dict(slot) for slot in found.slots],
     }
 
 
-def _slot_facts(slot: SlotReport) -> dict[str, Any]:
+def _slot_dict(slot: SlotReport) -> dict[str, Any]:
     states = [job.state for job in slot.jobs.values()]
     return {
         "slot": slot.slot,
@@ -128,29 +126,29 @@ def _slot_facts(slot: SlotReport) -> dict[str, Any]:
     }
 
 
-def _text(found: DirectoryReport) -> list[str]:
+def _report_lines(found: DirectoryReport) -> list[str]:
     cluster = "" if found.topology is None else f", cluster {found.topology.cluster}"
     lines = [f"{found.path}: slots {len(found.slots)}{cluster}, next job {found.following}"]
     for slot in found.slots:
-        facts = _slot_facts(slot)
+        facts = _slot_dict(slot)
         lines.append(
             "slot {slot}: jobs {jobs} (ready {ready}, delayed {delayed}, buried {buried}), tubes {tubes}, "
             "bytes {bytes}, records {records}, files {files}".format(**facts)
         )
-        end = "" if slot.problem is not None else "; it was never finished, and will be cut off"
-        lines += [f"  {_place(one)}{end}" for one in slot.damage]
+        end = "" if slot.problem is not None else "; this incomplete write will be truncated"
+        lines += [f"  {_describe_damage(one)}{end}" for one in slot.damage]
         if slot.lost:
-            lines.append(f"  lost are at least the jobs {', '.join(map(str, slot.lost))}")
+            lines.append(f"  jobs known to be lost: {', '.join(map(str, slot.lost))}")
         if slot.damage and slot.problem is not None:
-            lines.append("  jobs that were deleted may be counted, if that was written where the damage is")
+            lines.append("  counts may include deleted jobs whose delete records are corrupt")
     if found.problem is None:
-        lines.append("a server starts with this directory")
+        lines.append("a server can start from this directory")
     else:
-        lines.append(f"no server starts with this directory: {found.problem}")
+        lines.append(f"a server cannot start from this directory: {found.problem}")
     return lines
 
 
-def _place(one: Damage) -> str:
+def _describe_damage(one: Damage) -> str:
     return f"{one.file} at byte {one.offset}: {one.problem}"
 
 
@@ -167,9 +165,9 @@ def _export(options: argparse.Namespace) -> int:
     found = survey(files, options.directory)
     jobs = [job for slot in found.slots for job in slot.jobs.values()]
     try:
-        file = files.create(target, 0o600)  # it has all that is in the jobs
+        file = files.create(target, 0o600)  # job bodies may be sensitive
     except FileExistsError:
-        raise DirectoryRefused(target, "it is there already; name a new file") from None
+        raise DirectoryRefused(target, "it already exists; choose a new file") from None
     except OSError as error:
         raise DirectoryFailed(target) from error
     end = 0
@@ -183,7 +181,11 @@ def _export(options: argparse.Namespace) -> int:
     except OSError as error:
         files.remove(target)
         raise DirectoryFailed(target) from error
-    print(json.dumps({"jobs": len(jobs), "file": str(target)}) if options.json else f"{len(jobs)} jobs are in {target}")
+    print(
+        json.dumps({"jobs": len(jobs), "file": str(target)})
+        if options.json
+        else f"{len(jobs)} jobs written to {target}"
+    )
     if found.problem is None:
         return 0
     return fail("tubes export", f"the directory is damaged, see `tenure tubes check`: {found.problem}", 1)
@@ -196,20 +198,20 @@ def _import(options: argparse.Namespace) -> int:
 
     files = LocalFiles()
     if _is_in_use(options.source / "lock"):
-        raise ImportRefused(options.source, "a beanstalkd is running with it; end that first")
+        raise ImportRefused(options.source, "a beanstalkd is running in this directory; stop it first")
     source = read_source(files, options.source)
     topology = import_jobs(files, options.directory, source, options.slots)
     if options.json:
         print(json.dumps({"jobs": len(source.jobs), "directory": str(options.directory), "slots": topology.slots}))
     else:
-        print(f"{len(source.jobs)} jobs are in {options.directory}, in {topology.slots} slots")
+        print(f"{len(source.jobs)} jobs written to {options.directory}, in {topology.slots} slots")
     for one in source.damage:
-        print(f"tenure tubes import: could not be read: {_place(one)}", file=sys.stderr)
+        print(f"tenure tubes import: could not be read: {_describe_damage(one)}", file=sys.stderr)
     return 1 if source.damage else 0
 
 
 def _is_in_use(lock: Path) -> bool:
-    """Whether a beanstalkd holds the lock of its directory."""
+    """Return whether a beanstalkd process holds the directory's lock file."""
     import fcntl
 
     try:
@@ -218,7 +220,7 @@ def _is_in_use(lock: Path) -> bool:
     except BlockingIOError:
         return True
     except OSError:
-        return False  # there is none, or it cannot be read; then nor can the rest
+        return False  # no lock file, or an access error that the import will report
     return False
 
 
@@ -229,21 +231,22 @@ COMMANDS = {"show": _show, "check": _check, "export": _export, "import": _import
 
 
 def parser(name: str) -> Parser:
-    """The options of one of these commands."""
+    """Build the argument parser for a subcommand."""
     description = {"show": SHOW, "check": CHECK, "export": EXPORT, "import": IMPORT}[name]
     parser = Parser(f"tubes {name}", description, EPILOG)
+    parser.allow_abbrev = True
     add: Any = parser.add_argument
     if name == "show":
-        add("names", nargs="+", metavar="NAME", help="A tube, whether it is there or not.")
-        add("--slots", type=whole(1, 4096), metavar="N", help="For a server with so many slots (default: 1).")
-        add("-b", dest="directory", type=Path, metavar="DIR", help="For the server with this data directory.")
+        add("names", nargs="+", metavar="NAME", help="Tube name. The tube need not exist.")
+        add("--slots", type=integer(1, 4096), metavar="N", help="Number of slots (default: 1).")
+        add("-b", dest="directory", type=Path, metavar="DIR", help="Read the slot layout from this data directory.")
     elif name == "import":
-        add("source", type=Path, metavar="FILE|DIR", help="An export, or the directory of a beanstalkd.")
-        add("-b", dest="directory", type=Path, required=True, metavar="NEW", help="The empty directory.")
-        add("--slots", type=whole(1, 4096), metavar="N", help="Owners that the tubes are spread over (default: 1).")
+        add("source", type=Path, metavar="FILE|DIR", help="Export file or beanstalkd binlog directory.")
+        add("-b", dest="directory", type=Path, required=True, metavar="NEW", help="Empty destination directory.")
+        add("--slots", type=integer(1, 4096), metavar="N", help="Number of shards for tubes (default: 1).")
     else:
         add("directory", type=Path, metavar="DIR", help="The data directory.")
     if name == "export":
-        add("file", type=Path, metavar="FILE", help="The file to be made.")
+        add("file", type=Path, metavar="FILE", help="Output file, which must not exist.")
     add("--json", action="store_true", help="Print JSON.")
     return parser

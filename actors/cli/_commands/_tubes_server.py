@@ -1,4 +1,4 @@
-"""Runs the tube server as a program of its own."""
+"""Run the tube server as a standalone process, with signal handling and failover."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from actors.tubes._listen import Arrivals
     from actors.tubes._multiprocess._server import TubeProcesses
 
-    Make: TypeAlias = Callable[[TubeSettings], TubeServer | TubeProcesses]
+    ServerFactory: TypeAlias = Callable[[TubeSettings], TubeServer | TubeProcesses]
     Signals: TypeAlias = AsyncIterator[int]
 
 _log = logging.getLogger("tenure.tubes")
 
 SHUTDOWN_WITHIN = 10.0
-"""Seconds for what is still to be made durable at the end."""
+"""Shutdown timeout in seconds, including the final flush."""
 
 
 def serve(
@@ -41,8 +41,11 @@ def serve(
     frontends: int | None = None,
     claim: tuple[str, int] | None = None,
 ) -> int:
-    """Serve until a signal says otherwise; in several processes, if `frontends` says how many have the clients. Returns
-    the exit status. `claim` is the store in which the directory is claimed first, and the TTL."""
+    """Serve until SIGTERM or SIGINT and return the exit status.
+
+    `frontends` selects multiprocess mode and gives the number of connection processes. `claim` is the store URL and TTL
+    of a distributed lock to acquire on the data directory first.
+    """
     arrivals.stop()
 
     def make(settings: TubeSettings) -> TubeServer | TubeProcesses:
@@ -72,7 +75,7 @@ def _fail(error: BaseException, status: int) -> int:
 
 
 async def _main(
-    settings: TubeSettings, make: Make, listeners: Sequence[socket.socket], claim: tuple[str, int] | None
+    settings: TubeSettings, make: ServerFactory, listeners: Sequence[socket.socket], claim: tuple[str, int] | None
 ) -> int:
     with (
         trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGUSR1) as signals,
@@ -88,7 +91,7 @@ async def _main(
         status = 0
         async with trio.open_nursery() as nursery:
             waiting = trio.CancelScope()
-            nursery.start_soon(_end_when_told, signals, waiting, nursery.cancel_scope)
+            nursery.start_soon(_cancel_on_signal, signals, waiting, nursery.cancel_scope)
             async with open_leases(where) as leases, claim_slots(leases, settings, ttl=ttl) as claimed:
                 waiting.cancel()
                 for listener in listeners:
@@ -97,12 +100,12 @@ async def _main(
     return status
 
 
-async def _end_when_told(signals: Signals, waiting: trio.CancelScope, all_: trio.CancelScope) -> None:
-    """Obey signals while the server waits for its turn."""
+async def _cancel_on_signal(signals: Signals, waiting: trio.CancelScope, server_scope: trio.CancelScope) -> None:
+    """Cancel `server_scope` on SIGTERM or SIGINT while waiting as a standby."""
     with waiting:
         async for number in signals:
             if number != signal.SIGUSR1:
-                all_.cancel()
+                server_scope.cancel()
 
 
 async def _run(
@@ -112,7 +115,7 @@ async def _run(
         try:
             server = await system.spawn(make, name="tubes")
         except StartFailed as error:
-            logging.getLogger("tenure").setLevel(logging.CRITICAL)  # what went wrong is said once
+            logging.getLogger("tenure").setLevel(logging.CRITICAL)  # the error is printed below
             system.stop()
             return _fail(error.cause, 2)
         _log.info("Listening on %s (pid %d).", ", ".join(map(name_of, listeners)), os.getpid())
@@ -121,7 +124,7 @@ async def _run(
                 break
             await server.ask(Drain())
             _log.info("Drain mode: new jobs are refused.")
-        # The next server may be started at once, on the same address.
+        # Release the address now so that a replacement can bind it.
         for listener in listeners:
             close(listener)
         system.stop()

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from actors.cli import main
-from actors.cli._format import plain, size, span
+from actors.cli._format import duration, printable, size
 from actors.mq import MPSC, open_kv_client
 from actors.mq._channel._keys import ChannelKeys
 from leases import NO_LEASE, open_store
@@ -71,7 +71,7 @@ async def test_all_channels_are_a_table_and_one_is_told_in_detail(
     kv: KvClient, etcd: EtcdServer, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
     url = etcd.url(request.node.name)
-    assert (await tenure_channels(capsys, url)).output == "there is no channel\n"
+    assert (await tenure_channels(capsys, url)).output == "No channels found.\n"
     async with (
         kv.producer("orders") as orders,
         kv.producer("7", kind=MPSC, capacity=3) as seven,
@@ -95,7 +95,7 @@ async def test_all_channels_are_a_table_and_one_is_told_in_detail(
 
         one = await tenure_channels(capsys, url, "1")  # no channel is called so: it is an id
         assert (one.status, one.errors) == (0, "")
-        assert one.lines[0].startswith("orders, channel 1, made ")
+        assert one.lines[0].startswith("orders, channel 1, created ")
         assert one.row("1  ")[:4] == ["1", "open", reader.member, "1,200"]
         assert one.row(f"{orders.member}  producer")[2:] == ["ship-1", "1"]
         assert one.row(f"{orders.member}  1")[2:] == ["1,234", "34", "1,200"]
@@ -105,7 +105,7 @@ async def test_all_channels_are_a_table_and_one_is_told_in_detail(
         assert told[0]["settings"]["capacity"] == 3
 
         other = await tenure_channels(capsys, url, "--cluster", "other")
-        assert (other.status, other.output) == (0, "there is no channel\n")
+        assert (other.status, other.output) == (0, "No channels found.\n")
 
 
 @pytest.mark.usefixtures("quiet")
@@ -118,7 +118,7 @@ async def test_what_cannot_be_read_is_named_and_makes_the_status(
         shown = await tenure_channels(capsys, etcd.url(request.node.name))
     assert shown.status == 1
     assert shown.row("2  ")[1] == "others"
-    assert shown.lines[-1].startswith(f"cannot be read: {key}: ")
+    assert shown.lines[-1].startswith(f"unreadable record: {key}: ")
 
 
 def test_the_program_shows_an_etcd_and_writes_nothing_to_it(etcd: EtcdServer) -> None:
@@ -235,7 +235,7 @@ def test_numbers_are_short_and_names_cannot_steer_the_terminal() -> None:
     assert [size(n) for n in (0, 999, 1000, 99_949, 99_950, 999_499, 999_500, 10**12, 10**16)] == [
         "0 B", "999 B", "1.0 kB", "99.9 kB", "100 kB", "999 kB", "1.0 MB", "1.0 TB", "10000 TB",
     ]  # fmt: skip
-    assert [span(n) for n in (None, 0.4, 119, 120, 7199, 7200, 200_000)] == [
+    assert [duration(n) for n in (None, 0.4, 119, 120, 7199, 7200, 200_000)] == [
         "-", "0 s", "119 s", "2 min", "120 min", "2 h", "2 d",
     ]  # fmt: skip
-    assert plain("a\x1b[2Jb\nc ä") == r"a\x1b[2Jb\nc ä"
+    assert printable("a\x1b[2Jb\nc ä") == r"a\x1b[2Jb\nc ä"

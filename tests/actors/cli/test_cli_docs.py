@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from actors.cli._commands._completion import whole_program
+from actors.cli._commands._completion import completion_spec
 from actors.cli._registry import COMMANDS
 from tests.examples.programs import python
 from tools.conformance import ROOT
@@ -35,13 +35,13 @@ def options(app: App) -> Iterator[str]:
 def test_a_command_is_described_with_all_its_options(name: str) -> None:
     assert re.search(rf"`{name}`.* \| .*\|$", PAGE, re.MULTILINE), "it is not in the table"
     assert f"tenure {name}" in PAGE, "there is no example"
-    found = set(options(whole_program()[name]))
+    found = set(options(completion_spec()[name]))
     assert found
     assert {option for option in found if not re.search(rf"`[^`]*{option}\b", PAGE)} == set()
 
 
 def test_the_first_sentence_about_a_command_is_that_of_the_list() -> None:
-    program = whole_program()
+    program = completion_spec()
     for name, command in COMMANDS.items():
         assert program[name].help.partition("\n")[0] == command.summary
 

@@ -47,7 +47,7 @@ async def test_members_are_shown_by_name(etcd: EtcdServer, capsys: pytest.Captur
         shown = capsys.readouterr()
         assert shown.err == ""
         head, *rows = [line.split() for line in shown.out.splitlines()]
-        assert head == ["NODE", "ADDRESS", "CAPABILITIES", "TELLS"]
+        assert head == ["NODE", "ADDRESS", "CAPABILITIES", "METADATA"]
         assert rows == [
             ["east", "tcp://10.0.0.1:7", "-", "-"],
             ["west", "tcp://10.0.0.2:7", "bakes", "greets", r"zone=b\x1b[2J"],
@@ -69,7 +69,7 @@ async def test_a_cluster_without_members_and_a_record_that_cannot_be_read(
 ) -> None:
     url = etcd.url("empty")
     assert await nodes(url, "--cluster", "north") == 0
-    assert capsys.readouterr().out == "nobody is a member of north; `--cluster` names another one\n"
+    assert capsys.readouterr().out == "No nodes found in cluster 'north'. Check the URL's /prefix and --cluster.\n"
     async with open_leases(url) as leases, await leases.grant(30) as lease:
         key = f"members/tenure/east/{lease.lease_id:016x}"
         await leases.store.put(key, b"?", lease=lease.lease_id)

@@ -8,6 +8,7 @@ from importlib.metadata import PackageNotFoundError, version
 import pytest
 
 from actors.cli import main
+from actors.cli._commands import _run, _tree
 from actors.cli._program import NO_EXTRA
 from actors.cli._registry import COMMANDS
 from tests.examples.programs import python
@@ -38,8 +39,7 @@ def test_help_of_a_command_tells_its_options_and_the_exit_status(name: str, caps
     assert "\nExit status: 0 " in output
     assert output.endswith(".\n")
     text = " ".join(output.split())
-    if name not in ("demo", "tubes"):  # these say more in their first sentence
-        assert COMMANDS[name].summary in text
+    assert COMMANDS[name].summary in text
     if name != "tubes":  # the server prints nothing
         assert "--json Print " in text
 
@@ -50,6 +50,21 @@ def test_help_fits_the_terminal(monkeypatch: pytest.MonkeyPatch, capsys: pytest.
         for arguments in ([], *([name] for name in COMMANDS)):
             _, output, _ = usage(capsys, *arguments, "--help")
             assert max(map(len, output.splitlines())) <= min(columns, 110)
+
+
+def test_alternative_option_spellings_and_order():
+    options = _run.parser().parse(["--json=true", "a:b", "--log_level", "debug"])
+    assert (options.as_json, options.log_level) == (True, "debug")
+    options = _tree.parser().parse(["9100", "--limit=5", "--json=false", "/till"])
+    assert (options.actor, options.limit, options.as_json) == ("/till", 5, False)
+
+
+def test_environment_is_validated_unless_overridden(monkeypatch):
+    monkeypatch.setenv("TENURE_SHUTDOWN_TIMEOUT_SECONDS", "7")
+    monkeypatch.setenv("TENURE_LOG_LEVEL", "loud")
+    assert _run.parser().parse(["a:b", "--log-level", "info"]).within == 7
+    with pytest.raises(SystemExit, match="2"):
+        _run.parser().parse(["a:b"])
 
 
 def test_the_version_is_shown(capsys: pytest.CaptureFixture[str]) -> None:
@@ -64,30 +79,31 @@ def test_the_version_is_shown(capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        ([], "a command is missing: run, "),
-        (["fly"], "there is no command 'fly'"),
+        ([], "missing command; choose from run, "),
+        (["fly"], "unknown command 'fly'"),
         (["tubs"], "did you mean 'tubes'?"),
-        (["--verson"], "there is no option '--verson'"),
+        (["--verson"], "unknown option '--verson'"),
         (["demo", "--fly"], "--fly"),
         (["demo", "a", "b"], "b"),
-        (["demo", "--workers", "0"], "'0' is not a whole number from 1 to 1000"),
-        (["demo", "--workers", "many"], "'many' is not a whole number from 1 to 1000"),
-        (["demo", "--limit", "0"], "'0' is not a whole number"),
+        (["demo", "--workers", "0"], "'0' is not an integer from 1 to 1000"),
+        (["demo", "--workers", "many"], "'many' is not an integer from 1 to 1000"),
+        (["demo", "--limit", "0"], "'0' is not an integer"),
         (["demo", "--fault-rate", "1.1"], "'1.1' is not a number from 0 to 1"),
         (["demo", "--fault-rate", "nan"], "'nan' is not a number from 0 to 1"),
         (["demo", "--within", "inf"], "'inf' is not a number from 0 to 86400"),
         (["demo", "--within", "-1"], "'-1' is not a number from 0 to 86400"),
         (["demo", "--every", "0"], "'0' is not a number from 0.001 to 86400"),
         (["demo", "--seed", "x"], "--seed"),
-        (["tubes", "-p", "65536"], "'65536' is not a whole number from 0 to 65535"),
+        (["tubes", "-p", "65536"], "'65536' is not an integer from 0 to 65535"),
         (["tubes", "check"], "DIR"),
-        (["run"], "a value for MODULE:FUNCTION is missing"),
-        (["run", "a:b", "--within", "-1"], '"-1.0" for --within'),
-        (["run", "a:b", "--witin", "1"], "Did you mean --within?"),
+        (["run"], "required: MODULE:FUNCTION"),
+        (["run", "a:b", "--within", "-1"], "--within: '-1' is not a number"),
+        (["run", "a:b", "--witin", "1"], "did you mean --within?"),
         (["nodes"], "URL"),
-        (["top", "http://h", "--sort", "size"], '"path", "waiting"'),
+        (["top", "http://h", "--sort", "size"], "invalid choice: 'size' (choose from "),
         (["tree", "http://h", "--limit", "0"], "--limit"),
-        (["completion", "tcsh"], '"bash", "zsh"'),
+        (["completion", "tcsh"], "invalid choice: 'tcsh' (choose from "),
+        (["channels", "embedded:", "jobs", "--del"], "unrecognized arguments: --del"),
     ],
 )
 def test_arguments_that_cannot_be_used_are_named_in_one_line(
@@ -102,9 +118,10 @@ def test_arguments_that_cannot_be_used_are_named_in_one_line(
 
 
 def test_a_command_without_its_extra_says_which_one_to_install() -> None:
-    for arguments in (["run", "a:b"], ["bench", "--help"]):
+    for arguments in (["top", "1"], ["completion", "bash"]):
         program = (
-            f"import sys\nsys.modules['cyclopts'] = None\nfrom actors.cli import main\nsys.exit(main({arguments!r}))\n"
+            "import sys\nsys.modules['cyclopts'] = sys.modules['rich'] = None\n"
+            f"from actors.cli import main\nsys.exit(main({arguments!r}))\n"
         )
         status, output, errors = python("-c", program)
         assert (status, output) == (2, "")
@@ -113,7 +130,7 @@ def test_a_command_without_its_extra_says_which_one_to_install() -> None:
 
 
 @pytest.mark.parametrize(
-    "arguments", [["--help"], ["--version"], ["demo", "--help"], ["tubes", "--help"], ["demo", "-x"]]
+    "arguments", [["--help"], ["--version"], *([name, "--help"] for name in COMMANDS), ["demo", "-x"]]
 )
 def test_what_is_answered_at_once_loads_nothing_heavy(arguments: list[str]) -> None:
     program = (

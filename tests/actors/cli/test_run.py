@@ -60,7 +60,7 @@ def test_a_signal_lets_it_finish_and_the_report_is_written(tmp_path: Path) -> No
 def test_the_live_page_shows_what_runs(capsys: pytest.CaptureFixture[str]) -> None:
     process = start("-m", "actors.cli", "run", f"{SHOP}:serve", "--page", "0")
     assert process.stderr is not None
-    while not (found := re.search(r"the live page is at http://(\S+)", process.stderr.readline())):
+    while not (found := re.search(r"dashboard at http://(\S+)", process.stderr.readline())):
         assert process.poll() is None
     place = found[1]
     try:
@@ -122,8 +122,8 @@ def test_the_level_of_the_log_is_read_again(tmp_path: Path) -> None:
     process = serving("serve", "--log-level-file", level)
     assert process.stderr is not None
     for text, line in (
-        ("debug", "DEBUG tenure.cli: the level of the log is debug"),
-        ("loud", "ERROR tenure.cli: the level of the log stays as it is: "),
+        ("debug", "DEBUG tenure.cli: Log level set to debug"),
+        ("loud", "ERROR tenure.cli: Log level unchanged: "),
     ):
         level.write_text(text)
         process.send_signal(signal.SIGHUP)
@@ -144,14 +144,14 @@ def test_the_environment_has_the_level_too(monkeypatch: pytest.MonkeyPatch) -> N
 @pytest.mark.parametrize(
     ("target", "words"),
     [
-        ("shop", "write MODULE:FUNCTION"),
-        (":sell", "write MODULE:FUNCTION"),
-        ("shops/north.py:sell", "write the module, not its file: shops.north:sell"),
-        ("tests.no_such:sell", "there is no module tests.no_such in "),
-        (f"{SHOP}:sel", "has no sel; it has sell"),
-        (f"{SHOP}:plain", "plain is no async function"),
-        (f"{SHOP}:nothing", "it takes ()"),
-        (f"{SHOP}:other", "it takes (inbox: 'Inbox[int]'"),
+        ("shop", "expected MODULE:FUNCTION"),
+        (":sell", "expected MODULE:FUNCTION"),
+        ("shops/north.py:sell", "use a module name, not a file path: shops.north:sell"),
+        ("tests.no_such:sell", "no module named tests.no_such in "),
+        (f"{SHOP}:sel", "has no attribute 'sel'; try sell"),
+        (f"{SHOP}:plain", "plain is not an async function"),
+        (f"{SHOP}:nothing", "invalid signature ()"),
+        (f"{SHOP}:other", "invalid signature (inbox: 'Inbox[int]'"),
     ],
 )
 def test_what_cannot_be_run_is_said_in_one_line(target: str, words: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -175,7 +175,7 @@ def test_a_module_that_cannot_be_imported_says_where(tmp_path: Path, text: str, 
     (tmp_path / "broken.py").write_text(text)
     status, _, errors = python("-m", "actors.cli", "run", "broken:main", folder=tmp_path)
     assert status == 2
-    assert errors.startswith(f"tenure run: broken:main: importing broken has failed at {tmp_path}/broken.py:{line}: ")
+    assert errors.startswith(f"tenure run: broken:main: importing broken failed at {tmp_path}/broken.py:{line}: ")
     assert words in errors
     assert errors.count("\n") == 1
 

@@ -69,10 +69,10 @@ def test_one_actor_is_shown_in_detail(page: LivePage, capsys: pytest.CaptureFixt
     assert main(["tree", page.url, "/shop/till"]) == 0
     assert capsys.readouterr().out.splitlines() == [
         "/shop/till, Worker: running, 0 restarts",
-        "950 of 1,000 messages wait, 1,234 are handled",
-        "in hand for 4 min: Sale",
+        "950 of 1,000 messages queued, 1,234 handled",
+        "processing for 4 min: Sale",
         "",
-        "stands at:",
+        "stack:",
         r"  till.py:12 in sell\x1b[2J",
         "    await printer.ask(Bill())",
         "",
@@ -82,7 +82,7 @@ def test_one_actor_is_shown_in_detail(page: LivePage, capsys: pytest.CaptureFixt
     assert main(["tree", page.url, "/shop/till", "--json"]) == 0
     assert json.loads(capsys.readouterr().out) == {"format": 1, **page.actors[1], **page.more}
     assert main(["tree", page.url, "/shop/tile"]) == 2
-    assert "does not take this: there is no actor /shop/tile" in capsys.readouterr().err
+    assert "rejected the request: there is no actor /shop/tile" in capsys.readouterr().err
 
 
 def test_a_deep_tree_is_not_wider_than_it_must_be(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
@@ -106,11 +106,11 @@ def test_the_answer_of_the_page_may_be_passed_on(
 @pytest.mark.parametrize(
     ("raw", "status", "words"),
     [
-        ((400, b"there is no actor /x\n"), 2, "does not take this: there is no actor /x"),
-        ((404, b"no"), 1, "answers 404"),
-        ((200, b"<html>"), 1, "is no live page"),
-        ((200, b'{"format": 2}'), 1, "answers in format 2"),
-        ((200, b'{"format": 1, "system": 3}'), 1, "is no live page"),
+        ((400, b"there is no actor /x\n"), 2, "rejected the request: there is no actor /x"),
+        ((404, b"no"), 1, "returned HTTP 404"),
+        ((200, b"<html>"), 1, "is not a Tenure dashboard"),
+        ((200, b'{"format": 2}'), 1, "uses format 2"),
+        ((200, b'{"format": 1, "system": 3}'), 1, "is not a Tenure dashboard"),
     ],
 )
 def test_an_answer_that_cannot_be_used_is_said_in_one_line(
@@ -128,7 +128,7 @@ def test_an_answer_that_cannot_be_used_is_said_in_one_line(
 def test_an_answer_that_has_no_end_is_given_up(
     page: LivePage, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("actors.cli._commands._page_client.LARGEST", 100)
+    monkeypatch.setattr("actors.cli._commands._page_client.MAX_RESPONSE_BYTES", 100)
     assert main(["tree", page.url]) == 1
     assert "ask for fewer actors" in capsys.readouterr().err
 
@@ -138,9 +138,9 @@ def test_an_answer_that_has_no_end_is_given_up(
     [
         ("127.0.0.1:1", 1, "http://127.0.0.1:1 cannot be reached: "),
         ("1", 1, "http://127.0.0.1:1 cannot be reached: "),
-        ("ftp://h", 2, "write http://HOST:PORT"),
-        ("http://me:hunter2@h", 2, "write http://HOST:PORT"),
-        ("h:port", 2, "is no URL"),
+        ("ftp://h", 2, "Use PORT or http://HOST:PORT"),
+        ("http://me:hunter2@h", 2, "Use PORT or http://HOST:PORT"),
+        ("h:port", 2, "is not a valid URL"),
     ],
 )
 def test_a_page_that_cannot_be_reached_is_said_in_one_line(
@@ -211,7 +211,7 @@ def test_at_a_terminal_keys_sort_it_and_q_ends_it(page: LivePage) -> None:
     terminal.shows("/shop/kitchen")
 
     page.raw = (500, b"")
-    terminal.shows("answers 500")
+    terminal.shows("returned HTTP 500")
     terminal.shows("/shop/kitchen")
     page.raw = None
     terminal.shows("messages per second")

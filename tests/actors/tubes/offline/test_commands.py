@@ -67,15 +67,19 @@ def test_jobs_go_from_a_real_server_through_a_damaged_directory_into_a_new_one(
         trio.run(fill, server)
         status, _, errors = tubes(capsys, "import", old, "-b", first)
         assert status == 2
-        assert "a beanstalkd is running with it" in errors
+        assert "a beanstalkd is running in this directory" in errors
     before = everything(old)
-    assert tubes(capsys, "import", old, "-b", first, "--slots", 2) == (0, f"29 jobs are in {first}, in 2 slots\n", "")
+    assert tubes(capsys, "import", old, "-b", first, "--slots", 2) == (
+        0,
+        f"29 jobs written to {first}, in 2 slots\n",
+        "",
+    )
     assert everything(old) == before
 
     status, output, errors = tubes(capsys, "check", first)
     assert (status, errors) == (0, "")
     assert "next job 31" in output
-    assert output.endswith("a server starts with this directory\n")
+    assert output.endswith("a server can start from this directory\n")
 
     log = next(path for path in first.glob("slots/*/log.1") if b"body-3." in path.read_bytes())
     log.write_bytes(log.read_bytes().replace(b"body-3.", b"body+3."))
@@ -83,7 +87,7 @@ def test_jobs_go_from_a_real_server_through_a_damaged_directory_into_a_new_one(
     status, output, errors = tubes(capsys, "check", first)
     assert (status, errors) == (1, "")
     assert f"{log} at byte " in output
-    assert "no server starts with this directory" in output
+    assert "a server cannot start from this directory" in output
     status, output, _ = tubes(capsys, "check", first, "--json")
     facts = json.loads(output)
     assert (status, facts["starts"], facts["next_id"]) == (1, False, 31)
@@ -94,7 +98,7 @@ def test_jobs_go_from_a_real_server_through_a_damaged_directory_into_a_new_one(
     assert damage["offset"] > 0
 
     status, output, errors = tubes(capsys, "export", first, file)
-    assert (status, output) == (1, f"28 jobs are in {file}\n")
+    assert (status, output) == (1, f"28 jobs written to {file}\n")
     assert "the directory is damaged" in errors
     assert everything(first) == before
     assert file.stat().st_mode & 0o777 == 0o600
@@ -102,7 +106,7 @@ def test_jobs_go_from_a_real_server_through_a_damaged_directory_into_a_new_one(
     assert status == 2
     assert "name a new file" in errors
 
-    assert tubes(capsys, "import", file, "-b", second) == (0, f"28 jobs are in {second}, in 1 slots\n", "")
+    assert tubes(capsys, "import", file, "-b", second) == (0, f"28 jobs written to {second}, in 1 slots\n", "")
     assert tubes(capsys, "check", second)[0] == 0
     status, _, errors = tubes(capsys, "import", file, "-b", second)
     assert status == 2
