@@ -64,12 +64,9 @@ def details(actor: ActorDetails) -> Iterator[str]:
 
 def table(rows: Sequence[ActorRow], *, as_tree: bool, rates: Mapping[str, float] | None = None) -> Table:
     """Build a table with one row per actor, labeled by tree position or by full path."""
-    result = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
-    result.add_column("ACTOR", overflow="ellipsis", no_wrap=True, min_width=20)
-    result.add_column("STATE", no_wrap=True)
-    for name in ("WAITING", "HANDLED", *(() if rates is None else ("PER SECOND",)), "RESTARTS", "BUSY"):
-        result.add_column(name, justify="right", no_wrap=True)
-    result.add_column("MESSAGE, OR LAST ERROR", overflow="ellipsis", no_wrap=True)
+    rate = [] if rates is None else ["RATE/S"]
+    headers = ["ACTOR", "STATE", "WAITING", "HANDLED", *rate, "RESTARTS", "BUSY", "MESSAGE/ERROR"]
+    cells: list[list[Text]] = []
     names = _tree_labels(rows) if as_tree else [printable(row.path) for row in rows]
     for row, name in zip(rows, names, strict=True):
         numbers = [_waiting(row), Text(f"{row.handled:,}")]
@@ -77,7 +74,25 @@ def table(rows: Sequence[ActorRow], *, as_tree: bool, rates: Mapping[str, float]
             numbers.append(Text(f"{rates[row.path]:,.0f}" if row.path in rates else "-"))
         numbers += [Text(str(row.restarts), "yellow" if row.restarts else ""), Text(duration(row.age))]
         what = Text(printable(row.error), "red") if row.error else Text(printable(row.message))
-        result.add_row(Text(name), Text(printable(row.state), "green" if row.message else ""), *numbers, what)
+        cells.append([Text(name), Text(printable(row.state), "green" if row.message else ""), *numbers, what])
+    return _fit(headers, cells, console().width)
+
+
+def _fit(headers: list[str], cells: list[list[Text]], width: int) -> Table:
+    """Fit a table into `width` by truncating only its first and last columns. Rich would shrink all of them."""
+    widths = [max(cell.cell_len for cell in column) for column in zip(map(Text, headers), *cells, strict=True)]
+    gap = 2 if sum(widths) + 2 * len(widths) <= width else 1
+    available = width - sum(widths[1:-1]) - gap * len(widths)
+    widths[0] = max(1, min(widths[0], max(available - widths[-1], available * 2 // 3)))
+    widths[-1] = max(1, min(widths[-1], available - widths[0]))
+    result = Table(box=None, pad_edge=False, padding=(0, gap, 0, 0), header_style="bold")
+    for index, header in enumerate(headers):
+        is_number = 2 <= index < len(headers) - 1
+        result.add_column(header, justify="right" if is_number else "left", no_wrap=True, width=widths[index])
+    for name, *rest in cells:
+        if name.cell_len > widths[0]:  # keep the end, which distinguishes siblings
+            name = Text("…" + name.plain[max(0, len(name) - widths[0] + 1) :])
+        result.add_row(name, *rest)
     return result
 
 

@@ -51,6 +51,7 @@ async def watch(view: TopView, every: float) -> None:
         while True:
             lines = max(1, target.height - 4)
             head = Text(problem, "red") if problem else Text(view.headline, "bold")
+            head.truncate(target.width, overflow="ellipsis")  # a wrapped line would push the key help off the screen
             live.update(Group(head, view.table(lines), Text(HELP, "dim")), refresh=True)
             with trio.move_on_after(every):
                 if await _handle_key(view, keys):

@@ -167,6 +167,18 @@ def test_without_a_terminal_it_is_printed_once_with_rates(page: LivePage, capsys
     assert 100 < rate <= 10_000  # the second look comes when it comes
 
 
+@pytest.mark.parametrize("command", [["tree"], ["top", "--every", "0.1"]])
+def test_long_path_and_error_leave_numbers_intact_at_80_columns(command, page, capsys, monkeypatch):
+    monkeypatch.setattr("actors.cli._commands._actors_text.PIPE_WIDTH", 80)
+    page.actors = [actor("/shop" * 30 + "/till", queued=950, handled=1_234_567, restarts=3, error="OSError: " * 30)]
+    assert main([*command, page.url]) == 0
+    lines = capsys.readouterr().out.splitlines()
+    assert max(map(len, lines)) <= 80
+    row = " ".join(lines[-1].split())
+    assert "/till idle 950 1,234,567 " in row
+    assert " 3 - OSError" in row
+
+
 class Terminal:
     """`tenure top` at a terminal of its own."""
 
