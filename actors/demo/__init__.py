@@ -1,13 +1,11 @@
-"""A supervised pipeline over a directory of text or log files: `tenure demo`, and an example to read.
+"""A supervised word-count pipeline: the implementation of `tenure demo`, and a worked example.
 
-Begin with `_pipeline`. The actors are `_reader`, `_worker`, `_tally` and `_display`, their messages `_messages`; the
-rest is plain code that knows no actors: `_files`, `_counts`, `_faults`, `_checkpoint`, `_result`.
+Start reading at `_pipeline`. The actors are in `_reader`, `_worker`, `_tally` and `_display`, and their messages in
+`_messages`. File access, counting, checkpoints and results do not depend on the actor runtime.
 
-Every file is counted once. The tally keeps counts by path, together with size and time of the file, so a file that is
-reported again changes nothing, and one that has changed since is counted anew in place of what it was. A reader asks
-the workers again when one crashes, and reports a file only as a whole. A file is done when the tally has it; it is safe
-when a checkpoint has it; a run that ends early, in whatever way, loses at most what no checkpoint has, and the next run
-counts exactly that.
+Each file is counted exactly once. The tally stores counts by path with the file's size and modification time, so a
+duplicate report has no effect and a modified file is recounted. Readers retry after a worker crash and report only
+complete files. An interrupted run loses at most the work since the last checkpoint, which the next run repeats.
 """
 
 from __future__ import annotations

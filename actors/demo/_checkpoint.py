@@ -1,8 +1,7 @@
-"""The checkpoint: what has been counted, on disk.
+"""Load and save checkpoints.
 
-A file of two lines of JSON. The first says what it is: the format's number, and length and checksum of the second.
-The second holds the files, each with what it was when it was counted. A new one replaces the old one in one step, so
-that whatever happens there is a whole one.
+A checkpoint is two lines of JSON: a header with the format version and the body's length and CRC-32, then a body with
+each file's size, modification time and counts. The file is replaced atomically.
 """
 
 from __future__ import annotations
@@ -26,30 +25,30 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 FORMAT = 1
-"""The number of the format that this version writes, and the newest that it reads."""
+"""The format version that is written, and the newest that can be read."""
 
 _NAME = "tenure-demo-checkpoint"
-_LONGEST_HEAD = 1000
+_MAX_HEADER_BYTES = 1000
 
 
 @attrs.frozen
 class Checkpoint:
-    """A moment of a run."""
+    """A snapshot of a run's progress."""
 
     root: str
-    """The directory that is counted."""
+    """The input directory."""
     finished: bool = False
-    """Whether every file had been counted or had failed."""
+    """Whether every file was either counted or reported as failed."""
     counted: dict[str, Counted] = attrs.field(factory=dict[str, Counted])
-    """By path, so that recording a file twice is recording it once."""
+    """Results keyed by path, which makes recording idempotent."""
     failed: dict[str, str] = attrs.field(factory=dict[str, str])
-    """What could not be counted, with the reason; a further run tries again."""
+    """Failure reasons by path. The next run retries these files."""
 
 
 def load(path: Path) -> Checkpoint | None:
-    """The checkpoint at `path`; None if there is none. Blocking.
+    """Read the checkpoint at `path`, or return None if it does not exist. Blocks.
 
-    Raises `CheckpointRefused` for what is damaged, of a newer format, or no checkpoint at all.
+    Raises `CheckpointRefused` if the file is unreadable, corrupt, in a newer format or not a checkpoint.
     """
     try:
         return _read(path)
@@ -60,7 +59,7 @@ def load(path: Path) -> Checkpoint | None:
 
 
 def save(path: Path, checkpoint: Checkpoint) -> None:
-    """Put the checkpoint on disk and return when it is there to stay. Blocking. Raises `CheckpointUnwritable`."""
+    """Write the checkpoint atomically and fsync it. Blocks. Raises `CheckpointUnwritable`."""
     body = json.dumps(_to_data(checkpoint), separators=(",", ":")).encode() + b"\n"
     head = json.dumps({"name": _NAME, "format": FORMAT, "length": len(body), "crc32": zlib.crc32(body)}).encode()
     try:
@@ -73,13 +72,13 @@ def save(path: Path, checkpoint: Checkpoint) -> None:
 
 def _read(path: Path) -> Checkpoint | None:
     if not stat.S_ISREG(os.stat(path).st_mode):
-        raise CheckpointRefused(path, "is no file: name another one")
+        raise CheckpointRefused(path, "is not a regular file: name another file")
     with open(path, "rb") as file:
-        head, body = file.readline(_LONGEST_HEAD), file.read()
+        head, body = file.readline(_MAX_HEADER_BYTES), file.read()
     try:
         about: dict[str, Any] = json.loads(head)
         if about["name"] != _NAME:
-            raise _damaged(path)
+            raise _corrupt_error(path)
         if about["format"] > FORMAT:
             raise CheckpointRefused(
                 path,
@@ -87,14 +86,14 @@ def _read(path: Path) -> Checkpoint | None:
                 "another file",
             )
         if about["format"] != FORMAT or about["length"] != len(body) or about["crc32"] != zlib.crc32(body):
-            raise _damaged(path)
+            raise _corrupt_error(path)
         return _from_data(json.loads(body))
     except (ValueError, TypeError, KeyError, RecursionError) as error:
-        raise _damaged(path) from error
+        raise _corrupt_error(path) from error
 
 
-def _damaged(path: Path) -> CheckpointRefused:
-    return CheckpointRefused(path, "is damaged, or no checkpoint: delete it to count afresh, or name another file")
+def _corrupt_error(path: Path) -> CheckpointRefused:
+    return CheckpointRefused(path, "is corrupt or not a checkpoint: delete it to start over, or name another file")
 
 
 def _to_data(checkpoint: Checkpoint) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""The count itself: from a text to numbers. Pure."""
+"""Count lines, words, functions and tokens. Sans-I/O."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from collections.abc import Mapping
 
 import attrs
 
-TOKENS_OF_A_FILE = 16
-"""How many of a file's tokens are kept: the most frequent ones."""
+TOKENS_PER_FILE = 16
+"""Number of most frequent tokens retained for each file."""
 
-MOST_TOKENS = 100_000
-"""Beyond so many different tokens in one sum, the rarer half is forgotten."""
+MAX_TOKENS = 100_000
+"""Limit on distinct tokens in a sum. When it is exceeded, the rarer half is discarded."""
 
 _WORD = re.compile(r"\w+")
 _FUNCTION = re.compile(r"^[ \t]*(?:async[ \t]+)?def[ \t]+\w", re.MULTILINE)
@@ -21,18 +21,18 @@ _FUNCTION = re.compile(r"^[ \t]*(?:async[ \t]+)?def[ \t]+\w", re.MULTILINE)
 
 @attrs.frozen
 class Counts:
-    """What a text holds."""
+    """Statistics for one text."""
 
     lines: int
     words: int
     functions: int
     tokens: Mapping[str, int]
-    """How often each word occurs that begins with a letter and has at least four characters."""
+    """Frequencies of words that start with a letter and have at least four characters."""
 
 
 @attrs.define
 class Sum:
-    """Counts of several texts, added up."""
+    """A running total of `Counts`."""
 
     lines: int = 0
     words: int = 0
@@ -44,17 +44,17 @@ class Sum:
         self.words += counts.words
         self.functions += counts.functions
         self.tokens.update(counts.tokens)
-        if len(self.tokens) > MOST_TOKENS:
-            self.tokens = Counter(dict(most_frequent(self.tokens, MOST_TOKENS // 2)))
+        if len(self.tokens) > MAX_TOKENS:
+            self.tokens = Counter(dict(most_frequent(self.tokens, MAX_TOKENS // 2)))
 
-    def of_a_file(self) -> Counts:
-        """The sum, with the most frequent tokens only."""
-        tokens = dict(most_frequent(self.tokens, TOKENS_OF_A_FILE))
+    def to_file_counts(self) -> Counts:
+        """Return the total with only the most frequent tokens."""
+        tokens = dict(most_frequent(self.tokens, TOKENS_PER_FILE))
         return Counts(self.lines, self.words, self.functions, tokens)
 
 
 def count_text(data: bytes, kind: str) -> Counts:
-    """Count a text, or a part of one that ends where a line does. Whatever is no UTF-8 is no word."""
+    """Count a text, or a block that ends at a line boundary. Invalid UTF-8 is not counted as words."""
     text = data.decode("utf-8", "replace")
     words = Counter(_WORD.findall(text))
     return Counts(
@@ -66,10 +66,10 @@ def count_text(data: bytes, kind: str) -> Counts:
 
 
 def is_binary(start: bytes) -> bool:
-    """Whether a file that begins so is no text."""
+    """Guess from its first block whether a file is binary."""
     return b"\0" in start
 
 
-def most_frequent(tokens: Mapping[str, int], most: int) -> list[tuple[str, int]]:
-    """The tokens that occur most often, in the order of the alphabet where they occur equally often."""
-    return heapq.nsmallest(most, tokens.items(), key=lambda item: (-item[1], item[0]))
+def most_frequent(tokens: Mapping[str, int], limit: int) -> list[tuple[str, int]]:
+    """Return the `limit` most frequent tokens, breaking ties alphabetically."""
+    return heapq.nsmallest(limit, tokens.items(), key=lambda item: (-item[1], item[0]))

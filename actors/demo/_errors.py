@@ -1,4 +1,4 @@
-"""What can go wrong. A `DemoError` ends the run; a `FileError` costs one file, which is reported."""
+"""Demo errors. A `DemoError` aborts the run; a `FileError` fails one file, which is listed in the result."""
 
 from __future__ import annotations
 
@@ -11,47 +11,47 @@ if TYPE_CHECKING:
 
 
 class DemoError(Exception):
-    """The demo cannot be run, or not to its end. The message is one line and says what to do."""
+    """Base class of errors that prevent the demo from starting or finishing."""
 
 
 @attrs.define(eq=False)
 class PathUnusable(DemoError):
-    """There is nothing to count at this path."""
+    """The input path is not a readable directory that contains files."""
 
     path: Path
     why: str
 
     def __str__(self) -> str:
-        return f"{shown(self.path)} {self.why}: give a directory with text or log files"
+        return f"{printable(self.path)} {self.why}: specify a directory with text or log files"
 
 
 @attrs.define(eq=False)
 class CheckpointRefused(DemoError):
-    """The file is there and cannot be resumed. It is left as it is."""
+    """An existing checkpoint cannot be resumed. The file is not modified."""
 
     path: Path
     why: str
 
     def __str__(self) -> str:
-        return f"the checkpoint {shown(self.path)} {self.why}; it is left as it is"
+        return f"the checkpoint {printable(self.path)} {self.why}; the file was not modified"
 
 
 @attrs.define(eq=False)
 class CheckpointUnwritable(DemoError):
-    """The disk does not take the checkpoint."""
+    """The checkpoint could not be written."""
 
     path: Path
     why: str
 
     def __str__(self) -> str:
         return (
-            f"the checkpoint {shown(self.path)} cannot be written ({self.why}): make room for it, or name another file "
-            "with --checkpoint; the next run goes on from the last one that was written"
+            f"the checkpoint {printable(self.path)} cannot be written ({self.why}): free space, or name another file "
+            "with --checkpoint; the next run resumes from the last one that was written"
         )
 
 
 class FileError(Exception):
-    """One file cannot be counted. The message is what is wrong with it."""
+    """Base class of errors that affect a single input file."""
 
 
 class NotAFile(FileError):
@@ -66,16 +66,16 @@ class FileChanged(FileError):
 
 @attrs.define(eq=False)
 class WorkersCrashed(FileError):
-    """Every try to count a part of it has crashed the worker."""
+    """Every attempt to count one block crashed the worker."""
 
     tries: int
     cause: BaseException
-    """What the last one failed with."""
+    """The exception from the last attempt."""
 
     def __str__(self) -> str:
         return f"crashed its worker {self.tries} times ({type(self.cause).__name__}: {self.cause})"
 
 
-def shown(path: object) -> str:
-    """A path for people: a name may hold bytes that are no text, or that would steer the terminal."""
+def printable(path: object) -> str:
+    """Escape undecodable bytes and terminal control characters for display."""
     return "".join(c if c.isprintable() else ascii(c)[1:-1] for c in str(path))

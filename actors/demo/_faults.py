@@ -1,4 +1,4 @@
-"""Faults on purpose: which try at which part of which file crashes its worker."""
+"""Deterministic fault injection for the workers."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from random import Random
 import attrs
 
 
-class PlannedFault(Exception):
-    """Raised in a worker, as any bug would."""
+class InjectedFault(Exception):
+    """An injected exception that simulates a bug in a worker."""
 
 
 @attrs.frozen
-class Faults:
-    """A plan by seed. It looks at the work alone, so it is the same in whatever order the work is done."""
+class FaultPlan:
+    """A seeded fault plan. It depends only on the block and attempt number, not on scheduling order."""
 
     seed: int
     rate: float
-    """The share of all tries that crash, from 0 to 1."""
+    """Fraction of attempts that crash, from 0 to 1."""
 
-    def strike(self, place: str, attempt: int) -> None:
-        """Raise `PlannedFault` if this try is to fail."""
+    def maybe_fail(self, place: str, attempt: int) -> None:
+        """Raise `InjectedFault` if the plan fails this attempt."""
         if Random(f"{self.seed} {place!a} {attempt}").random() < self.rate:
-            raise PlannedFault(f"planned for try {attempt} at {place!r} by seed {self.seed}")
+            raise InjectedFault(f"injected in attempt {attempt} at {place!r} by seed {self.seed}")

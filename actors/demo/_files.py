@@ -1,4 +1,4 @@
-"""The input: which files a directory holds, and how one of them is read. All of it blocks, so it runs in threads."""
+"""List and read input files. These functions block and must run in a thread."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from ._errors import FileChanged, NotAFile
 if TYPE_CHECKING:
     from pathlib import Path
 
-BLOCK = 128 * 1024
-"""Bytes that are counted in one go: they keep the event loop busy for some hundredths of a second."""
+BLOCK_SIZE = 128 * 1024
+"""Bytes counted per message. One block occupies the event loop for tens of milliseconds."""
 
-LONGEST_LINE = 1024 * 1024
-"""A longer line is counted in parts."""
+MAX_LINE_BYTES = 1024 * 1024
+"""Lines longer than this are split."""
 
-LEFT_OUT = frozenset({"__pycache__", "site-packages", "dist-packages", "node_modules"})
-"""Directories that are not looked into, besides those whose names begin with a dot."""
+SKIPPED_DIRECTORIES = frozenset({"__pycache__", "site-packages", "dist-packages", "node_modules"})
+"""Directory names to skip, in addition to hidden directories."""
 
 KINDS = {
     ".py": "python", ".pyi": "python",
@@ -34,62 +34,62 @@ KINDS = {
 
 @attrs.frozen
 class File:
-    """A file as it was at one moment. One that has another size or time since is another file, to be counted anew."""
+    """One version of a file. A different size or modification time requires a recount."""
 
     path: str
-    """Relative to the directory that is counted."""
+    """Relative to the input directory."""
     size: int
     mtime_ns: int
 
     @property
     def kind(self) -> str:
-        """What it is by its name."""
+        """The file category, derived from the extension."""
         return KINDS.get(os.path.splitext(self.path)[1].lower(), "other")
 
 
 @attrs.frozen
 class Listing:
-    """What a directory holds: its files by path, and what could not be looked at, with the reason."""
+    """The files of a directory by path, and the error for each inaccessible path."""
 
     files: dict[str, File]
-    unseen: dict[str, str]
+    errors: dict[str, str]
 
 
 def list_files(root: Path, limit: int | None = None) -> Listing:
-    """The regular files below `root`, sorted by path, the first `limit` of them."""
+    """List the first `limit` regular files under `root`, sorted by path."""
     files: list[File] = []
-    unseen: dict[str, str] = {}
+    errors: dict[str, str] = {}
 
-    def note(error: OSError) -> None:
-        unseen[os.path.relpath(error.filename, root)] = reason_of(error)
+    def record_error(error: OSError) -> None:
+        errors[os.path.relpath(error.filename, root)] = reason_of(error)
 
-    for place, directories, names in os.walk(root, onerror=note):
-        directories[:] = [name for name in directories if not name.startswith(".") and name not in LEFT_OUT]
+    for parent, directories, names in os.walk(root, onerror=record_error):
+        directories[:] = [name for name in directories if not name.startswith(".") and name not in SKIPPED_DIRECTORIES]
         for name in names:
-            full = os.path.join(place, name)
+            full = os.path.join(parent, name)
             try:
                 status = os.stat(full)
             except OSError as error:
-                note(error)
+                record_error(error)
             else:
                 if stat.S_ISREG(status.st_mode):
                     files.append(_file(os.path.relpath(full, root), status))
     files.sort(key=lambda file: file.path)
-    return Listing({file.path: file for file in files[:limit]}, unseen)
+    return Listing({file.path: file for file in files[:limit]}, errors)
 
 
 def open_file(root: Path, path: str) -> tuple[File, bytes]:
-    """The file as it is now, and its first block. Raises `OSError`, `FileError`."""
+    """Return the file's current version and its first block. Raises `OSError` or `FileError`."""
     with _opened(root, path) as fd:
         file = _file(path, os.fstat(fd))
         return file, _read_block(fd, file, 0)
 
 
 def read_block(root: Path, file: File, start: int) -> bytes:
-    """The lines of the file that begin at the byte `start`, about as many as fit into a block.
+    """Read about one block of complete lines from byte offset `start`.
 
-    Opens the file anew, so that nothing is left open when nobody waits for the answer any more. Raises `FileChanged` if
-    it is not what it was, before or after the block was read.
+    The file is reopened on each call so that an abandoned read leaks no descriptor. Raises `FileChanged` if it was
+    modified before or during the read.
     """
     with _opened(root, file.path) as fd:
         return _read_block(fd, file, start)
@@ -97,7 +97,7 @@ def read_block(root: Path, file: File, start: int) -> bytes:
 
 @contextmanager
 def _opened(root: Path, path: str) -> Generator[int, None, None]:
-    # Not blocking, since a pipe may have taken the place of the file; for a file it changes nothing.
+    # O_NONBLOCK prevents a hang if a FIFO replaced the file. It has no effect on regular files.
     fd = os.open(root / path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
         if not stat.S_ISREG(os.fstat(fd).st_mode):
@@ -110,13 +110,13 @@ def _opened(root: Path, path: str) -> Generator[int, None, None]:
 def _read_block(fd: int, file: File, start: int) -> bytes:
     unchanged = _file(file.path, os.fstat(fd)) == file
     data = b""
-    wanted = BLOCK
+    wanted = BLOCK_SIZE
     while unchanged and len(data) < min(wanted, file.size - start):
         more = os.pread(fd, wanted - len(data), start + len(data))
         data += more
         unchanged = bool(more) and _file(file.path, os.fstat(fd)) == file
         if len(data) == wanted and b"\n" not in data:
-            wanted = LONGEST_LINE
+            wanted = MAX_LINE_BYTES
     if not unchanged:
         raise FileChanged
     at_end = start + len(data) == file.size
@@ -124,7 +124,7 @@ def _read_block(fd: int, file: File, start: int) -> bytes:
 
 
 def reason_of(error: OSError) -> str:
-    """The error without the path, which stands beside it already."""
+    """Return the error text without the path, which callers print separately."""
     return error.strerror or str(error)
 
 

@@ -1,4 +1,4 @@
-"""The messages of the pipeline, in the order in which a file meets them."""
+"""The pipeline's messages, in processing order."""
 
 from __future__ import annotations
 
@@ -12,36 +12,36 @@ from ._files import File
 
 @attrs.frozen
 class Read(Request[None]):
-    """To a reader: read this file and see to it that it is counted. Answered when the tally has been told."""
+    """Request to a reader to count a file. The reply follows once the result was sent to the tally."""
 
     path: str
 
 
 @attrs.frozen
 class Count(Request[Counts]):
-    """To a worker: count this part of a file."""
+    """Request to a worker to count one block."""
 
     text: bytes
     kind: str
     place: str
-    """Which part it is, for the fault plan."""
+    """The block's path and offset, used by the fault plan."""
     attempt: int
 
 
 @attrs.frozen
 class Counted:
-    """To the tally: this is what the file holds."""
+    """The result for one file, sent to the tally."""
 
     file: File
     kind: str
     counts: Counts
     crashes: int = 0
-    """Crashes of workers that it took."""
+    """Number of worker crashes while counting this file."""
 
 
 @attrs.frozen
 class Failed:
-    """To the tally: the file cannot be counted."""
+    """Notification to the tally that a file could not be counted."""
 
     path: str
     reason: str
@@ -49,19 +49,19 @@ class Failed:
 
 @attrs.frozen
 class Save:
-    """To the tally, from its own timer: write a checkpoint."""
+    """Timer message that makes the tally write a checkpoint."""
 
 
 @attrs.frozen
 class Progress:
-    """How far the tally is."""
+    """Files finished and expected, lines counted, and crashes recovered from."""
 
     settled: int
     expected: int
     lines: int
-    healed: int
+    recovered: int
 
 
 @attrs.frozen
 class HowFar(Request[Progress]):
-    """To the tally: how far are you?"""
+    """Request for the tally's progress."""

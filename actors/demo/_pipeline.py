@@ -1,10 +1,10 @@
-"""The pipeline: which actors there are, who needs whom, and what keeps them busy.
+"""Spawn the pipeline's actors and feed them files.
 
-main ──Read──▶ readers ──Count──▶ workers, which crash now and then and are started again
+main ──Read──▶ readers ──Count──▶ workers (supervised, with injected crashes)
                   │
                   └────Counted──▶ tally ──▶ checkpoint
 
-Read and Count are asked: who asks waits for the answer, so nothing piles up anywhere. Counted is sent.
+Read and Count are requests. Waiting for their replies provides backpressure. Counted is one-way.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from actors import ActorStopped, Backoff, Ref, StartFailed, System, SystemStoppe
 from lifecycle import ServiceContext
 
 from ._checkpoint import Checkpoint
-from ._display import Display, say
+from ._display import Display, write_status
 from ._errors import DemoError, PathUnusable
-from ._faults import Faults
+from ._faults import FaultPlan
 from ._files import Listing, list_files
 from ._messages import Count, Read
 from ._reader import Reader
@@ -33,36 +33,36 @@ from ._worker import Worker
 
 READERS = 4
 
-# Crashes are expected here, so many are allowed; the back-off keeps a storm of them slow.
-HEALING = one_for_one(max_restarts=1000, within=5, backoff=Backoff(0.01, max=0.1, jitter=0.2))
+# Crashes are expected here, so the restart limit is high. Backoff throttles a crash loop.
+RESTART_STRATEGY = one_for_one(max_restarts=1000, within=5, backoff=Backoff(0.01, max=0.1, jitter=0.2))
 
 
 @final
 @attrs.define
 class Pipeline:
-    """One run. `main` is what a runtime runs; the rest can be read when it has ended."""
+    """One run of the demo. A runtime executes `main`; the attributes hold the outcome afterward."""
 
     settings: Settings
     earlier: Checkpoint
-    """What earlier runs have counted."""
+    """Results from previous runs."""
     resumed: int = 0
-    """Files taken over from earlier runs."""
+    """Number of files reused from previous runs."""
     expected: int = 0
-    """Files that are to be counted in all."""
+    """Total number of input files."""
     system: System | None = None
     workers: tuple[Ref[Count], ...] = ()
     has_saved: bool = False
-    """Whether the checkpoint on disk is of this run."""
+    """Whether this run has written a checkpoint."""
 
     async def main(self, context: ServiceContext) -> None:
-        """List the files, then let the actors count them."""
+        """List the files and run the actors that count them."""
         settings = self.settings
         listing = await trio.to_thread.run_sync(list_files, settings.path, settings.limit, abandon_on_cancel=True)
-        _check(settings.path, listing)
+        _require_files(settings.path, listing)
         resumed = Checkpoint(
             self.earlier.root,
             counted={path: each for path, each in self.earlier.counted.items() if listing.files.get(path) == each.file},
-            failed=listing.unseen,
+            failed=listing.errors,
         )
         self.resumed = len(resumed.counted)
         self.expected = len(listing.files)
@@ -80,13 +80,17 @@ class Pipeline:
         )
         self.has_saved = True
         workers = await system.pool(
-            Worker, Faults(settings.seed, settings.fault_rate), size=settings.workers, name="workers", strategy=HEALING
+            Worker,
+            FaultPlan(settings.seed, settings.fault_rate),
+            size=settings.workers,
+            name="workers",
+            strategy=RESTART_STRATEGY,
         )
         self.workers = workers.members
         readers = [
             await system.spawn(
                 Reader, settings.path, workers, tally, threads, name=f"reader-{number}",
-                # At the end the readers go first, so that what they have in hand reaches the workers and the tally.
+                # Readers stop first, so that files in flight still reach the workers and the tally.
                 needs=[tally, workers.supervision.ref],
             )
             for number in range(1, READERS + 1)
@@ -100,10 +104,10 @@ class Pipeline:
         async with trio.open_nursery() as nursery:
             for reader in readers:
                 nursery.start_soon(self._feed, reader, work, system)
-        system.service.runtime.request_shutdown("finished")  # the same way to the end as Ctrl-C
+        system.service.runtime.request_shutdown("finished")  # same shutdown path as Ctrl-C
 
     async def _feed(self, reader: Ref[Read], work: Iterator[tuple[str, float]], system: System) -> None:
-        """Give a reader one file after the other, when it has done with the one before and the next one is due."""
+        """Send files to `reader` one at a time, each no earlier than its scheduled time."""
         with until_stopped(system):
             for path, due in work:
                 await trio.sleep_until(due)
@@ -112,13 +116,13 @@ class Pipeline:
     async def _announce_interrupt(self, context: ServiceContext) -> None:
         await context.stopping.wait()
         if context.deadline.reason == "signal" and self.settings.terminal is not None:
-            limit = f"within {self.settings.within:g} s (again: end at once)"
-            say(self.settings.terminal, f"interrupted: finishing what is in hand, {limit}\n")
+            limit = f"within {self.settings.within:g} s (Ctrl-C again to abort)"
+            write_status(self.settings.terminal, f"interrupted: finishing files in flight, {limit}\n")
 
 
 @contextmanager
 def until_stopped(system: System) -> Generator[None, None, None]:
-    """Leave the block when the system has been told to stop: it takes no more work, and ends with what it has."""
+    """Suppress the errors that actor calls raise because the system is shutting down."""
     try:
         yield
     except (SystemStopped, ActorStopped, StartFailed) as error:
@@ -126,7 +130,7 @@ def until_stopped(system: System) -> Generator[None, None, None]:
             raise
 
 
-def _check(root: Path, listing: Listing) -> None:
+def _require_files(root: Path, listing: Listing) -> None:
     if not listing.files:
-        why = listing.unseen.get(".")
-        raise PathUnusable(root, "holds no files" if why is None else f"cannot be read ({why})")
+        why = listing.errors.get(".")
+        raise PathUnusable(root, "contains no files" if why is None else f"cannot be read ({why})")

@@ -1,4 +1,4 @@
-"""The reader: it takes one file at a time through the workers to the tally."""
+"""The reader actor, which passes one file at a time through the workers to the tally."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from ._errors import FileChanged, FileError, WorkersCrashed
 from ._files import open_file, read_block, reason_of
 from ._messages import Count, Counted, Failed, Read
 
-TRIES = 5
-"""How often a block is counted that crashes its worker, and a file is read that changes meanwhile."""
+MAX_ATTEMPTS = 5
+"""Attempts for a block that crashes its worker, and for a file that changes while it is read."""
 
 
 class Reader(Actor[Read]):
-    """Reads in threads, asks the workers, asks again after a crash, and reports each file to the tally exactly once.
+    """An actor that reads files in threads, retries after worker crashes, and reports each file exactly once.
 
-    If the others have ended, it ends too: the file in hand is not reported and is counted by the next run.
+    It stops if the workers or the tally have stopped. The file in flight is then left for the next run.
     """
 
     def __init__(
@@ -30,7 +30,7 @@ class Reader(Actor[Read]):
         self._root = root
         self._workers = workers
         self._tally = tally
-        # A read that is no longer wanted may end by itself: it holds nothing that anybody else uses.
+        # Reads share no state, so a cancelled one can safely finish in the background.
         self._in_thread = partial(trio.to_thread.run_sync, limiter=threads, abandon_on_cancel=True)
 
     @handles(Read)
@@ -42,7 +42,7 @@ class Reader(Actor[Read]):
 
     async def _outcome(self, path: str) -> Counted | Failed:
         try:
-            for _ in range(TRIES - 1):
+            for _ in range(MAX_ATTEMPTS - 1):
                 try:
                     return await self._count_file(path)
                 except FileChanged:
@@ -64,7 +64,7 @@ class Reader(Actor[Read]):
             crashes += crashed
             position += len(block)
             block = await self._in_thread(read_block, self._root, file, position) if position < file.size else b""
-        return Counted(file, kind, total.of_a_file(), crashes)
+        return Counted(file, kind, total.to_file_counts(), crashes)
 
     async def _count_block(self, block: bytes, kind: str, place: str) -> tuple[Counts, int]:
         attempt = 1
@@ -72,6 +72,6 @@ class Reader(Actor[Read]):
             try:
                 return await self._workers.ask(Count(block, kind, place, attempt)), attempt - 1
             except ActorCrashed as crash:
-                if attempt == TRIES:
-                    raise WorkersCrashed(TRIES, crash.cause) from crash
-                attempt += 1  # the worker is started again; meanwhile there are others
+                if attempt == MAX_ATTEMPTS:
+                    raise WorkersCrashed(MAX_ATTEMPTS, crash.cause) from crash
+                attempt += 1  # other workers are available while this one restarts

@@ -1,4 +1,4 @@
-"""What came of a run: the totals, what broke and healed, how it ended."""
+"""The result of a run, and its text and JSON output."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from lifecycle import ShutdownReport
 
 from ._checkpoint import Checkpoint
 from ._counts import Sum, most_frequent
-from ._errors import shown
+from ._errors import printable
 from ._settings import Settings
 
 SHOWN_TOKENS = 10
@@ -21,18 +21,18 @@ SHOWN_FAILURES = 10
 
 @attrs.frozen
 class Repairs:
-    """What broke in this run, and what became of it."""
+    """Crash and restart statistics for one run."""
 
     crashes: int = 0
-    """Handlers that an exception has left."""
+    """Number of unhandled exceptions in handlers."""
     restarts: Mapping[str, int] = attrs.field(factory=dict[str, int])
-    """How often each worker was started again, by path."""
+    """Restart count by worker path."""
     dead_letters: int = 0
 
 
 @attrs.frozen
-class Kind:
-    """The files of one kind, added up."""
+class CategoryTotals:
+    """Totals for one file category."""
 
     files: int
     bytes: int
@@ -41,51 +41,51 @@ class Kind:
 
 @attrs.frozen
 class Result:
-    """A run that has ended, as its checkpoint has it: what is shown is what is on disk."""
+    """The outcome of a run. Counts are read back from the checkpoint, so they match what is on disk."""
 
     settings: Settings
     checkpoint: Checkpoint
     expected: int
-    """How many files there are to count; 0 if the run was interrupted before that was known."""
+    """Number of input files, or 0 if the run was interrupted before listing them."""
     resumed: int
-    """How many of the counted files were counted by earlier runs."""
+    """Number of files reused from previous runs."""
     seconds: float
     repairs: Repairs
     report: ShutdownReport
 
     @property
     def finished(self) -> bool:
-        """Whether every file has been counted, or has failed and is reported."""
+        """Whether every file was either counted or reported as failed."""
         return self.checkpoint.finished
 
     @property
     def cut_short(self) -> bool:
-        """Whether it was interrupted and what was in hand could not be finished."""
+        """Whether a signal stopped the run before the work in flight finished."""
         return self.report.reason == "signal" and not self.report.is_healthy()
 
     @property
     def is_good(self) -> bool:
-        """Whether it ended in order, and nothing failed."""
+        """Whether shutdown was clean and no file failed."""
         return self.report.is_healthy() and not self.checkpoint.failed
 
-    def kinds(self) -> dict[str, Kind]:
-        """The totals by kind of file, the kind with the most lines first."""
-        kinds: dict[str, Kind] = {}
+    def kinds(self) -> dict[str, CategoryTotals]:
+        """Return totals by file category, in descending order of line count."""
+        kinds: dict[str, CategoryTotals] = {}
         for each in self.checkpoint.counted.values():
-            kind = kinds.get(each.kind, Kind(0, 0, Sum()))
+            kind = kinds.get(each.kind, CategoryTotals(0, 0, Sum()))
             kind.sum.add(each.counts)
-            kinds[each.kind] = Kind(kind.files + 1, kind.bytes + each.file.size, kind.sum)
+            kinds[each.kind] = CategoryTotals(kind.files + 1, kind.bytes + each.file.size, kind.sum)
         return dict(sorted(kinds.items(), key=lambda item: (-item[1].sum.lines, item[0])))
 
     def tokens(self) -> list[tuple[str, int]]:
-        """The most frequent tokens, by the most frequent ones of each file."""
+        """Return the most frequent tokens, approximated from each file's most frequent tokens."""
         total = Sum()
         for each in self.checkpoint.counted.values():
             total.add(each.counts)
         return most_frequent(total.tokens, SHOWN_TOKENS)
 
     def to_json(self) -> str:
-        """All of it, for programs."""
+        """Serialize the result, including the shutdown report, as JSON."""
         data: dict[str, Any] = {
             "path": str(self.settings.path),
             "checkpoint": str(self.settings.checkpoint_path()),
@@ -114,47 +114,47 @@ class Result:
         return json.dumps(data)
 
     def render(self) -> str:
-        """All of it, for people."""
+        """Format the result and the shutdown report for a terminal."""
         return "\n".join([*self._lines(), "", self.report.render(max_lines=40)])
 
     def _lines(self) -> Iterator[str]:
         settings, checkpoint, repairs = self.settings, self.checkpoint, self.repairs
         earlier = f", {self.resumed:,} of them by earlier runs" if self.resumed else ""
-        yield f"{shown(settings.path)}: {len(checkpoint.counted):,} files counted in {self.seconds:.1f} s{earlier}"
+        yield f"{printable(settings.path)}: {len(checkpoint.counted):,} files counted in {self.seconds:.1f} s{earlier}"
         if checkpoint.counted:
             yield ""
             yield from table(self.kinds())
         if tokens := self.tokens():
             yield ""
-            yield "most frequent: " + ", ".join(f"{shown(token)} {count:,}" for token, count in tokens)
+            yield "most frequent: " + ", ".join(f"{printable(token)} {count:,}" for token, count in tokens)
         yield ""
-        yield f"crashes of workers: {repairs.crashes} (seed {settings.seed}, {settings.fault_rate:.0%} of all tries)"
+        yield f"worker crashes: {repairs.crashes} (seed {settings.seed}, {settings.fault_rate:.0%} of attempts)"
         if repairs.crashes:
-            yield "started again: " + ", ".join(f"{path} {n}x" for path, n in repairs.restarts.items() if n)
+            yield "restarts: " + ", ".join(f"{path} {n}x" for path, n in repairs.restarts.items() if n)
         yield f"dead letters: {repairs.dead_letters}"
         yield from self._failures()
-        yield self._next()
+        yield self._checkpoint_status()
 
     def _failures(self) -> Iterator[str]:
         failed = self.checkpoint.failed
         if failed:
             yield f"NOT counted: {len(failed):,}"
             for path, reason in sorted(failed.items())[:SHOWN_FAILURES]:
-                yield f"  {shown(path)}: {reason}"
+                yield f"  {printable(path)}: {reason}"
             if len(failed) > SHOWN_FAILURES:
-                yield f"  and {len(failed) - SHOWN_FAILURES:,} more (--json has them)"
+                yield f"  and {len(failed) - SHOWN_FAILURES:,} more (see --json)"
 
-    def _next(self) -> str:
-        file = shown(self.settings.checkpoint_path())
+    def _checkpoint_status(self) -> str:
+        file = printable(self.settings.checkpoint_path())
         if self.finished:
-            return f"checkpoint: finished, so the next run starts anew ({file})"
+            return f"checkpoint: finished, so the next run starts over ({file})"
         left = self.expected - len(self.checkpoint.counted)
         open_ = f"{left:,} files are left" if self.expected else "the files were not yet listed"
-        return f"checkpoint: {open_}, the next run goes on there ({file})"
+        return f"checkpoint: {open_}, the next run resumes ({file})"
 
 
-def table(kinds: Mapping[str, Kind]) -> Iterator[str]:
-    """The totals by kind of file, in columns."""
+def table(kinds: Mapping[str, CategoryTotals]) -> Iterator[str]:
+    """Yield a table of totals by file category."""
     rows: list[tuple[str, tuple[int, ...]]] = [
         (name, (kind.files, kind.bytes, kind.sum.lines, kind.sum.words, kind.sum.functions))
         for name, kind in kinds.items()

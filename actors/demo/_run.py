@@ -1,4 +1,4 @@
-"""One run from its settings to its result."""
+"""Run the pipeline in its own runtime and collect the result."""
 
 from __future__ import annotations
 
@@ -18,12 +18,14 @@ from ._settings import Settings
 
 
 def run(settings: Settings) -> Result:
-    """Count the files of a directory, as a program of its own: it takes Ctrl-C, and ends in time.
+    """Count the files in `settings.path` and return the result.
 
-    Raises `DemoError` if there is nothing to count or the checkpoint cannot be used, else whatever failed.
+    Blocks and starts its own Trio run. Ctrl-C triggers a graceful shutdown within `settings.within` seconds.
+
+    Raises `DemoError` if there are no input files or the checkpoint is unusable. Other failures propagate.
     """
     began = time.monotonic()
-    pipeline = Pipeline(settings, _earlier(settings))
+    pipeline = Pipeline(settings, _load_previous(settings))
     report = _run(pipeline)
     system = pipeline.system
     return Result(
@@ -50,19 +52,19 @@ def _run(pipeline: Pipeline) -> ShutdownReport:
             raise failure.cause from failure
         raise
     except ExceptionGroup as failures:
-        # An actor that fails takes the run with it, and others may have failed for want of it.
+        # One actor's failure can make its dependents fail too. Report the root cause.
         ours = failures.subgroup(DemoError)
         if ours is None:
             raise
         raise leaves(ours)[0] from failures
 
 
-def _earlier(settings: Settings) -> Checkpoint:
-    """What earlier runs have counted, if that is wanted, was not finished, and is of this directory."""
+def _load_previous(settings: Settings) -> Checkpoint:
+    """Load the unfinished checkpoint for this directory, or return an empty one to start over."""
     root, path = settings.path, settings.checkpoint_path()
     try:
         if not stat.S_ISDIR(os.stat(root).st_mode):
-            raise PathUnusable(root, "is no directory")
+            raise PathUnusable(root, "is not a directory")
     except OSError as error:
         raise PathUnusable(root, f"cannot be read ({reason_of(error)})") from error
     found = load(path)
@@ -75,5 +77,5 @@ def _earlier(settings: Settings) -> Checkpoint:
     if found is None or found.finished or settings.fresh:
         return Checkpoint(resolved)
     if found.root != resolved:
-        raise CheckpointRefused(path, f"is of a run over {found.root}: name another, or give --fresh to replace it")
+        raise CheckpointRefused(path, f"belongs to {found.root}: name another, or give --fresh to replace it")
     return found

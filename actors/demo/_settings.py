@@ -1,4 +1,4 @@
-"""What a run is told."""
+"""Demo settings."""
 
 from __future__ import annotations
 
@@ -13,38 +13,38 @@ import attrs
 
 
 def standard_library() -> Path:
-    """Where the sources of Python's own library are."""
+    """Return the source directory of Python's standard library."""
     return Path(sysconfig.get_path("stdlib"))
 
 
 @attrs.frozen
 class Settings:
-    """A run of the pipeline."""
+    """Settings for `run`."""
 
     path: Path = attrs.field(factory=standard_library)
-    """The directory to count."""
+    """The input directory."""
     checkpoint: Path | None = None
-    """Where the checkpoint is; None for a file in the user's cache that belongs to the directory."""
+    """The checkpoint file. None selects a file in the user's cache, specific to the input directory."""
     workers: int = 4
     fault_rate: float = 0.02
-    """The share of tries that crash a worker on purpose."""
+    """Fraction of attempts that crash a worker, from 0 to 1."""
     seed: int = 1
-    """Which tries these are."""
+    """Random seed for the injected crashes."""
     within: float = 10.0
-    """Seconds from Ctrl-C to the end of everything."""
+    """Graceful shutdown timeout in seconds."""
     limit: int | None = None
-    """How many files are counted at most."""
+    """Maximum number of files to count."""
     every: float = 1.0
-    """Seconds from one checkpoint to the next."""
+    """Checkpoint interval in seconds."""
     pace: float = 0.0
-    """Seconds over which the files are spread, so that there is something to watch; 0: as fast as it goes."""
+    """Seconds to spread the work over, to make it watchable. 0 runs at full speed."""
     fresh: bool = False
-    """Start anew, whatever the checkpoint says."""
+    """Whether to start over instead of resuming from the checkpoint."""
     terminal: TextIO | None = None
-    """Where the progress line is drawn, and remarks during the run are written."""
+    """The stream for the progress bar and status messages, or None for no output."""
 
     def checkpoint_path(self) -> Path:
-        """The checkpoint's file."""
+        """Return the absolute path of the checkpoint file."""
         if self.checkpoint is not None:
             return self.checkpoint.absolute()
         root = os.fsencode(self.path.resolve())

@@ -1,4 +1,4 @@
-"""The tally: the one place where the counts meet, and the only state of the pipeline. It is what a checkpoint holds."""
+"""The tally actor, which owns all of the pipeline's state."""
 
 from __future__ import annotations
 
@@ -15,17 +15,19 @@ from ._messages import Counted, Failed, HowFar, Progress, Save
 
 
 class Tally(Actor[Counted | Failed | Save | HowFar]):
-    """Keeps the counts by file and writes them to disk, first when it starts, then every `every` seconds, last at its
-    end. A checkpoint that cannot be written is a failure, and ends the run."""
+    """An actor that collects per-file results and checkpoints them.
+
+    It saves at startup, every `every` seconds and at shutdown. A failed save aborts the run.
+    """
 
     def __init__(self, expected: Mapping[str, File], resumed: Checkpoint, path: Path, every: float) -> None:
         self._root = resumed.root
         self._counted = dict(resumed.counted)
         self._failed = dict(resumed.failed)
-        self._open = expected.keys() - self._counted.keys() - self._failed.keys()
+        self._pending = expected.keys() - self._counted.keys() - self._failed.keys()
         self._expected = len(expected)
         self._lines = sum(each.counts.lines for each in self._counted.values())
-        self._healed = 0
+        self._recovered = 0
         self._path = path
         self._every = every
         self._unsaved = False
@@ -40,25 +42,25 @@ class Tally(Actor[Counted | Failed | Save | HowFar]):
 
     @handles(Counted)
     def add(self, msg: Counted) -> None:
-        if msg.file.path in self._open:
+        if msg.file.path in self._pending:
             self._counted[msg.file.path] = msg
             self._lines += msg.counts.lines
-            self._healed += msg.crashes
-            self._settle(msg.file.path)
+            self._recovered += msg.crashes
+            self._mark_done(msg.file.path)
 
     @handles(Failed)
     def add_failed(self, msg: Failed) -> None:
-        if msg.path in self._open:
+        if msg.path in self._pending:
             self._failed[msg.path] = msg.reason
-            self._settle(msg.path)
+            self._mark_done(msg.path)
 
-    def _settle(self, path: str) -> None:
-        self._open.discard(path)
+    def _mark_done(self, path: str) -> None:
+        self._pending.discard(path)
         self._unsaved = True
 
     @handles(HowFar)
-    def how_far(self, _: HowFar) -> Progress:
-        return Progress(self._expected - len(self._open), self._expected, self._lines, self._healed)
+    def progress(self, _: HowFar) -> Progress:
+        return Progress(self._expected - len(self._pending), self._expected, self._lines, self._recovered)
 
     @handles(Save)
     async def save(self, _: Save) -> None:
@@ -67,6 +69,6 @@ class Tally(Actor[Counted | Failed | Save | HowFar]):
 
     async def _save(self) -> None:
         self._unsaved = False
-        # Copies, since the write is in a thread. What they hold never changes.
-        moment = Checkpoint(self._root, not self._open, dict(self._counted), dict(self._failed))
-        await trio.to_thread.run_sync(save, self._path, moment)
+        # The write runs in a thread. Shallow copies suffice because the values are immutable.
+        snapshot = Checkpoint(self._root, not self._pending, dict(self._counted), dict(self._failed))
+        await trio.to_thread.run_sync(save, self._path, snapshot)

@@ -1,21 +1,21 @@
-"""The worker: it counts what it is given. Now and then it crashes; its supervisor starts it again."""
+"""The worker actor, which counts blocks and is restarted after injected crashes."""
 
 from __future__ import annotations
 
 from actors import Actor, handles
 
 from ._counts import Counts, count_text
-from ._faults import Faults
+from ._faults import FaultPlan
 from ._messages import Count
 
 
 class Worker(Actor[Count]):
-    """Has no state, so a crash costs nothing but the try."""
+    """A stateless actor, so a crash loses only the current attempt."""
 
-    def __init__(self, faults: Faults) -> None:
+    def __init__(self, faults: FaultPlan) -> None:
         self._faults = faults
 
     @handles(Count)
     def count(self, msg: Count) -> Counts:
-        self._faults.strike(msg.place, msg.attempt)
+        self._faults.maybe_fail(msg.place, msg.attempt)
         return count_text(msg.text, msg.kind)

@@ -1,6 +1,10 @@
-"""The live page: what the actors of a system do, in a web browser.
+"""A web dashboard for a running actor system.
 
-`Child(LivePage, PageSettings(port=8080), name="page")` in a supervisor serves it.
+To serve it, add `Child(LivePage, PageSettings(port=8080), name="page")` to a supervisor.
+
+The dashboard adds nothing to the message path. `_tree_index` flattens the actor tree, and `_sampler` periodically reads
+the actors' counters, both in short time slices. Each browser has a `_viewer_session` on a WebSocket, which sends the
+visible rows that `_view` selects. `_api` serves the same data as JSON. The front end in `files` needs no build step.
 """
 
 from __future__ import annotations

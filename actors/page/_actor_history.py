@@ -1,4 +1,4 @@
-"""What every actor has done in the last five minutes, in few bytes, so that its plots are there when it is opened."""
+"""Compact five-minute history of all actors, so that an actor's plots are already filled when it is opened."""
 
 from __future__ import annotations
 
@@ -13,21 +13,20 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
 
     from ._history import Sample
-    from ._tree_index import Tree
+    from ._tree_index import FlatTree
 
-EVERY: Final = 5.0
-"""Seconds between two marks, at least."""
+SNAPSHOT_INTERVAL: Final = 5.0
+"""Minimum seconds between snapshots."""
 
-KEPT: Final = 60
-"""Marks that are kept."""
+MAX_SNAPSHOTS: Final = 60
 
-MASK: Final = 2**32 - 1
-"""Counts are kept by their last 32 bits: only differences are wanted."""
+COUNTER_MASK: Final = 2**32 - 1
+"""Counters are stored modulo 2**32, which is enough to compute differences."""
 
 
 @attrs.frozen(eq=False)
-class _Mark:
-    """Numbers of all actors, by their seats."""
+class _CounterSnapshot:
+    """The counters of all actors at one time, indexed by slot."""
 
     at: float
     handled: array[int]
@@ -35,61 +34,64 @@ class _Mark:
 
 
 @final
-class Archive:
-    """What each actor had handled, and had queued, at the last marks. Takes about 600 bytes for each actor.
+class ActorHistory:
+    """Recent handled and queued counts of every actor, in about 600 bytes per actor.
 
-    An actor has a *seat* while it lives: its place in the arrays. So a mark is two arrays, whoever comes and goes.
+    Each live actor owns one slot in the snapshot arrays. Slots are reused after actors stop.
     """
 
     def __init__(self) -> None:
         self._count = 0
-        """How many marks there have ever been."""
-        self._marks: deque[_Mark] = deque(maxlen=KEPT)
-        self._tree: Tree | None = None
-        self._seats: dict[Cell, tuple[int, int]] = {}
-        """The seat of each actor, and how many marks there were before it had that."""
+        """Total number of snapshots recorded."""
+        self._snapshots: deque[_CounterSnapshot] = deque(maxlen=MAX_SNAPSHOTS)
+        self._tree: FlatTree | None = None
+        self._slots: dict[Cell, tuple[int, int]] = {}
+        """Each actor's slot and first snapshot number. Earlier values in the slot belong to another actor."""
         self._free: list[int] = []
-        self._places: list[int] = []
-        """By seat, the place in the tree; that after the last actor for a free seat."""
+        self._positions: list[int] = []
+        """Tree position by slot. Free slots point one past the last actor, where a zero is appended."""
 
     def __repr__(self) -> str:
-        return f"<Archive of {len(self._seats)} actors, {self._count} marks>"
+        return f"<ActorHistory of {len(self._slots)} actors, {self._count} snapshots>"
 
     def is_due(self, now: float) -> bool:
-        """Whether it is time for a mark."""
-        return not self._marks or now >= self._marks[-1].at + EVERY
+        """Return whether the next snapshot is due."""
+        return not self._snapshots or now >= self._snapshots[-1].at + SNAPSHOT_INTERVAL
 
-    def mark(self, now: float, tree: Tree, handled: list[int], queued: list[int]) -> None:
-        """Note the numbers of all actors of the tree; others are forgotten."""
+    def record(self, now: float, tree: FlatTree, handled: list[int], queued: list[int]) -> None:
+        """Record the counters of the actors in `tree`, and release the slots of all others."""
         if tree is not self._tree:
-            self._seat(tree)
-        numbers = [array("I", [line[place] & MASK for place in self._places]) for line in ([*handled, 0], [*queued, 0])]
-        self._marks.append(_Mark(now, *numbers))
+            self._assign_slots(tree)
+        numbers = [
+            array("I", [line[position] & COUNTER_MASK for position in self._positions])
+            for line in ([*handled, 0], [*queued, 0])
+        ]
+        self._snapshots.append(_CounterSnapshot(now, *numbers))
         self._count += 1
 
-    def _seat(self, tree: Tree) -> None:
-        places = {cell: place for place, cell in enumerate(tree.cells)}
-        for cell in [cell for cell in self._seats if cell not in places]:
-            self._free.append(self._seats.pop(cell)[0])
-        taken = len(self._places)
-        for cell in places:
-            if cell not in self._seats:
-                seat = self._free.pop() if self._free else taken
-                taken = max(taken, seat + 1)
-                self._seats[cell] = seat, self._count
-        self._places = [len(tree)] * taken
-        for cell, (seat, _) in self._seats.items():
-            self._places[seat] = places[cell]
+    def _assign_slots(self, tree: FlatTree) -> None:
+        positions = {cell: position for position, cell in enumerate(tree.cells)}
+        for cell in [cell for cell in self._slots if cell not in positions]:
+            self._free.append(self._slots.pop(cell)[0])
+        taken = len(self._positions)
+        for cell in positions:
+            if cell not in self._slots:
+                slot = self._free.pop() if self._free else taken
+                taken = max(taken, slot + 1)
+                self._slots[cell] = slot, self._count
+        self._positions = [len(tree)] * taken
+        for cell, (slot, _) in self._slots.items():
+            self._positions[slot] = positions[cell]
         self._tree = tree
 
     def samples(self, cell: Cell) -> list[Sample]:
-        """The time of each mark, the messages handled per second until then, and the messages queued."""
-        if cell not in self._seats:
+        """Return (time, messages per second, queue length) samples for one actor."""
+        if cell not in self._slots:
             return []
-        seat, since = self._seats[cell]
-        marks = list(self._marks)[max(0, since - self._count + len(self._marks)) :]
+        slot, since = self._slots[cell]
+        snapshots = list(self._snapshots)[max(0, since - self._count + len(self._snapshots)) :]
         found: list[Sample] = []
-        for before, mark in pairwise(marks):
-            rate = ((mark.handled[seat] - before.handled[seat]) & MASK) / (mark.at - before.at)
-            found.append((mark.at, round(rate, 1), mark.queued[seat]))
+        for before, record in pairwise(snapshots):
+            rate = ((record.handled[slot] - before.handled[slot]) & COUNTER_MASK) / (record.at - before.at)
+            found.append((record.at, round(rate, 1), record.queued[slot]))
         return found

@@ -1,4 +1,4 @@
-"""What the admin token allows: to stop and to restart an actor."""
+"""Admin actions: stop or restart an actor."""
 
 from __future__ import annotations
 
@@ -11,38 +11,37 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from actors._core._system import System
 
-OrderName: TypeAlias = Literal["stop", "restart"]
+AdminAction: TypeAlias = Literal["stop", "restart"]
 
 _log = logging.getLogger("tenure.page")
 
 
-class Target(Struct, frozen=True, forbid_unknown_fields=True):
-    """The body of an order."""
+class AdminRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """The JSON body of an admin request."""
 
     path: str
 
 
-class OrderRefused(Exception):
-    """The order cannot be carried out. `status` is that of the answer, the text says why."""
+class ActionRejected(Exception):
+    """An admin action that cannot be applied. `status` is the HTTP status to return."""
 
     def __init__(self, status: int, why: str) -> None:
         super().__init__(why)
         self.status = status
 
 
-def carry_out(system: System, order: OrderName, path: str) -> None:
-    """Tell the actor to stop after the message in hand, or its supervisor to start it anew. Sync; what follows takes
-    its time. Raises `OrderRefused`."""
+def apply_action(system: System, action: AdminAction, path: str) -> None:
+    """Request a stop or restart after the actor's current message, without waiting. Raises `ActionRejected`."""
     cell = system.root.find(path)
     if cell is None:
-        raise OrderRefused(404, f"there is no actor {path}")
-    if order == "stop":
+        raise ActionRejected(404, f"No such actor: {path}")
+    if action == "stop":
         cell.end("stop")
     else:
         supervisor = cell.supervisor
         if supervisor is None:
-            raise OrderRefused(409, f"{path} has no supervisor that could start it again")
+            raise ActionRejected(409, f"{path} has no supervisor to restart it")
         if not supervisor.can_restart(cell):
-            raise OrderRefused(409, f"{path} does not run now, or is temporary: it is not restarted")
+            raise ActionRejected(409, f"Cannot restart {path}: it is temporary or not running")
         supervisor.context.cell_.box.post(RestartWanted(cell))
-    _log.warning("%s: somebody has ordered a %s of %s", system.name, order, path, extra={"actor": path})
+    _log.warning("%s: %s of %s requested through the dashboard", system.name, action, path, extra={"actor": path})

@@ -1,4 +1,4 @@
-"""What programs ask over HTTP: `/tree.json`, `/actor.json`, and orders."""
+"""The dashboard's JSON API: `/tree.json`, `/actor.json` and the admin actions."""
 
 from __future__ import annotations
 
@@ -10,27 +10,27 @@ import trio
 
 from transport import HttpAnswer
 
-from ._admin import OrderRefused, Target, carry_out
-from ._listing import BadQuery, Query, select
+from ._admin import ActionRejected, AdminRequest, apply_action
+from ._listing import BadQuery, TreeQuery, select
 from ._rows import detail_of
 
 if TYPE_CHECKING:
     from actors._core._system import System
     from transport import HttpRequest
 
-    from ._admin import OrderName
-    from ._tree_index import Index
+    from ._admin import AdminAction
+    from ._tree_index import TreeIndex
 
 FORMAT = 1
 
-_read_target = msgspec.json.Decoder(Target).decode
+_read_target = msgspec.json.Decoder(AdminRequest).decode
 
 
 @final
 class JsonApi:
-    """Answers requests about one system."""
+    """HTTP handlers for one actor system."""
 
-    def __init__(self, system: System, index: Index) -> None:
+    def __init__(self, system: System, index: TreeIndex) -> None:
         self._system = system
         self._index = index
 
@@ -38,7 +38,7 @@ class JsonApi:
         """`GET /tree.json?under=/path&sort=path&limit=1000&filter=text`"""
         tree = await self._index.refresh()
         try:
-            rows, omitted = await select(tree, Query.of(request.query))
+            rows, omitted = await select(tree, TreeQuery.parse(request.query))
         except BadQuery as exc:
             return _text(400, str(exc))
         return _json(
@@ -57,26 +57,26 @@ class JsonApi:
         path = parse_qs(request.query).get("path", [""])[0]
         cell = self._system.root.find(path)
         if cell is None:
-            return _text(404 if path else 400, f"there is no actor {path}" if path else "path must be that of an actor")
+            return _text(404 if path else 400, f"No such actor: {path}" if path else "Missing parameter: path")
         return _json({"format": FORMAT, **msgspec.to_builtins(detail_of(cell))})
 
     async def stop(self, request: HttpRequest) -> HttpAnswer:
         """`POST /actor/stop` with `{"path": "/a/b"}`"""
-        return self._order("stop", request)
+        return self._apply("stop", request)
 
     async def restart(self, request: HttpRequest) -> HttpAnswer:
-        """`POST /actor/restart`, in the same way."""
-        return self._order("restart", request)
+        """`POST /actor/restart` with the same body as `stop`."""
+        return self._apply("restart", request)
 
-    def _order(self, order: OrderName, request: HttpRequest) -> HttpAnswer:
+    def _apply(self, action: AdminAction, request: HttpRequest) -> HttpAnswer:
         try:
             target = _read_target(request.body)
-            carry_out(self._system, order, target.path)
+            apply_action(self._system, action, target.path)
         except msgspec.MsgspecError as exc:
-            return _text(400, f'the body must be like {{"path": "/a/b"}}: {exc}')
-        except OrderRefused as exc:
+            return _text(400, f'Invalid body, expected {{"path": "/a/b"}}: {exc}')
+        except ActionRejected as exc:
             return _text(exc.status, str(exc))
-        return _json({"status": "ordered", "order": order, "path": target.path})
+        return _json({"status": "ordered", "order": action, "path": target.path})
 
 
 def _json(value: object) -> HttpAnswer:

@@ -1,34 +1,34 @@
-"""What is remembered for the plots: the last samples of a few numbers."""
+"""A ring buffer of plot samples."""
 
 from __future__ import annotations
 
 from collections import deque
 from typing import Final, TypeAlias, final
 
-KEPT: Final = 300
-"""Samples of each series: five minutes, while somebody looks."""
+MAX_SAMPLES: Final = 300
+"""Five minutes of samples at one per second."""
 
 Sample: TypeAlias = "tuple[float, ...]"
-"""The time, and the numbers of that time."""
+"""A timestamp followed by the sampled values."""
 
 
 @final
-class History:
-    """A ring of samples. Who has seen some asks for what came since."""
+class SampleBuffer:
+    """A ring buffer that readers consume incrementally by remembering `count`."""
 
     __slots__ = ("_samples", "count")
 
     def __init__(self) -> None:
-        self._samples: deque[Sample] = deque(maxlen=KEPT)
+        self._samples: deque[Sample] = deque(maxlen=MAX_SAMPLES)
         self.count: int = 0
-        """How many samples there have ever been."""
+        """Total number of samples added."""
 
     def add(self, sample: Sample) -> None:
-        """The next sample; the oldest one is forgotten."""
+        """Append a sample, evicting the oldest if the buffer is full."""
         self._samples.append(sample)
         self.count += 1
 
     def since(self, count: int) -> list[Sample]:
-        """The samples after the first `count`, as far as they are still there."""
+        """Return the retained samples that were added after the first `count`."""
         new = min(self.count - count, len(self._samples))
         return list(self._samples)[len(self._samples) - new :] if new > 0 else []

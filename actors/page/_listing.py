@@ -1,4 +1,4 @@
-"""`/tree.json`: which actors somebody wants to see, and in which order."""
+"""Filter and sort actors for `/tree.json` and the dashboard table."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
 
     from ._rows import Row
-    from ._tree_index import Tree
+    from ._tree_index import FlatTree
 
 SortKey: TypeAlias = Literal["path", "queued", "handled", "age", "restarts"]
-"""*path* is tree order, parents first; by the others, the largest come first."""
+"""`path` is tree order, parents first. The other keys sort in descending order."""
 
-MOST: Final = 10_000
-"""Actors in one answer."""
+MAX_LIMIT: Final = 10_000
+"""Maximum actors per response."""
 
-SIZES: Final[dict[str, Callable[[Cell], float]]] = {
+SORT_KEYS: Final[dict[str, Callable[[Cell], float]]] = {
     "queued": lambda cell: cell.box.depth,
     "handled": lambda cell: cell.handled,
     "age": lambda cell: cell.age,
@@ -33,12 +33,12 @@ SIZES: Final[dict[str, Callable[[Cell], float]]] = {
 
 
 class BadQuery(Exception):
-    """The parameters of a request are none. The text says which, and what they may be."""
+    """Invalid query parameters."""
 
 
 @attrs.frozen
-class Query:
-    """What is asked for."""
+class TreeQuery:
+    """The parameters of a `/tree.json` request."""
 
     under: str = "/"
     sort: SortKey = "path"
@@ -46,87 +46,89 @@ class Query:
     filter: str = ""
 
     @classmethod
-    def of(cls, query: str) -> Query:
-        """Read the query of an address. Raises `BadQuery`."""
+    def parse(cls, query: str) -> TreeQuery:
+        """Parse a URL query string. Raises `BadQuery`."""
         given = dict(parse_qsl(query, keep_blank_values=True))
         unknown = given.keys() - {"under", "sort", "limit", "filter"}
         if unknown:
-            raise BadQuery(f"unknown parameter {min(unknown)!r}: there are under, sort, limit and filter")
+            raise BadQuery(f"unknown parameter {min(unknown)!r}: valid parameters are under, sort, limit and filter")
         sort = given.get("sort", "path")
         if sort not in get_args(SortKey):
             raise BadQuery(f"sort must be one of {', '.join(get_args(SortKey))}")
         limit = given.get("limit", "1000")
-        if not (limit.isascii() and limit.isdecimal() and len(limit) <= 5 and 1 <= int(limit) <= MOST):
-            raise BadQuery(f"limit must be a whole number from 1 to {MOST}")
+        if not (limit.isascii() and limit.isdecimal() and len(limit) <= 5 and 1 <= int(limit) <= MAX_LIMIT):
+            raise BadQuery(f"limit must be an integer from 1 to {MAX_LIMIT}")
         under = given.get("under", "/")
         if not under.startswith("/"):
             raise BadQuery("under must be the path of an actor, such as /bank")
         return cls(under.rstrip("/") or "/", cast("SortKey", sort), int(limit), given.get("filter", ""))
 
 
-async def select(tree: Tree, query: Query) -> tuple[list[Row], int]:
-    """The rows, and how many more there would be without the limit. Raises `BadQuery` if there is no actor `under`. A
-    checkpoint at least once per slice."""
+async def select(tree: FlatTree, query: TreeQuery) -> tuple[list[Row], int]:
+    """Return the matching rows and the number omitted by the limit.
+
+    Yields once per time slice. Raises `BadQuery` if `query.under` does not exist.
+    """
     cells = tree.cells
-    places = await find_places(tree, query.under, query.filter)
+    positions = await find_matching(tree, query.under, query.filter)
     if query.sort != "path":
-        key = SIZES[query.sort]
-        places = await by_size(places, lambda place: key(cells[place]))
-    pace = YieldTimer()
+        key = SORT_KEYS[query.sort]
+        positions = await sort_descending(positions, lambda position: key(cells[position]))
+    timer = YieldTimer()
     rows: list[Row] = []
-    for place in places[: query.limit]:
-        if pace.is_over:
-            await pace.rest()
-        rows.append(row_of(cells[place], tree.levels[place], tree.paths[place]))
-    return rows, len(places) - len(rows)
+    for position in positions[: query.limit]:
+        if timer.expired:
+            await timer.yield_now()
+        rows.append(row_of(cells[position], tree.levels[position], tree.paths[position]))
+    return rows, len(positions) - len(rows)
 
 
-async def find_places(tree: Tree, under: str, wanted: str) -> list[int]:
-    """The places, in tree order, of an actor and all below it whose text has all the words that are wanted."""
+async def find_matching(tree: FlatTree, under: str, wanted: str) -> list[int]:
+    """Return the positions, in tree order, of the actors in subtree `under` that match every word of `wanted`."""
     start, end = 0, len(tree)
     if under != "/":
         found = tree.find(under)
         if found is None:
-            raise BadQuery(f"there is no actor {under}")
+            raise BadQuery(f"No such actor: {under}")
         start, end = found, tree.ends[found]
     words = wanted.lower().split()
     if not words:
         return list(range(start, end))
-    texts, pace = tree.texts, YieldTimer()
-    places: list[int] = []
-    for place in range(start, end):
-        if pace.is_over:
-            await pace.rest()
-        if all(word in texts[place] for word in words):
-            places.append(place)
-    return places
+    texts, timer = tree.texts, YieldTimer()
+    positions: list[int] = []
+    for position in range(start, end):
+        if timer.expired:
+            await timer.yield_now()
+        if all(word in texts[position] for word in words):
+            positions.append(position)
+    return positions
 
 
-async def find_unfolded(tree: Tree, is_open: Callable[[int], bool]) -> list[int]:
-    """The places, in tree order, of those whose parents are all open."""
-    pace = YieldTimer()
-    places: list[int] = []
-    place = 0
-    while place < len(tree):
-        if pace.is_over:
-            await pace.rest()
-        places.append(place)
-        place = place + 1 if is_open(place) else tree.ends[place]
-    return places
+async def find_expanded(tree: FlatTree, is_open: Callable[[int], bool]) -> list[int]:
+    """Return the positions, in tree order, of the actors whose ancestors are all expanded."""
+    timer = YieldTimer()
+    positions: list[int] = []
+    position = 0
+    while position < len(tree):
+        if timer.expired:
+            await timer.yield_now()
+        positions.append(position)
+        position = position + 1 if is_open(position) else tree.ends[position]
+    return positions
 
 
-async def by_size(places: Iterable[int], size_of: Callable[[int], float]) -> list[int]:
-    """The places, the largest first; equal ones stay in their order."""
-    pace = YieldTimer()
+async def sort_descending(positions: Iterable[int], size_of: Callable[[int], float]) -> list[int]:
+    """Sort positions by `size_of` in descending order. The sort is stable."""
+    timer = YieldTimer()
     sizes: dict[int, float] = {}
-    nothing: list[int] = []
-    """Those of size 0: mostly nearly all, and not to be sorted."""
-    for place in places:
-        if pace.is_over:
-            await pace.rest()
-        size = size_of(place)
+    zeros: list[int] = []
+    """Most values are zero, so keeping them out of the sort saves time."""
+    for position in positions:
+        if timer.expired:
+            await timer.yield_now()
+        size = size_of(position)
         if size:
-            sizes[place] = size
+            sizes[position] = size
         else:
-            nothing.append(place)
-    return sorted(sizes, key=sizes.__getitem__, reverse=True) + nothing
+            zeros.append(position)
+    return sorted(sizes, key=sizes.__getitem__, reverse=True) + zeros

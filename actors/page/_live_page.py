@@ -1,4 +1,4 @@
-"""The actor that serves the live page."""
+"""The actor that serves the dashboard."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from transport._http._probes import Probes
 
 from ._api import JsonApi
 from ._panels import PageSources, Panels
-from ._sampler import Sampler
+from ._sampler import TreeSampler
 from ._settings import PageSettings
 from ._static_files import page_files
-from ._view import View
+from ._view import ViewerState
 from ._viewer_session import SUBPROTOCOL, ViewerSession
 
 if TYPE_CHECKING:
@@ -27,29 +27,33 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
     from transport import HttpPage, HttpSocket
 
-REQUEST_BYTES = 32768
-"""Browsers send along whatever cookies others on `localhost` have set."""
+MAX_REQUEST_BYTES = 32768
+"""Request size limit. It is generous because browsers send the cookies of every application on localhost."""
 
 
 @final
 class GetAddress(Request[tuple[str, int]]):
-    """Answered with the host and the port where the page is."""
+    """Request for the dashboard's listening address. The reply is `(host, port)`."""
 
     shield: ClassVar[bool] = True
 
 
 class LivePage(Actor[GetAddress]):
-    """Serves a web page on which people see what the actors of its system do.
+    """An actor that serves the web dashboard for its system.
 
-    `Child(LivePage, PageSettings(port=8080), name="page")`. Ready when it listens. `pages` are answered on the same
-    port, such as `{"/metrics": metrics.page}`. Its start fails with `transport.HttpSettingsInvalid`, `ListenFailed`
-    or `AdminTokenRefused`.
+    Use it as `Child(LivePage, PageSettings(port=8080), name="page")`. Startup completes once it listens, or fails with
+    `transport.HttpSettingsInvalid`, `ListenFailed` or `AdminTokenRefused`.
 
-    While nobody looks it counts the actors every five seconds, and does nothing else. What one viewer sees costs about
-    the same however many actors there are.
+    Without viewers it only samples the actors every five seconds. The cost per viewer is nearly independent of the
+    number of actors.
 
-    Told to end, it goes on while somebody looks and other actors are ending, so that people see what a shutdown waits
-    for; not if it has siblings, which its supervisor would tell later then.
+    During shutdown it keeps serving connected viewers until the other actors have stopped, to show what is delaying
+    them. This requires a supervisor of its own: with siblings it stops in the usual order.
+
+    Args:
+        settings: Listening address, admin token and limits. Defaults to a free loopback port.
+        sources: Components outside the actor tree to display.
+        pages: Additional routes on the same port, such as `{"/metrics": metrics.page}`.
     """
 
     outlasts_: ClassVar[int] = 3
@@ -66,21 +70,21 @@ class LivePage(Actor[GetAddress]):
 
     async def started(self) -> None:
         settings = self._settings
-        self._sampler = Sampler(self.context.system)
-        self._parts = Panels(self._sources)
-        answers = JsonApi(self.context.system, self._sampler.index)
+        self._sampler = TreeSampler(self.context.system)
+        self._panels = Panels(self._sources)
+        api = JsonApi(self.context.system, self._sampler.index)
         site = HttpSite(
             files=page_files(),
-            views={"/tree.json": answers.tree, "/actor.json": answers.actor},
-            actions={"/actor/stop": answers.stop, "/actor/restart": answers.restart},
-            talks={"/live": self._talk},
+            views={"/tree.json": api.tree, "/actor.json": api.actor},
+            actions={"/actor/stop": api.stop, "/actor/restart": api.restart},
+            talks={"/live": self._serve_viewer},
             subprotocol=SUBPROTOCOL,
             hosts=settings.hosts,
         )
         service = self._sources.service
         probes = None if service is None else Probes(service)
         surface = self._surface = HttpSurface(
-            HttpSettings(host=settings.host, port=settings.port, request_bytes=REQUEST_BYTES),
+            HttpSettings(host=settings.host, port=settings.port, request_bytes=MAX_REQUEST_BYTES),
             pages={**(self._pages or {}), **({} if probes is None else probes.pages)},
             actions=None if probes is None else probes.actions,
             site=site,
@@ -93,37 +97,37 @@ class LivePage(Actor[GetAddress]):
     async def _serve(self, stopping: trio.Event) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._sampler.run)
-            nursery.start_soon(self._parts.run)
+            nursery.start_soon(self._panels.run)
             nursery.start_soon(self._close_after, stopping)
             await self._surface.serve()
             nursery.cancel_scope.cancel()
 
     async def _close_after(self, stopping: trio.Event) -> None:
         await stopping.wait()
-        if self.context.stopping and _holds_up_nobody(self.context.cell_):
+        if self.context.stopping and _can_stop_last(self.context.cell_):
             system = self.context.system
             await wait_for_other_actors(system, lambda: self._sampler.viewers > 0, lambda: system.deadline.work, rank=3)
         self._surface.close()
 
     @handles(GetAddress)
     def get_address(self, msg: GetAddress) -> tuple[str, int]:
-        """See `GetAddress`."""
+        """Return the listening host and port."""
         assert self._surface.address is not None
         return self._surface.address
 
-    async def _talk(self, socket: HttpSocket) -> None:
+    async def _serve_viewer(self, socket: HttpSocket) -> None:
         viewers = self._sampler.viewers
         if viewers >= self._settings.viewers:
-            raise SocketClosed(1013, f"{viewers} others look at this page already")
-        view = View(self._sampler, self._parts, can_order=self._settings.admin_token_file is not None)
+            raise SocketClosed(1013, f"Viewer limit reached ({viewers})")
+        view = ViewerState(self._sampler, self._panels, admin_enabled=self._settings.admin_token_file is not None)
         await ViewerSession(self._sampler, view, socket).run()
 
 
-def _holds_up_nobody(cell: Cell) -> bool:
-    """Whether no supervisor waits for the end of this actor before it tells others to end."""
-    above: Cell | None = cell
-    while above is not None:
-        if above.supervisor is not None and len(above.supervisor.children) > 1:
+def _can_stop_last(cell: Cell) -> bool:
+    """Return whether this actor can stop late without delaying a sibling of itself or of an ancestor."""
+    ancestor: Cell | None = cell
+    while ancestor is not None:
+        if ancestor.supervisor is not None and len(ancestor.supervisor.children) > 1:
             return False
-        above = above.node.cell
+        ancestor = ancestor.node.cell
     return True

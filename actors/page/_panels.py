@@ -1,4 +1,4 @@
-"""Components that have more to show than an actor: those found in the tree, and those that the page was given."""
+"""Dashboard tabs for components, which are discovered in the actor tree or passed in `PageSources`."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from leases import LeaseManager
     from lifecycle import Schedules, ServiceLifecycle
 
-PartName: TypeAlias = Literal["tubes", "channels", "schedules", "leases", "nodes"]
+PanelName: TypeAlias = Literal["tubes", "channels", "schedules", "leases", "nodes"]
 
-Found: TypeAlias = "dict[PartName, list[Cell]]"
-"""The actors of the tree that have such a part."""
+PanelActors: TypeAlias = "dict[PanelName, list[Cell]]"
+"""The actors that supply each panel."""
 
-TITLES: Final[dict[PartName, str]] = {
+TITLES: Final[dict[PanelName, str]] = {
     "channels": "Channels",
     "tubes": "Tubes",
     "schedules": "Schedules",
@@ -31,71 +31,72 @@ TITLES: Final[dict[PartName, str]] = {
     "nodes": "Nodes",
 }
 
-_PLACES: Final[dict[tuple[str, str], PartName]] = {
+_PANEL_CLASSES: Final[dict[tuple[str, str], PanelName]] = {
     ("actors.tubes._owner._owner", "Owner"): "tubes",
     ("actors.scheduled", "ScheduledTask"): "schedules",
     ("actors.keepalive", "LeaseKeepalive"): "leases",
     ("actors.node._keeper", "NodeKeeper"): "nodes",
 }
-"""By module and name: to look for a component does not load it."""
+"""Keyed by module and class name so that discovery does not import the components."""
 
-SURVEY_EVERY: Final = 5.0
-"""Seconds between two looks into the store of the channels, which costs it some calls for each of them."""
+CHANNEL_POLL_INTERVAL: Final = 5.0
+"""Seconds between channel polls. Each poll makes several store calls per channel."""
 
 _log = logging.getLogger("tenure.page")
 
 
-def part_of(made: type[object]) -> PartName | None:
-    """What part the objects of a class have, if any."""
+def panel_for(made: type[object]) -> PanelName | None:
+    """Return the panel that instances of a class supply, or None."""
     for cls in made.__mro__:
-        part = _PLACES.get((cls.__module__, cls.__qualname__))
-        if part is not None:
-            return part
+        panel = _PANEL_CLASSES.get((cls.__module__, cls.__qualname__))
+        if panel is not None:
+            return panel
     return None
 
 
 @attrs.frozen(kw_only=True)
 class PageSources:
-    """What the page shows beside what it finds in the tree: tubes, schedules that are actors, lease managers that an
-    actor runs, and nodes."""
+    """Components outside the actor tree for the dashboard to display.
+
+    Tubes, scheduled task actors, lease keepalive actors and nodes in the tree are discovered automatically.
+    """
 
     channels: KvClient | None = None
-    """All channels of its cluster are shown, and looked up every five seconds while somebody sees them."""
+    """A client whose cluster's channels are listed. They are polled every five seconds while the tab is open."""
 
     schedules: Schedules | None = None
     leases: LeaseManager | None = None
 
     service: ServiceLifecycle | None = None
-    """Its probes are answered on the port of the page, as by `transport.ProbeServer`, for as long as the page is there.
-    """
+    """A service whose health probes are served on the dashboard's port, as by `transport.ProbeServer`."""
 
 
 @final
 class Panels:
-    """Reads the parts when somebody looks at them."""
+    """The data source for the component tabs, read on demand."""
 
     def __init__(self, sources: PageSources) -> None:
         self._sources = sources
-        self._channels = Table("Channels", "reading", (), ())
+        self._channels = Table("Channels", "loading", (), ())
         self._wanted = trio.Event()
 
     async def run(self) -> None:
-        """Read the channels when somebody sees them, and not too often, until cancelled."""
+        """Poll the channels while a viewer has their tab open. Runs until cancelled."""
         while True:
             await self._wanted.wait()
             self._wanted = trio.Event()
-            await self._survey()
-            await trio.sleep(SURVEY_EVERY)
+            await self._poll_channels()
+            await trio.sleep(CHANNEL_POLL_INTERVAL)
 
-    def tabs(self, found: Found) -> list[tuple[PartName, str]]:
-        """The names and titles of the parts that there are."""
+    def tabs(self, found: PanelActors) -> list[tuple[PanelName, str]]:
+        """Return the name and title of each available panel."""
         sources = self._sources
         given = {"channels": sources.channels, "schedules": sources.schedules, "leases": sources.leases}
-        there = {*found, *(name for name, source in given.items() if source is not None)}
-        return [(name, title) for name, title in TITLES.items() if name in there]
+        available = {*found, *(name for name, source in given.items() if source is not None)}
+        return [(name, title) for name, title in TITLES.items() if name in available]
 
-    def read(self, name: PartName, found: Found) -> list[Table]:
-        """The tables of a part as it is now. Sync."""
+    def read(self, name: PanelName, found: PanelActors) -> list[Table]:
+        """Return a panel's current tables without blocking."""
         made: list[Any] = [cell.original_instance for cell in found.get(name, ()) if cell.original_instance is not None]
         sources = self._sources
         match name:
@@ -117,11 +118,11 @@ class Panels:
             case _:
                 return []
 
-    async def _survey(self) -> None:
+    async def _poll_channels(self) -> None:
         client = self._sources.channels
         assert client is not None
         try:
             self._channels = channels_table(await client.channels())
-        except Exception as exc:  # whatever the store raises: the page goes on, and says so
-            _log.debug("the channels cannot be read", exc_info=exc)
-            self._channels = replace(self._channels, note=f"as they were: the store cannot be read now ({exc})")
+        except Exception as exc:  # a store failure must not crash the dashboard
+            _log.debug("Cannot read the channels", exc_info=exc)
+            self._channels = replace(self._channels, note=f"stale: cannot read the store ({exc})")

@@ -1,4 +1,4 @@
-"""One actor as a row of a table, and in detail."""
+"""Snapshots of one actor, as a table row or in detail."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from actors._telemetry._dump import ActorDump
     from lifecycle import Budget
 
-MOST_NAMES: Final = 200
-"""Children, watchers and queued messages that are listed of one actor."""
+MAX_LISTED: Final = 200
+"""Maximum children, watchers and queued messages listed per actor."""
 
 
 class Row(Struct, frozen=True):
@@ -38,8 +38,8 @@ class Row(Struct, frozen=True):
     error: str | None
 
 
-class BudgetShare(Struct, frozen=True):
-    """The budget that the messages of an actor are charged to; limits are None where there are none."""
+class BudgetUsage(Struct, frozen=True):
+    """Usage and limits of the mailbox's budget. A limit of None means unlimited."""
 
     path: str
     count: int
@@ -49,7 +49,7 @@ class BudgetShare(Struct, frozen=True):
 
 
 class Detail(Row, frozen=True, kw_only=True):
-    """All that is shown of one actor."""
+    """An actor as `/actor.json` and the detail pane show it."""
 
     stack: tuple[str, ...]
     parent: str | None
@@ -58,44 +58,44 @@ class Detail(Row, frozen=True, kw_only=True):
     watchers: tuple[str, ...]
     watching: tuple[str, ...]
     sender: str | None
-    """The actor that sent the message in hand."""
+    """Path of the actor that sent the current message."""
     mailbox: dict[str, int]
-    """How many messages of each class are queued, the next one first."""
+    """Queued message counts by class, in delivery order."""
     policy: str
     dropped: int
     abandoned: int
     timers: int
     restart: str | None
-    """How its supervisor restarts it; None if it has none."""
+    """The restart policy, or None if the actor is unsupervised."""
     error_age: float | None
-    """Seconds since it crashed last."""
-    budget: BudgetShare | None
+    """Seconds since the last crash."""
+    budget: BudgetUsage | None
 
 
 def row_of(cell: Cell, level: int, path: str) -> Row:
-    """The actor as it is now."""
-    return Row(*_facts(dump_actor(cell, level, path, stack=False)))
+    """Take a snapshot of the actor's state and counters."""
+    return Row(*_row_fields(dump_actor(cell, level, path, stack=False)))
 
 
-def _facts(seen: ActorDump) -> tuple[Any, ...]:
-    """The fields of a row, in their order."""
+def _row_fields(state: ActorDump) -> tuple[Any, ...]:
+    """Return the values of `Row`'s fields in order."""
     return (
-        seen.path, seen.level, seen.body, seen.state, max(0, seen.generation - 1), seen.queued, seen.capacity,
-        seen.handled, seen.message, None if seen.message is None else round(seen.age, 3), seen.error,
+        state.path, state.level, state.body, state.state, max(0, state.generation - 1), state.queued, state.capacity,
+        state.handled, state.message, None if state.message is None else round(state.age, 3), state.error,
     )  # fmt: skip
 
 
 def detail_of(cell: Cell) -> Detail:
-    """The actor as it is now, with its stack and those around it."""
-    seen = dump_actor(cell, cell.group.level - cell.system.group.level, cell.path)
-    links, box, above = cell.extras_if_any, cell.box, cell.node.cell
+    """Take a snapshot that includes the stack, mailbox and related actors."""
+    state = dump_actor(cell, cell.group.level - cell.system.group.level, cell.path)
+    links, box, parent = cell.extras_if_any, cell.box, cell.node.cell
     crash = None if links is None else links.crash
     sender = None if cell.current is None else cell.current[1]
     children = [] if cell.own is None else cells_of(cell.own)[::-1]
     return Detail(
-        *_facts(seen),
-        stack=seen.stack,
-        parent=None if above is None else above.path,
+        *_row_fields(state),
+        stack=state.stack,
+        parent=None if parent is None else parent.path,
         children=_paths(children),
         child_count=len(children),
         watchers=() if links is None else _paths(links.watchers),
@@ -108,22 +108,22 @@ def detail_of(cell: Cell) -> Detail:
         timers=0 if links is None else len(links.timers),
         restart=None if cell.supervisor is None else cell.supervisor.restart_of(cell),
         error_age=None if crash is None else round(trio.current_time() - crash.at, 3),
-        budget=None if box.spec.budget is None else _share(box.spec.budget),
+        budget=None if box.spec.budget is None else _budget_usage(box.spec.budget),
     )
 
 
-def _share(budget: Budget) -> BudgetShare:
-    seen, limits = budget.snapshot(), budget.limits_in_force
-    return BudgetShare(seen.path, seen.current_count, limits.count, seen.current_bytes, limits.bytes)
+def _budget_usage(budget: Budget) -> BudgetUsage:
+    state, limits = budget.snapshot(), budget.limits_in_force
+    return BudgetUsage(state.path, state.current_count, limits.count, state.current_bytes, limits.bytes)
 
 
 def _paths(cells: Iterable[Cell]) -> tuple[str, ...]:
-    return tuple(cell.path for cell in islice(cells, MOST_NAMES))
+    return tuple(cell.path for cell in islice(cells, MAX_LISTED))
 
 
 def _queued_classes(cell: Cell) -> dict[str, int]:
     found: dict[str, int] = {}
-    items = [*islice(cell.box.control, MOST_NAMES), *islice(cell.box.data, MOST_NAMES)]
+    items = [*islice(cell.box.control, MAX_LISTED), *islice(cell.box.data, MAX_LISTED)]
     for item in items:
         name = "(notice)" if isinstance(item, SystemEnvelope) else type(item[0]).__qualname__
         found[name] = found.get(name, 0) + 1

@@ -1,7 +1,4 @@
-"""Looks at the whole tree from time to time: every second while somebody sees it, else every five.
-
-Actors know nothing of it: they count what they handle anyway, and the counts are read here.
-"""
+"""Sample the counters of all actors: every second with viewers, every five seconds without."""
 
 from __future__ import annotations
 
@@ -15,9 +12,9 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
-from ._actor_history import Archive
-from ._history import History
-from ._tree_index import Index, Tree, YieldTimer
+from ._actor_history import ActorHistory
+from ._history import SampleBuffer
+from ._tree_index import FlatTree, TreeIndex, YieldTimer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -27,35 +24,35 @@ if TYPE_CHECKING:
 
     from ._history import Sample
 
-WATCHED: Final = 1.0
-UNWATCHED: Final = 5.0
-"""Seconds between two beats."""
+ACTIVE_INTERVAL: Final = 1.0
+IDLE_INTERVAL: Final = 5.0
+"""Seconds between ticks."""
 
-SHARE: Final = 1000
-"""Looks take no more than this part of the time: where there are very many actors, there is not one at each beat."""
+COOLDOWN_FACTOR: Final = 1000
+"""Wait this multiple of a sample's duration (at most `IDLE_INTERVAL`) before the next, to limit CPU use."""
 
-PIECE: Final = 1000
-"""Actors that are looked at without a look at the time."""
+BATCH_SIZE: Final = 1000
+"""Actors sampled between checks of the time slice."""
 
-MOST_TRACKS: Final = 64
-"""Actors that have a history of their own."""
+MAX_TRACKED_ACTORS: Final = 64
+"""Maximum actors with a full-resolution history."""
 
 
 @final
-class Track:
-    """The history of one actor that somebody has opened: messages handled per second, messages queued."""
+class TrackedActor:
+    """Full-resolution history of message rate and queue length for an actor that a viewer opened."""
 
     __slots__ = ("_at", "_handled", "cell", "history")
 
     def __init__(self, cell: Cell, past: list[Sample]) -> None:
         self.cell = cell
-        self.history = History()
+        self.history = SampleBuffer()
         for sample in past:
             self.history.add(sample)
         self._at = trio.current_time()
         self._handled = cell.handled
 
-    def look(self, now: float) -> None:
+    def sample(self, now: float) -> None:
         """Take a sample."""
         elapsed, handled = now - self._at, self.cell.handled
         if elapsed > 0:
@@ -66,60 +63,59 @@ class Track:
 @final
 @attrs.frozen(eq=False)
 class TreeSample:
-    """All actors at one moment."""
+    """The counters of all actors at one time."""
 
-    tree: Tree
+    tree: FlatTree
     at: float
     elapsed: float
-    """Seconds since the look before."""
+    """Seconds since the previous sample."""
     handled: list[int]
-    """How many messages each has handled."""
+    """Handled message counts by tree position."""
     before: list[int]
-    """The same at the look before."""
+    """The same counts at the previous sample."""
     queued: int
 
     @property
     def rate(self) -> float:
-        """Messages per second that have been handled since the look before."""
+        """Total messages per second since the previous sample."""
         return (sum(self.handled) - sum(self.before)) / self.elapsed
 
-    def rate_of(self, place: int) -> float:
-        """The same for one actor."""
-        return (self.handled[place] - self.before[place]) / self.elapsed
+    def rate_of(self, position: int) -> float:
+        """Return one actor's messages per second since the previous sample."""
+        return (self.handled[position] - self.before[position]) / self.elapsed
 
 
 @final
-class Sampler:
-    """What is known of all actors: the tree, how much each handles, and the history of the system."""
+class TreeSampler:
+    """The periodic sampler shared by all viewers of a system."""
 
     def __init__(self, system: System) -> None:
         self.system = system
-        self.index = Index(system)
-        self.history = History()
-        """Samples of messages handled per second, messages queued, actors, the delay of the event loop in seconds, and
-        bytes of memory."""
-        self._archive = Archive()
-        self._tracks: dict[Cell, Track] = {}
-        self.last = TreeSample(Tree(), trio.current_time(), 1.0, [], [], 0)
-        """As of the last look."""
-        self.beat = 0
-        """Grows each second while somebody looks."""
+        self.index = TreeIndex(system)
+        self.history = SampleBuffer()
+        """Samples of (time, messages per second, queued, actors, event loop lag in seconds, memory in bytes)."""
+        self._actor_history = ActorHistory()
+        self._tracks: dict[Cell, TrackedActor] = {}
+        self.last = TreeSample(FlatTree(), trio.current_time(), 1.0, [], [], 0)
+        """The most recent sample."""
+        self.tick = 0
+        """Incremented whenever viewers should refresh."""
         self._viewers: set[Callable[[], None]] = set()
         self._woken = trio.Event()
-        self._next = -inf
-        self._delay = 0.0
+        self._next_sample_at = -inf
+        self._loop_lag = 0.0
 
     def __repr__(self) -> str:
         return f"<Sampler of {self.system.name}, {self.viewers} viewers>"
 
     @property
     def viewers(self) -> int:
-        """How many look at it."""
+        """Number of connected viewers."""
         return len(self._viewers)
 
     @contextmanager
-    def seen_by(self, wake: Callable[[], None]) -> Generator[None, None, None]:
-        """Somebody looks, who is told by `wake` when it is time to look again."""
+    def subscribe(self, wake: Callable[[], None]) -> Generator[None, None, None]:
+        """Register a viewer for the duration of the block. `wake` is called on every tick."""
         self._viewers.add(wake)
         self._woken.set()
         try:
@@ -128,59 +124,59 @@ class Sampler:
             self._viewers.remove(wake)
 
     async def run(self) -> None:
-        """Look until cancelled."""
+        """Sample until cancelled."""
         while True:
-            if trio.current_time() >= self._next:
-                await self.look()
-            self.beat += 1
+            if trio.current_time() >= self._next_sample_at:
+                await self.sample()
+            self.tick += 1
             for wake in list(self._viewers):
                 wake()
             self._woken = trio.Event()
-            due = trio.current_time() + (WATCHED if self._viewers else UNWATCHED)
+            due = trio.current_time() + (ACTIVE_INTERVAL if self._viewers else IDLE_INTERVAL)
             with trio.CancelScope(deadline=due) as scope:
                 await self._woken.wait()
             if scope.cancelled_caught:
-                self._delay = trio.current_time() - due
+                self._loop_lag = trio.current_time() - due
 
-    def track(self, cell: Cell) -> History:
-        """The history of one actor, which has more samples from now on. For too many, that of the first is given up."""
+    def track(self, cell: Cell) -> SampleBuffer:
+        """Start or continue tracking an actor and return its history. Evicts the oldest tracked actor at the limit."""
         if cell not in self._tracks:
-            while len(self._tracks) >= MOST_TRACKS:
+            while len(self._tracks) >= MAX_TRACKED_ACTORS:
                 del self._tracks[next(iter(self._tracks))]
-            self._tracks[cell] = Track(cell, self._archive.samples(cell))
+            self._tracks[cell] = TrackedActor(cell, self._actor_history.samples(cell))
         return self._tracks[cell].history
 
-    async def look(self) -> None:
-        """Take a sample of everything. A checkpoint at least once per slice."""
+    async def sample(self) -> None:
+        """Sample all actors, yielding once per time slice."""
         tree = await self.index.refresh()
-        now, began, pace = trio.current_time(), time.perf_counter(), YieldTimer()
+        now, began, timer = trio.current_time(), time.perf_counter(), YieldTimer()
         handled: list[int] = []
         queued: list[int] = []
-        for start in range(0, len(tree), PIECE):
-            handled += [cell.handled for cell in tree.cells[start : start + PIECE]]
-            # Most mailboxes are empty, and to look into one costs more than all the rest.
+        for start in range(0, len(tree), BATCH_SIZE):
+            handled += [cell.handled for cell in tree.cells[start : start + BATCH_SIZE]]
+            # Most mailboxes are empty, and skipping their len() calls saves most of the time.
             queued += [
                 len(box.data) + len(box.control) if box.data or box.control else 0
-                for box in tree.boxes[start : start + PIECE]
+                for box in tree.boxes[start : start + BATCH_SIZE]
             ]
-            if pace.is_over:
-                await pace.rest()
-        if self._archive.is_due(now):
-            self._archive.mark(now, tree, handled, queued)
+            if timer.expired:
+                await timer.yield_now()
+        if self._actor_history.is_due(now):
+            self._actor_history.record(now, tree, handled, queued)
         last = self.last
-        before = self._aligned(tree, handled)
+        before = self._previous_counts(tree, handled)
         self.last = TreeSample(tree, now, max(now - last.at, 1e-3), handled, before, sum(queued))
         if last.tree.cells:  # otherwise there is no rate yet
-            rate, delay = round(self.last.rate, 1), round(self._delay, 5)
-            self.history.add((now, rate, self.last.queued, len(tree), delay, memory()))
+            rate, delay = round(self.last.rate, 1), round(self._loop_lag, 5)
+            self.history.add((now, rate, self.last.queued, len(tree), delay, resident_memory()))
         for cell, track in list(self._tracks.items()):
-            track.look(now)
+            track.sample(now)
             if cell.exit is not None:
                 del self._tracks[cell]
-        self._next = now + min((time.perf_counter() - began) * SHARE, UNWATCHED)
+        self._next_sample_at = now + min((time.perf_counter() - began) * COOLDOWN_FACTOR, IDLE_INTERVAL)
 
-    def _aligned(self, tree: Tree, handled: list[int]) -> list[int]:
-        """What the actors of this tree had handled at the look before."""
+    def _previous_counts(self, tree: FlatTree, handled: list[int]) -> list[int]:
+        """Return the previous sample's counts, rearranged to the positions of `tree`."""
         last = self.last
         if tree is last.tree:
             return last.handled
@@ -190,11 +186,11 @@ class Sampler:
         return [known.get(cell, 0) for cell in tree.cells]
 
 
-def memory() -> int:
-    """Bytes of memory that the process has; at its highest, where the system does not tell the present."""
+def resident_memory() -> int:
+    """Return the resident memory in bytes, or the peak on platforms without /proc."""
     try:
         with open("/proc/self/statm", "rb") as file:
             return int(file.read().split()[1]) * resource.getpagesize()
     except (OSError, ValueError, IndexError):
-        most = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        return most if sys.platform == "darwin" else most * 1024
+        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        return peak if sys.platform == "darwin" else peak * 1024

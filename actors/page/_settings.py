@@ -1,4 +1,4 @@
-"""What the live page is told."""
+"""Dashboard settings."""
 
 from __future__ import annotations
 
@@ -10,20 +10,22 @@ import attrs
 
 @attrs.frozen(kw_only=True)
 class PageSettings:
-    """Where the page is served, and to whom. Addresses and limits are checked when the page starts, which raises
-    `transport.HttpSettingsInvalid`."""
+    """The dashboard's listening address and access settings.
+
+    They are validated when `LivePage` starts, which fails with `transport.HttpSettingsInvalid`.
+    """
 
     host: str = "127.0.0.1"
-    """An IP address to listen on. Off loopback everybody who reaches it sees the names of your actors and messages."""
+    """The IP address to listen on. Viewing needs no authentication and reveals actor and message names."""
 
     port: int = 0
-    """0 takes a free one, see `GetAddress`."""
+    """The TCP port. 0 picks a free port; use `GetAddress` to find it."""
 
     admin_token_file: str | os.PathLike[str] | None = None
-    """The file of the token with which actors can be stopped and restarted. None: they cannot."""
+    """A file with the bearer token for stopping and restarting actors. None disables these actions."""
 
     hosts: Collection[str] = ()
-    """Names by which browsers may call the server, beside `localhost` and any IP address."""
+    """Allowed `Host` header names, in addition to `localhost` and IP addresses."""
 
     viewers: int = 16
-    """Browsers that may look at a time. Further ones are told so."""
+    """Maximum concurrent viewers. Further browsers show an error and retry."""

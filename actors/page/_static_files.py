@@ -1,4 +1,4 @@
-"""The files of the page, which are part of the package."""
+"""Load the dashboard's front end from package data."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 
 from transport import HttpFile
 
-TYPES: Final = {
+CONTENT_TYPES: Final = {
     ".html": "text/html; charset=utf-8",
     ".css": "text/css; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
@@ -16,11 +16,11 @@ TYPES: Final = {
 
 
 def page_files() -> dict[str, HttpFile]:
-    """The files by the paths under which they are served. Reads them from disk: some tens of kilobytes."""
+    """Read the static files (tens of kilobytes, blocking) and return them by URL path."""
     found: dict[str, HttpFile] = {}
     for file in files("actors.page").joinpath("files").iterdir():
         stem, dot, ending = file.name.rpartition(".")
-        content_type = TYPES.get(dot + ending)
+        content_type = CONTENT_TYPES.get(dot + ending)
         if content_type is not None and stem:
             path = "/" if file.name == "index.html" else f"/{file.name}"
             found[path] = HttpFile(content_type, file.read_bytes())

@@ -1,6 +1,6 @@
-"""What there is beside actors, as tables: tubes, channels, schedules, leases, nodes.
+"""Tables for the tubes, channels, schedules, leases and nodes tabs.
 
-The page draws any table from what is said here about its columns.
+Each table describes its own columns, so the front end needs no component-specific code.
 """
 
 from __future__ import annotations
@@ -18,22 +18,19 @@ if TYPE_CHECKING:
     from leases import LeaseManagerSnapshot
     from lifecycle import ScheduleSnapshot
 
-MOST_ROWS: Final = 500
-"""Rows of a table that are sent."""
+MAX_ROWS: Final = 500
 
-Kind: TypeAlias = Literal["text", "state", "count", "bytes", "time"]
-"""How a value is shown. A *time* is in seconds."""
+ColumnFormat: TypeAlias = Literal["text", "state", "count", "bytes", "time"]
+"""The display format of a column. Times are in seconds."""
 
 
 class Column(Struct, frozen=True):
-    """A column of a table."""
-
     title: str
-    kind: Kind
+    kind: ColumnFormat
 
 
 class Table(Struct, frozen=True):
-    """A table, and a few words about it."""
+    """A table with a title and a status note."""
 
     title: str
     note: str
@@ -41,20 +38,20 @@ class Table(Struct, frozen=True):
     rows: Sequence[tuple[object, ...]]
 
 
-def table(title: str, what: str, columns: Iterable[tuple[str, Kind]], rows: list[tuple[object, ...]]) -> Table:
-    """A table of so many `what`, of which the first rows are shown."""
-    note = f"{len(rows)} {what}" if len(rows) <= MOST_ROWS else f"the first {MOST_ROWS} of {len(rows)} {what}"
-    return Table(title, note, tuple(Column(*column) for column in columns), rows[:MOST_ROWS])
+def table(title: str, noun: str, columns: Iterable[tuple[str, ColumnFormat]], rows: list[tuple[object, ...]]) -> Table:
+    """Build a table truncated to `MAX_ROWS`. `noun` labels the row count."""
+    note = f"{len(rows)} {noun}" if len(rows) <= MAX_ROWS else f"the first {MAX_ROWS} of {len(rows)} {noun}"
+    return Table(title, note, tuple(Column(*column) for column in columns), rows[:MAX_ROWS])
 
 
-TUBE_COLUMNS: Final[tuple[tuple[str, Kind], ...]] = (
+TUBE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
     ("Tube", "text"), ("Ready", "count"), ("Urgent", "count"), ("Reserved", "count"), ("Delayed", "count"),
     ("Buried", "count"), ("Workers waiting", "count"), ("Put", "count"), ("Deleted", "count"),
 )  # fmt: skip
 
 
 def tubes_table(tubes: Iterable[Tube]) -> Table:
-    """Tubes, in the order in which they were made."""
+    """List tubes in creation order."""
     rows: list[tuple[object, ...]] = [
         (
             tube.name.decode("ascii", "replace"), tube.ready_jobs, tube.urgent, tube.reserved, tube.delays,
@@ -65,14 +62,14 @@ def tubes_table(tubes: Iterable[Tube]) -> Table:
     return table("Tubes", "tubes", TUBE_COLUMNS, rows)
 
 
-SCHEDULE_COLUMNS: Final[tuple[tuple[str, Kind], ...]] = (
+SCHEDULE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
     ("Schedule", "text"), ("Kind", "text"), ("State", "state"), ("Next run in", "time"), ("Running", "count"),
-    ("Runs", "count"), ("Failures", "count"), ("Left out", "count"), ("Last took", "time"), ("Longest", "time"),
+    ("Runs", "count"), ("Failures", "count"), ("Skipped", "count"), ("Last run time", "time"), ("Longest", "time"),
 )  # fmt: skip
 
 
 def schedules_table(schedules: Iterable[ScheduleSnapshot]) -> Table:
-    """Schedules, with the time until they are due."""
+    """List schedules with the time until their next run."""
     rows: list[tuple[object, ...]] = [
         (
             seen.name, seen.mode.replace("_", " "), seen.state, seen.next_due, seen.active, seen.runs, seen.failures,
@@ -83,14 +80,14 @@ def schedules_table(schedules: Iterable[ScheduleSnapshot]) -> Table:
     return table("Schedules", "schedules", SCHEDULE_COLUMNS, rows)
 
 
-LEASE_COLUMNS: Final[tuple[tuple[str, Kind], ...]] = (
-    ("Held for", "text"), ("Lease", "text"), ("Store", "text"), ("State", "state"), ("Time left", "time"),
+LEASE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
+    ("Labels", "text"), ("Lease", "text"), ("Store", "text"), ("State", "state"), ("Time left", "time"),
     ("Time to live", "time"), ("Renewed", "time"), ("Renewals", "count"), ("Failures", "count"), ("Holders", "count"),
 )  # fmt: skip
 
 
 def leases_table(manager: LeaseManagerSnapshot) -> Table:
-    """The leases of a manager, those that are lost first come first."""
+    """List a manager's leases, earliest deadline first."""
     rows: list[tuple[object, ...]] = [
         (
             ", ".join(lease.labels), f"{lease.lease_id:x}", lease.backend, lease.state, lease.deadline_in, lease.ttl,
@@ -101,15 +98,15 @@ def leases_table(manager: LeaseManagerSnapshot) -> Table:
     return table("Leases", f"leases, {manager.losses} lost so far", LEASE_COLUMNS, rows)
 
 
-NODE_COLUMNS: Final[tuple[tuple[str, Kind], ...]] = (
-    ("Other node", "text"), ("Link", "state"), ("Round trip", "time"), ("Actors known", "count"),
-    ("Asked, unanswered", "count"), ("To answer", "count"), ("Sent", "bytes"), ("Received", "bytes"),
-    ("Waits to leave", "bytes"),
+NODE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
+    ("Peer", "text"), ("Link", "state"), ("Round trip", "time"), ("Remote refs", "count"),
+    ("Outbound asks", "count"), ("Inbound asks", "count"), ("Sent", "bytes"), ("Received", "bytes"),
+    ("Send queue", "bytes"),
 )  # fmt: skip
 
 
 def nodes_table(node: NodeSnapshot) -> Table:
-    """The other nodes, as one sees them."""
+    """List a node's peers."""
     rows: list[tuple[object, ...]] = []
     for peer in node.peers:
         link = peer.link
@@ -121,17 +118,17 @@ def nodes_table(node: NodeSnapshot) -> Table:
         round_trip = None if link is None else link.round_trip
         state = "up" if peer.up else "down"
         rows.append((peer.node, state, round_trip, peer.refs, peer.waiting, peer.in_hand, *wire))
-    return table(f"Nodes, as {node.name} sees them", "others", NODE_COLUMNS, rows)
+    return table(f"Peers of {node.name}", "peers", NODE_COLUMNS, rows)
 
 
-CHANNEL_COLUMNS: Final[tuple[tuple[str, Kind], ...]] = (
+CHANNEL_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
     ("Channel", "text"), ("Kind", "text"), ("Waiting", "count"), ("Size", "bytes"), ("Oldest", "time"),
-    ("In hand", "count"), ("Producers", "count"), ("Consumers", "count"), ("Dead letters", "count"),
+    ("In flight", "count"), ("Producers", "count"), ("Consumers", "count"), ("Dead letters", "count"),
 )  # fmt: skip
 
 
 def channels_table(channels: Iterable[ChannelSnapshot]) -> Table:
-    """All channels of a cluster."""
+    """List the channels of a cluster."""
     rows: list[tuple[object, ...]] = [
         (
             str(seen.id) if seen.name is None else seen.name, None if seen.settings is None else seen.settings.kind,

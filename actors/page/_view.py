@@ -1,4 +1,4 @@
-"""What one viewer sees: its wishes and the state of the system in, what is new for it out. Does no I/O."""
+"""Compute incremental updates for one viewer from its request and the latest sample. Sans-I/O."""
 
 from __future__ import annotations
 
@@ -9,115 +9,115 @@ import trio
 
 from lifecycle._util._struct import Struct
 
-from ._listing import SIZES, by_size, find_places, find_unfolded
-from ._panels import PartName
+from ._listing import SORT_KEYS, find_expanded, find_matching, sort_descending
+from ._panels import PanelName
 from ._rows import detail_of, row_of
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
 
     from ._panels import Panels
-    from ._sampler import Sampler, TreeSample
-    from ._tree_index import Tree
+    from ._sampler import TreeSample, TreeSampler
+    from ._tree_index import FlatTree
 
-MANY: Final = 100
-"""An actor with more children than this is folded until somebody unfolds it."""
+AUTO_COLLAPSE_ABOVE: Final = 100
+"""Actors with more children than this are collapsed by default."""
 
-MOST_LINES: Final = 400
-"""Lines that one viewer gets at a time."""
+MAX_LINES: Final = 400
+"""Maximum rows per update."""
 
-Order: TypeAlias = Literal["path", "rate", "queued", "handled", "age", "restarts"]
+SortOrder: TypeAlias = Literal["path", "rate", "queued", "handled", "age", "restarts"]
 
 
 class ViewRequest(Struct, frozen=True, forbid_unknown_fields=True):
-    """All that a viewer wants to see, at each change of it."""
+    """The complete view state, which the browser sends whenever it changes."""
 
     first: int = 0
-    """The line at the top of its table."""
+    """Index of the first requested row."""
     count: int = 50
-    sort: Order = "path"
+    sort: SortOrder = "path"
     filter: str = ""
     unfolded: frozenset[str] = frozenset()
     folded: frozenset[str] = frozenset()
-    """Paths of actors whose children it has shown or hidden."""
+    """Paths of the actors that the user collapsed; `unfolded` lists those expanded."""
     actor: str | None = None
-    """The path of the actor that it looks at."""
-    tab: PartName | Literal[""] = ""
-    """The part that it looks at, in place of the actors."""
+    """Path of the actor in the detail pane."""
+    tab: PanelName | Literal[""] = ""
+    """The selected component tab, or an empty string for the actor table."""
 
 
 Line: TypeAlias = "dict[str, Any]"
-"""An actor in the table: a `Row`, the rate, how many are below it, and whether they are shown."""
+"""A `Row` plus its message rate, descendant count and expansion state."""
 
 
 @final
-class View:
-    """The table of one viewer. It remembers what was sent, so that only what has changed is sent again."""
+class ViewerState:
+    """One viewer's state. It remembers what was sent, so that updates contain only changes."""
 
-    def __init__(self, sampler: Sampler, parts: Panels, *, can_order: bool = False) -> None:
-        self.wish = ViewRequest()
-        self._parts = parts
-        self._can_order = can_order
+    def __init__(self, sampler: TreeSampler, panels: Panels, *, admin_enabled: bool = False) -> None:
+        self.request = ViewRequest()
+        self._panels = panels
+        self._admin_enabled = admin_enabled
         self._sampler = sampler
-        self._places: list[int] = []
-        self._made_for: tuple[object, ...] = ()
+        self._positions: list[int] = []
+        self._cache_key: tuple[object, ...] = ()
         self._first = -1
         self._lines: list[Line] = []
         self._points = 0
         self._actor: Cell | None = None
-        """The one whose history it has, up to `_samples`."""
+        """The actor whose first `_samples` history samples were already sent."""
         self._samples = 0
 
-    def want(self, wish: ViewRequest) -> None:
-        """Something else is to be shown from now on."""
-        if wish.actor != self.wish.actor:
+    def set_request(self, request: ViewRequest) -> None:
+        """Replace the view request."""
+        if request.actor != self.request.actor:
             self._actor = None
-        self.wish = wish
+        self.request = request
 
     async def update(self) -> dict[str, Any]:
-        """What is to be sent now. A checkpoint at least once per slice."""
-        sampler, wish, look = self._sampler, self.wish, self._sampler.last
-        message: dict[str, Any] = {"head": self._head(look)}
+        """Build the next update message, yielding once per time slice."""
+        sampler, request, sample = self._sampler, self.request, self._sampler.last
+        message: dict[str, Any] = {"head": self._head(sample)}
         message["points"], message["begins"] = sampler.history.since(self._points), self._points == 0
         self._points = sampler.history.count
-        if wish.tab:
-            message["part"] = self._parts.read(wish.tab, look.tree.parts)
+        if request.tab:
+            message["part"] = self._panels.read(request.tab, sample.tree.panels)
             return message
-        places = await self._find(look)
-        first = max(0, min(wish.first, len(places) - 1))
-        count = max(0, min(wish.count, MOST_LINES))
-        lines = [self._line(look, place) for place in places[first : first + count]]
-        message["total"] = len(places)
+        positions = await self._select_rows(sample)
+        first = max(0, min(request.first, len(positions) - 1))
+        count = max(0, min(request.count, MAX_LINES))
+        lines = [self._line(sample, position) for position in positions[first : first + count]]
+        message["total"] = len(positions)
         if first != self._first or len(lines) != len(self._lines):
             message["first"], message["lines"] = first, lines
         else:
             message["changes"] = {
                 str(number): change
                 for number, (old, new) in enumerate(zip(self._lines, lines, strict=True))
-                if (change := _change(old, new))
+                if (change := _diff(old, new))
             }
         self._first, self._lines = first, lines
-        if wish.actor is not None:
-            message |= self._look_at(wish.actor)
+        if request.actor is not None:
+            message |= self._actor_update(request.actor)
             if message["fresh"]:
-                message["line"] = _line_of(wish.actor, look.tree, places)
+                message["line"] = _line_of(request.actor, sample.tree, positions)
         return message
 
-    def _head(self, look: TreeSample) -> dict[str, Any]:
+    def _head(self, sample: TreeSample) -> dict[str, Any]:
         system = self._sampler.system
         return {
             "system": system.name,
             "node": system.node_id,
             "uptime": round(trio.current_time() - system.opened_at, 1),
             "left": round(system.deadline.end - trio.current_time(), 1) if system.stopping.is_set() else None,
-            "orders": self._can_order,
-            "tabs": [("actors", "Actors"), *self._parts.tabs(look.tree.parts)],
-            "actors": len(look.tree),
+            "orders": self._admin_enabled,
+            "tabs": [("actors", "Actors"), *self._panels.tabs(sample.tree.panels)],
+            "actors": len(sample.tree),
             "crashes": system.crashes,
             "dead": system.dead_letters.count,
         }
 
-    def _look_at(self, path: str) -> dict[str, Any]:
+    def _actor_update(self, path: str) -> dict[str, Any]:
         cell = self._sampler.system.root.find(path)
         if cell is None:
             self._actor = None
@@ -128,51 +128,51 @@ class View:
         self._actor, self._samples = cell, history.count
         return {"actor": detail_of(cell), "track": new, "fresh": fresh}
 
-    # -- which lines there are
+    # -- row selection
 
-    async def _find(self, look: TreeSample) -> list[int]:
-        """The places of all lines, in their order."""
-        wish, tree = self.wish, look.tree
-        made_for = (tree, wish.filter, wish.sort, wish.unfolded, wish.folded)
-        if wish.sort == "path" and made_for == self._made_for:
-            return self._places
-        if wish.sort == "path" and not wish.filter.strip():
-            places = await find_unfolded(tree, lambda place: self._is_open(tree, place))
+    async def _select_rows(self, sample: TreeSample) -> list[int]:
+        """Return the tree positions of all rows in display order."""
+        request, tree = self.request, sample.tree
+        cache_key = (tree, request.filter, request.sort, request.unfolded, request.folded)
+        if request.sort == "path" and cache_key == self._cache_key:
+            return self._positions
+        if request.sort == "path" and not request.filter.strip():
+            positions = await find_expanded(tree, lambda position: self._is_open(tree, position))
         else:
-            places = await find_places(tree, "/", wish.filter)
-        if wish.sort == "rate":
-            places = await by_size(places, look.rate_of)
-        elif wish.sort != "path":
-            cells, size = tree.cells, SIZES[wish.sort]
-            places = await by_size(places, lambda place: size(cells[place]))
-        self._places, self._made_for = places, made_for
-        return places
+            positions = await find_matching(tree, "/", request.filter)
+        if request.sort == "rate":
+            positions = await sort_descending(positions, sample.rate_of)
+        elif request.sort != "path":
+            cells, size = tree.cells, SORT_KEYS[request.sort]
+            positions = await sort_descending(positions, lambda position: size(cells[position]))
+        self._positions, self._cache_key = positions, cache_key
+        return positions
 
-    def _is_open(self, tree: Tree, place: int) -> bool:
-        path = tree.paths[place]
-        if path in self.wish.folded:
+    def _is_open(self, tree: FlatTree, position: int) -> bool:
+        path = tree.paths[position]
+        if path in self.request.folded:
             return False
-        return tree.widths[place] <= MANY or path in self.wish.unfolded
+        return tree.child_counts[position] <= AUTO_COLLAPSE_ABOVE or path in self.request.unfolded
 
-    def _line(self, look: TreeSample, place: int) -> Line:
-        tree = look.tree
-        below = tree.ends[place] - place - 1
+    def _line(self, sample: TreeSample, position: int) -> Line:
+        tree = sample.tree
+        below = tree.ends[position] - position - 1
         return {
-            **msgspec.to_builtins(row_of(tree.cells[place], tree.levels[place], tree.paths[place])),
-            "rate": round(look.rate_of(place), 1),
+            **msgspec.to_builtins(row_of(tree.cells[position], tree.levels[position], tree.paths[position])),
+            "rate": round(sample.rate_of(position), 1),
             "below": below,
-            "open": below > 0 and self._is_open(tree, place),
+            "open": below > 0 and self._is_open(tree, position),
         }
 
 
-def _line_of(path: str, tree: Tree, places: list[int]) -> int | None:
-    """At which line an actor is; None if its line is not there."""
-    place = tree.find(path)
-    return places.index(place) if place in places else None
+def _line_of(path: str, tree: FlatTree, positions: list[int]) -> int | None:
+    """Return an actor's row index, or None if it has no row."""
+    position = tree.find(path)
+    return positions.index(position) if position in positions else None
 
 
-def _change(old: Line, new: Line) -> Line:
-    """The fields that are other ones now; the whole line if it is another actor's."""
+def _diff(old: Line, new: Line) -> Line:
+    """Return the changed fields, or the whole row if it now shows a different actor."""
     if old["path"] != new["path"]:
         return new
     return {name: value for name, value in new.items() if old[name] != value}

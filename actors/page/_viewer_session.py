@@ -1,4 +1,4 @@
-"""One viewer: its wishes come in, and what is new goes out, no faster than it is taken."""
+"""The WebSocket session of one viewer, with backpressure through acknowledgments."""
 
 from __future__ import annotations
 
@@ -17,97 +17,97 @@ if TYPE_CHECKING:
 
     from transport import HttpSocket
 
-    from ._sampler import Sampler
-    from ._view import View
+    from ._sampler import TreeSampler
+    from ._view import ViewerState
 
 SUBPROTOCOL: Final = "tenure.ui.v1"
 
-PATIENCE: Final = 30.0
-"""Seconds that a viewer has to say that it has seen what it was sent."""
+ACK_TIMEOUT: Final = 30.0
+"""Seconds for a viewer to acknowledge an update."""
 
-LEAST_PAUSE: Final = 0.03
-"""Seconds between two messages to one viewer, however often it wishes something else."""
+MIN_UPDATE_INTERVAL: Final = 0.03
+"""Minimum seconds between updates, however often the view request changes."""
 
 
 class ViewerMessage(Struct, frozen=True, forbid_unknown_fields=True):
-    """What a viewer says: the number of the last message that it has shown, and its wishes if they are others now."""
+    """A message from the browser: the last sequence number rendered (`seen`), or a new view request (`wish`)."""
 
     seen: int = 0
     wish: ViewRequest | None = None
 
 
-_read = msgspec.json.Decoder(ViewerMessage).decode
+_decode = msgspec.json.Decoder(ViewerMessage).decode
 
 
 @final
 class ViewerSession:
-    """A conversation with one viewer.
+    """The connection to one browser.
 
-    It gets a message when it wishes something else, and when there is news and it has shown the message before. So a
-    slow one gets fewer, each with the state of its moment; one that shows nothing for 30 seconds is closed.
+    An update is sent when the view request changes, or on a tick if the previous update was acknowledged. A slow viewer
+    therefore skips updates instead of queueing them. It is disconnected after `ACK_TIMEOUT`.
     """
 
-    def __init__(self, sampler: Sampler, view: View, socket: HttpSocket) -> None:
+    def __init__(self, sampler: TreeSampler, view: ViewerState, socket: HttpSocket) -> None:
         self._sampler = sampler
         self._socket = socket
         self._view = view
-        self._sent = self._seen = 0
+        self._sent = self._acked = 0
         self._sent_at = trio.current_time()
-        self._beat = 0
-        """Of the sampler, at the last message."""
-        self._has_wish = False
+        self._tick = 0
+        """The sampler's tick at the last update."""
+        self._request_changed = False
         self._woken = trio.Event()
-        self._end: SocketClosed | None = None
+        self._close_reason: SocketClosed | None = None
 
     async def run(self) -> None:
-        """Talk until the viewer has gone: raises `SocketClosed`."""
-        with self._sampler.seen_by(self._wake):
+        """Serve the viewer until the connection closes, then raise `SocketClosed`."""
+        with self._sampler.subscribe(self._wake):
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._until_closed, self._listen, nursery.cancel_scope)
-                await self._until_closed(self._tell, nursery.cancel_scope)
-        if self._end is not None:
-            raise self._end
+                nursery.start_soon(self._until_closed, self._receive_loop, nursery.cancel_scope)
+                await self._until_closed(self._send_loop, nursery.cancel_scope)
+        if self._close_reason is not None:
+            raise self._close_reason
 
     async def _until_closed(self, work: Callable[[], Awaitable[None]], scope: trio.CancelScope) -> None:
         try:
             await work()
         except SocketClosed as exc:
-            self._end = self._end or exc
+            self._close_reason = self._close_reason or exc
             scope.cancel()
 
     def _wake(self) -> None:
         self._woken.set()
 
-    async def _listen(self) -> None:
+    async def _receive_loop(self) -> None:
         while True:
             text = await self._socket.receive()
             try:
-                word = _read(text)
+                message = _decode(text)
             except msgspec.MsgspecError as exc:
-                raise SocketClosed(1008, "a message that is not understood") from exc
-            self._seen = max(self._seen, min(word.seen, self._sent))
-            if word.wish is not None:
-                self._view.want(word.wish)
-                self._has_wish = True
+                raise SocketClosed(1008, "invalid message") from exc
+            self._acked = max(self._acked, min(message.seen, self._sent))
+            if message.wish is not None:
+                self._view.set_request(message.wish)
+                self._request_changed = True
             self._wake()
 
-    async def _tell(self) -> None:
+    async def _send_loop(self) -> None:
         while True:
             while not self._is_due():
                 self._woken = trio.Event()
                 await self._woken.wait()
-            self._has_wish, self._beat = False, self._sampler.beat
+            self._request_changed, self._tick = False, self._sampler.tick
             message = await self._view.update()
             self._sent += 1
             self._sent_at = trio.current_time()
             await self._socket.send(msgspec.json.encode({"seq": self._sent, **message}).decode())
-            await trio.sleep(LEAST_PAUSE)
+            await trio.sleep(MIN_UPDATE_INTERVAL)
 
     def _is_due(self) -> bool:
-        if self._has_wish:
+        if self._request_changed:
             return True
-        if self._seen < self._sent or not self._sent:
-            if trio.current_time() > self._sent_at + PATIENCE:
-                raise SocketClosed(1008, "nobody looks")
+        if self._acked < self._sent or not self._sent:
+            if trio.current_time() > self._sent_at + ACK_TIMEOUT:
+                raise SocketClosed(1008, "acknowledgment timeout")
             return False
-        return self._beat != self._sampler.beat
+        return self._tick != self._sampler.tick

@@ -30,7 +30,7 @@ def parser() -> Parser:
     """Build the argument parser."""
     parser = Parser("channels", DESCRIPTION, EPILOG)
     add = parser.add_argument
-    add("url", metavar="URL", help="Coordination store, such as etcd://host:2379,host2:2379/prefix.")
+    add("url", metavar="URL", help="Coordination store: sqlite:PATH or etcd://host:2379,host2:2379/prefix.")
     add("channel", nargs="?", metavar="CHANNEL", help="Name or id of one channel, to show in detail or to change.")
     add(
         "--payload",

@@ -36,7 +36,7 @@ def parser() -> Parser:
     """Build the argument parser."""
     parser = Parser("nodes", DESCRIPTION, EPILOG)
     add = parser.add_argument
-    add("url", metavar="URL", help="Coordination store, such as etcd://host:2379,host2:2379/prefix.")
+    add("url", metavar="URL", help="Coordination store: sqlite:PATH or etcd://host:2379,host2:2379/prefix.")
     add("--cluster", default="tenure", metavar="NAME", help="Cluster name (default: %(default)s).")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser

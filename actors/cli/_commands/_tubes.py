@@ -264,7 +264,7 @@ def parser() -> Parser:
     add(
         "--claim-in",
         metavar="URL",
-        help="Lock a shared data directory in this store (etcd://host:2379); wait as a standby if it is locked.",
+        help="Lock the data directory in this store (etcd://HOST:PORT or sqlite:PATH), or wait as a standby.",
     )
     add(
         "--claim-ttl",

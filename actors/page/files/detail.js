@@ -1,11 +1,11 @@
-// One actor: what it does now, who is around it, and the orders that it can be given.
+// The detail pane: one actor's state, related actors and admin actions.
 
-import { el, say } from "./dom.js";
+import { el, setText } from "./dom.js";
 import * as format from "./format.js";
 import { Plot } from "./plot.js";
 
 export class Detail {
-  /** `hooks`: `open(path)` shows another actor, `close()` none, `order(name, path)` stops or restarts one. */
+  /** `hooks`: `open(path)` shows another actor, `close()` hides the pane, `confirmAction(name, path)` stops or restarts one. */
   constructor(root, hooks) {
     this.root = root;
     this.hooks = hooks;
@@ -13,7 +13,7 @@ export class Detail {
     this.sections = new Map();
     this.rate = new Plot({ title: "Handled per second", value: ([, rate]) => rate, show: format.rate });
     this.depth = new Plot({ title: "Queued", value: ([, , queued]) => queued, show: format.count });
-    this.trail = el("nav", { class: "trail", "aria-label": "Above it" });
+    this.trail = el("nav", { class: "trail", "aria-label": "Ancestors" });
     this.title = el("h2", { tabindex: -1 });
     this.state = el("span", { class: "state" });
     this.body = el("span", { class: "body" });
@@ -21,7 +21,7 @@ export class Detail {
     this.rest = el("div", { class: "rest" });
     this.since = el("span", {});
     this.ago = el("p", { class: "none" });
-    const button = (name, title) => el("button", { type: "button", onclick: () => hooks.order(name, this.path) }, title);
+    const button = (name, title) => el("button", { type: "button", onclick: () => hooks.confirmAction(name, this.path) }, title);
     this.restart = button("restart", "Restart…");
     this.stop = button("stop", "Stop…");
     this.orders = el("p", { class: "orders", hidden: true }, this.restart, this.stop);
@@ -44,19 +44,19 @@ export class Detail {
     this.facts.replaceChildren();
     this.orders.hidden = true;
     this.#name(path);
-    say(this.state, "");
-    say(this.body, "");
+    setText(this.state, "");
+    setText(this.body, "");
     this.root.querySelector(".inside").scrollTop = 0;
   }
 
-  show({ actor, track, fresh }, canOrder) {
+  show({ actor, track, fresh }, adminEnabled) {
     if (this.path == null || (actor && actor.path !== this.path)) return;
     this.root.classList.toggle("gone", actor === null);
-    say(this.state, actor?.state ?? "ended");
+    setText(this.state, actor?.state ?? "ended");
     this.state.dataset.state = actor?.state ?? "ended";
     if (actor === null) {
-      this.#section("gone", true, () => ["There is no actor at this path: it has ended, or has not started yet."]);
-      this.#sweep(["gone"]);
+      this.#section("gone", true, () => ["There is no actor at this path: it has stopped or has not started yet."]);
+      this.#keepSections(["gone"]);
       this.orders.hidden = true;
       return;
     }
@@ -66,74 +66,74 @@ export class Detail {
     }
     this.rate.add(track);
     this.depth.add(track);
-    say(this.body, actor.body);
-    this.#facts(actor);
-    this.#around(actor);
-    this.#orders(actor, canOrder);
+    setText(this.body, actor.body);
+    this.#renderCounters(actor);
+    this.#renderSections(actor);
+    this.#renderActions(actor, adminEnabled);
   }
 
-  /** A part that is made anew only when `data` is other than before: what people point at, or select, stays. */
+  /** Rebuilds a section only when `data` changes, to preserve hover state and text selection. */
   #section(name, data, make) {
-    const said = JSON.stringify(data);
+    const serialized = JSON.stringify(data);
     let section = this.sections.get(name);
     if (!section) {
       section = { root: el("section", {}) };
       this.sections.set(name, section);
     }
-    if (section.said !== said && !isSelecting(section.root)) {
-      section.said = said;
+    if (section.serialized !== serialized && !isSelecting(section.root)) {
+      section.serialized = serialized;
       section.root.replaceChildren(...make());
     }
   }
 
-  /** Leaves only these parts, in this order. */
-  #sweep(names) {
+  /** Keeps only the named sections, in this order. */
+  #keepSections(names) {
     const roots = names.map((name) => this.sections.get(name).root);
     const old = [...this.rest.children];
-    if (roots.length !== old.length || roots.some((root, place) => root !== old[place])) this.rest.replaceChildren(...roots);
+    if (roots.length !== old.length || roots.some((root, position) => root !== old[position])) this.rest.replaceChildren(...roots);
   }
 
   #name(path) {
     const names = path.split("/").slice(1);
     this.trail.replaceChildren(
-      ...names.slice(0, -1).flatMap((name, place) => ["/", this.#link(`/${names.slice(0, place + 1).join("/")}`, name)]),
+      ...names.slice(0, -1).flatMap((name, position) => ["/", this.#link(`/${names.slice(0, position + 1).join("/")}`, name)]),
       "/",
     );
-    say(this.title, names.at(-1));
+    setText(this.title, names.at(-1));
   }
 
   #link(path, text = path) {
     return el("a", { href: `#${encodeURI(path)}`, title: path }, text);
   }
 
-  #facts(actor) {
+  #renderCounters(actor) {
     const facts = [
       ["Queued", `${format.count(actor.queued)} of ${format.count(actor.capacity)}`, `When full: ${actor.policy.replaceAll("_", " ")}`],
       ["Handled", format.count(actor.handled)],
-      ["Restarts", format.count(actor.restarts), actor.restart ? `To its supervisor it is ${actor.restart}` : "It has no supervisor"],
+      ["Restarts", format.count(actor.restarts), actor.restart ? `Restart policy: ${actor.restart}` : "Unsupervised"],
     ];
-    if (actor.dropped) facts.push(["Dropped", format.count(actor.dropped), "Messages that the mailbox had no room for"]);
-    if (actor.abandoned) facts.push(["Abandoned", format.count(actor.abandoned), "Messages whose askers had gone"]);
+    if (actor.dropped) facts.push(["Dropped", format.count(actor.dropped), "Messages dropped because the mailbox was full"]);
+    if (actor.abandoned) facts.push(["Abandoned", format.count(actor.abandoned), "Requests whose callers stopped waiting"]);
     if (actor.timers) facts.push(["Timers", format.count(actor.timers)]);
     this.facts.replaceChildren(...facts.map(([name, value, hint]) => el("div", { title: hint }, el("dt", {}, name), el("dd", {}, value))));
   }
 
-  #around(actor) {
+  #renderSections(actor) {
     const names = [];
     const add = (title, data, make) => {
       names.push(title);
       this.#section(title, data, () => [el("h3", {}, title), ...make()]);
     };
     if (actor.message) {
-      add("In hand", [actor.message, actor.sender], () => [
+      add("Current message", [actor.message, actor.sender], () => [
         el("p", {}, el("b", {}, actor.message), this.since, ...(actor.sender ? [", from ", this.#link(actor.sender)] : [])),
       ]);
-      say(this.since, actor.age >= 0.001 ? ` for ${format.time(actor.age)}` : "");
+      setText(this.since, actor.age >= 0.001 ? ` for ${format.time(actor.age)}` : "");
     }
     if (actor.stack.length) add("Stack", actor.stack, () => [el("ol", { class: "stack" }, ...actor.stack.map(frame))]);
     if (actor.error) {
       add("Last error", actor.error, () => [el("p", { class: "error" }, actor.error), this.ago]);
-      say(this.ago, `${format.time(actor.error_age)} ago`);
+      setText(this.ago, `${format.time(actor.error_age)} ago`);
     }
     const queued = Object.entries(actor.mailbox);
     if (queued.length) {
@@ -147,7 +147,7 @@ export class Detail {
     actors("Children", actor.children, actor.child_count);
     actors("Watched by", actor.watchers);
     actors("Watches", actor.watching);
-    this.#sweep(names);
+    this.#keepSections(names);
   }
 
   #actors(paths, total) {
@@ -155,21 +155,21 @@ export class Detail {
     return [el("ul", { class: "actors" }, ...paths.map((path) => el("li", {}, this.#link(path)))), ...more];
   }
 
-  #orders(actor, canOrder) {
+  #renderActions(actor, adminEnabled) {
     const isFixed = !actor.restart || actor.restart === "temporary";
-    this.orders.hidden = !canOrder;
+    this.orders.hidden = !adminEnabled;
     this.restart.disabled = isFixed;
-    this.restart.title = isFixed ? "No supervisor would start it again" : "";
+    this.restart.title = isFixed ? "Temporary and unsupervised actors cannot be restarted" : "";
   }
 }
 
-/** Whether somebody is selecting text there: it would be gone with what is made anew. */
+/** Returns whether text inside `root` is selected. Rebuilding it would clear the selection. */
 function isSelecting(root) {
   const selection = getSelection();
   return selection?.type === "Range" && root.contains(selection.anchorNode);
 }
 
-/** A line of the stack: `/long/way/to/file.py:12 in function`. */
+/** Renders a stack frame such as `/path/to/file.py:12 in function`. */
 function frame(line) {
   const [, file, number, name] = /^(.*):(\d+) in (.*)$/.exec(line) ?? [null, line, "", ""];
   const short = file.split("/").slice(-2).join("/");

@@ -1,4 +1,4 @@
-// Elements are made here, and only here. Text goes in as text: names come from programs, and are never markup.
+// DOM helpers. Strings are always inserted as text, never as markup, because names and errors are untrusted.
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -12,18 +12,18 @@ function fill(node, attributes, children) {
   return node;
 }
 
-/** An element: `el("button", {class: "quiet", onclick: stop}, "Stop")`. Strings among the children are text. */
+/** Creates an element: `el("button", {class: "quiet", onclick: stop}, "Stop")`. Strings among the children are text. */
 export function el(name, attributes = {}, ...children) {
   return fill(document.createElement(name), attributes, children);
 }
 
-/** An element of a drawing. */
+/** Creates an SVG element. */
 export function svg(name, attributes = {}, ...children) {
   return fill(document.createElementNS(SVG, name), attributes, children);
 }
 
-/** Sets a text if it is another one: to touch the document costs more than to look. */
-export function say(node, text) {
+/** Sets the text only if it changed, since DOM writes cost more than reads. */
+export function setText(node, text) {
   if (node.textContent !== text) node.textContent = text;
 }
 

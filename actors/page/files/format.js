@@ -1,4 +1,4 @@
-// Numbers as people read them.
+// Formatting of counts, rates, durations and sizes.
 
 const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 const tenths = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });

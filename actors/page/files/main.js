@@ -1,47 +1,47 @@
-// The page: what comes from the server goes to the parts, and what people do goes to the server.
+// Entry point: routes server updates to the components, and user input to the server.
 
 import { Detail } from "./detail.js";
-import { byId, el, say } from "./dom.js";
+import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
-import { Link } from "./link.js";
-import { order } from "./orders.js";
-import { Parts } from "./parts.js";
+import { Connection } from "./connection.js";
+import { confirmAction } from "./admin.js";
+import { Panels } from "./panels.js";
 import { Plot } from "./plot.js";
 import { Table } from "./table.js";
 
 const KEYS = [
-  ["↑ ↓", "choose an actor"],
-  ["→ ←", "show and hide what is below it"],
-  ["Enter", "look at it"],
-  ["Esc", "close what is open"],
+  ["↑ ↓", "select an actor"],
+  ["→ ←", "expand or collapse"],
+  ["Enter", "show details"],
+  ["Esc", "close"],
   ["/", "filter"],
   ["s", "sort by another column"],
-  ["1 to 9", "change the tab"],
-  ["?", "these keys"],
+  ["1 to 9", "switch tabs"],
+  ["?", "show this help"],
 ];
 
-/** The scale of bytes: 64 MB, 128 MB. */
-const doubled = (value) => 2 ** Math.ceil(Math.log2(value * 1.1));
+/** Rounds a byte axis up to a power of two: 64 MB, 128 MB. */
+const nextPowerOfTwo = (value) => 2 ** Math.ceil(Math.log2(value * 1.1));
 
 const plots = [
-  new Plot({ title: "Messages per second", value: ([, rate]) => rate, show: format.rate, least: 10 }),
-  new Plot({ title: "Queued", value: ([, , queued]) => queued, show: format.count, least: 10 }),
+  new Plot({ title: "Messages per second", value: ([, rate]) => rate, show: format.rate, minScale: 10 }),
+  new Plot({ title: "Queued", value: ([, , queued]) => queued, show: format.count, minScale: 10 }),
   new Plot({
-    title: "Loop delay", value: ([, , , , delay]) => delay, show: format.time, least: 0.005,
-    note: "How late the event loop wakes a task that is due: long when something blocks it",
+    title: "Event loop lag", value: ([, , , , delay]) => delay, show: format.time, minScale: 0.005,
+    note: "How late timers fire. High values mean that a task is blocking the event loop",
   }),
-  new Plot({ title: "Memory", value: ([, , , , , memory]) => memory, show: format.bytes, least: 1 << 20, ceiling: doubled }),
+  new Plot({ title: "Memory", value: ([, , , , , memory]) => memory, show: format.bytes, minScale: 1 << 20, ceiling: nextPowerOfTwo }),
 ];
 byId("plots").append(...plots.map((plot) => plot.root));
 
-const link = new Link({ state: showLink, message: show });
-const table = new Table(byId("table"), { want: (wish) => link.want(wish), open: visit });
-const detail = new Detail(byId("detail"), { close: () => visit(null), order });
-const parts = new Parts(byId("part"));
+const link = new Connection({ state: showConnection, message: show });
+const table = new Table(byId("table"), { updateRequest: (request) => link.updateRequest(request), open: visit });
+const detail = new Detail(byId("detail"), { close: () => visit(null), confirmAction });
+const panels = new Panels(byId("part"));
 let tab = "actors";
 let head = {};
 
-// -- what comes from the server
+// -- server updates
 
 function show(message) {
   if (message.head) showHead((head = message.head));
@@ -54,11 +54,11 @@ function show(message) {
     showCount(message.total);
   }
   if ("actor" in message) detail.show(message, head.orders);
-  if (message.part) parts.show(message.part);
+  if (message.part) panels.show(message.part);
 }
 
 function showHead({ system, node, uptime, left, crashes, dead, tabs }) {
-  say(byId("system"), system);
+  setText(byId("system"), system);
   document.title = `${system} · Tenure`;
   const some = (value, one, more) => value > 0 && `${format.count(value)} ${value === 1 ? one : more}`;
   const facts = [
@@ -67,17 +67,17 @@ function showHead({ system, node, uptime, left, crashes, dead, tabs }) {
     some(crashes, "crash", "crashes"),
     some(dead, "dead letter", "dead letters"),
   ];
-  say(byId("facts"), facts.filter(Boolean).join(" · "));
+  setText(byId("facts"), facts.filter(Boolean).join(" · "));
   document.body.toggleAttribute("data-stopping", left != null);
   showTabs(tabs);
 }
 
 function showCount(total) {
-  const filtered = table.wish.filter.trim() !== "";
-  say(byId("shown"), filtered ? `${format.count(total)} of ${format.count(head.actors)}` : `${format.count(head.actors)} actors`);
+  const filtered = table.request.filter.trim() !== "";
+  setText(byId("shown"), filtered ? `${format.count(total)} of ${format.count(head.actors)}` : `${format.count(head.actors)} actors`);
   if (!total) {
     table.empty.replaceChildren(
-      filtered ? "No actor has this in its path or class. " : "No actors yet.",
+      filtered ? "No actors match this filter. " : "No actors yet.",
       filtered ? el("button", { type: "button", onclick: clearFilter }, "Show all") : "",
     );
   }
@@ -90,39 +90,39 @@ function showTabs(tabs) {
     root.dataset.names = names;
     root.replaceChildren(
       ...tabs.map(([name, title]) =>
-        el("button", { type: "button", role: "tab", "data-tab": name, onclick: () => turn(name) }, title)),
+        el("button", { type: "button", role: "tab", "data-tab": name, onclick: () => selectTab(name) }, title)),
     );
-    if (!tabs.some(([name]) => name === tab)) turn("actors");
+    if (!tabs.some(([name]) => name === tab)) selectTab("actors");
   }
   for (const each of root.children) each.setAttribute("aria-selected", each.dataset.tab === tab);
 }
 
-function showLink(state, { until, reason } = {}) {
+function showConnection(state, { until, reason } = {}) {
   document.body.dataset.link = state;
-  say(byId("link"), { live: "Live", lost: "Not connected", full: "Full" }[state]);
+  setText(byId("link"), { live: "Live", lost: "Not connected", full: "Too many viewers" }[state]);
   byId("lost").hidden = state === "live";
-  clearInterval(showLink.timer);
+  clearInterval(showConnection.timer);
   if (state === "live") return;
-  const tell = () => {
+  const updateCountdown = () => {
     const left = Math.max(0, Math.ceil((until - Date.now()) / 1000));
-    const what = state === "full" ? `${reason}.` : "No connection to the server. What you see is the last that it said.";
-    say(byId("lost-text"), `${what} ${left ? `Next try in ${left} s.` : "Trying again…"}`);
+    const what = state === "full" ? `${reason}.` : "No connection to the server. Showing the last data received.";
+    setText(byId("lost-text"), `${what} ${left ? `Retrying in ${left} s.` : "Reconnecting…"}`);
   };
-  tell();
-  showLink.timer = setInterval(tell, 500);
+  updateCountdown();
+  showConnection.timer = setInterval(updateCountdown, 500);
 }
 
-// -- what people do
+// -- user input
 
-/** Shows an actor beside the table. Its path is in the address, so that it can be sent to others. */
+/** Opens the detail pane. The path goes into the URL fragment so that the link can be shared. */
 function visit(path) {
   const hash = path == null ? "" : `#${encodeURI(path)}`;
   if (hash !== location.hash) history.pushState(null, "", hash || location.pathname);
   opened();
 }
 
-/** The path in the address; null if there is none, or somebody has garbled it. */
-function addressed() {
+/** Returns the actor path in the URL fragment, or null if it is missing or malformed. */
+function pathFromUrl() {
   try {
     return decodeURI(location.hash.slice(1)) || null;
   } catch {
@@ -131,27 +131,27 @@ function addressed() {
 }
 
 function opened() {
-  const path = addressed();
+  const path = pathFromUrl();
   if (path === detail.path) return;
   document.body.toggleAttribute("data-detail", path != null);
   detail.open(path);
   if (path != null) {
-    turn("actors");
+    selectTab("actors");
     table.choose(path);
   } else {
     table.focus();
   }
-  link.want({ actor: path });
+  link.updateRequest({ actor: path });
 }
 
-function turn(name) {
+function selectTab(name) {
   if (name === tab) return;
   tab = name;
   byId("actors").hidden = name !== "actors";
   byId("part").hidden = name === "actors";
   if (name !== "actors" && detail.path != null) visit(null);
   for (const each of byId("tabs").children) each.setAttribute("aria-selected", each.dataset.tab === name);
-  link.want({ tab: name === "actors" ? "" : name });
+  link.updateRequest({ tab: name === "actors" ? "" : name });
 }
 
 function clearFilter() {
@@ -160,16 +160,16 @@ function clearFilter() {
   table.focus();
 }
 
-function paint(theme) {
+function applyTheme(theme) {
   document.documentElement.dataset.theme = theme;
-  say(byId("theme"), { auto: "Auto", light: "Light", dark: "Dark" }[theme]);
-  byId("theme").title = "Colours: as the system has them, light, or dark";
+  setText(byId("theme"), { auto: "Auto", light: "Light", dark: "Dark" }[theme]);
+  byId("theme").title = "Theme: system, light or dark";
 }
 
 function showKeys() {
   const dialog = byId("keys");
   dialog.replaceChildren(
-    el("h2", { id: "keys-title" }, "Keys"),
+    el("h2", { id: "keys-title" }, "Keyboard shortcuts"),
     el("dl", {}, ...KEYS.map(([key, what]) => el("div", {}, el("dt", {}, el("kbd", {}, key)), el("dd", {}, what)))),
     el("p", { class: "buttons" }, el("button", { type: "button", onclick: () => dialog.close() }, "Close")),
   );
@@ -188,13 +188,13 @@ function press(event) {
       table.move(0);
     } else return;
   } else if (event.key === "/") {
-    turn("actors");
+    selectTab("actors");
     byId("filter").select();
   } else if (event.key === "?") {
     showKeys();
   } else if (event.key === "s") {
     const order = ["path", "rate", "queued", "handled", "restarts", "age"];
-    table.sort(order[(order.indexOf(table.wish.sort) + 1) % order.length]);
+    table.sort(order[(order.indexOf(table.request.sort) + 1) % order.length]);
   } else if (/^[1-9]$/.test(event.key)) {
     byId("tabs").children[event.key - 1]?.click();
   } else {
@@ -214,13 +214,13 @@ byId("theme").addEventListener("click", () => {
   const themes = ["auto", "light", "dark"];
   const next = themes[(themes.indexOf(document.documentElement.dataset.theme) + 1) % themes.length];
   localStorage.setItem("theme", next);
-  paint(next);
+  applyTheme(next);
 });
 addEventListener("keydown", press);
 addEventListener("hashchange", opened);
 addEventListener("popstate", opened);
 
-paint(localStorage.getItem("theme") ?? "auto");
-Object.assign(link.wish, table.wish);
+applyTheme(localStorage.getItem("theme") ?? "auto");
+Object.assign(link.request, table.request);
 opened();
 link.open();

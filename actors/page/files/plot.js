@@ -1,23 +1,23 @@
-// Plots of the last five minutes, as drawings that need no library.
+// SVG plots of the last five minutes.
 
-import { el, say, svg } from "./dom.js";
+import { el, setText, svg } from "./dom.js";
 import * as format from "./format.js";
 
-const SPAN = 300;
-const GAP = 12; // seconds without a sample that are no line
+const WINDOW_SECONDS = 300;
+const MAX_GAP_SECONDS = 12; // a longer gap between samples breaks the line
 const HEIGHT = 100;
 
-/** A number that is as large as needed and easy to read: 1, 2 or 5 and zeros. */
+/** Rounds up to 1, 2 or 5 times a power of ten. */
 function round(value) {
   const size = 10 ** Math.floor(Math.log10(value));
   return size * [1, 2, 5, 10].find((step) => step * size >= value * 0.9999);
 }
 
 export class Plot {
-  /** `value` takes the number out of a sample, `show` makes text of it, `least` is the smallest scale, and `ceiling`
-      makes one that is easy to read. */
-  constructor({ title, value, show, least = 1, ceiling = round, note = "" }) {
-    Object.assign(this, { value, show, least, ceiling, samples: [] });
+  /** `value` extracts a number from a sample and `show` formats it. The axis maximum is at least `minScale`,
+      rounded up by `ceiling`. */
+  constructor({ title, value, show, minScale = 1, ceiling = round, note = "" }) {
+    Object.assign(this, { value, show, minScale, ceiling, samples: [] });
     this.number = el("b", {});
     this.when = el("small", {});
     this.top = el("small", { class: "top-of-scale", "aria-hidden": "true" });
@@ -26,8 +26,8 @@ export class Plot {
     this.mark = svg("path", { class: "mark" });
     const drawing = svg(
       "svg",
-      { viewBox: `0 0 ${SPAN} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
-      svg("path", { class: "grid", d: `M0 ${HEIGHT / 2}H${SPAN}M0 0.5H${SPAN}` }),
+      { viewBox: `0 0 ${WINDOW_SECONDS} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
+      svg("path", { class: "grid", d: `M0 ${HEIGHT / 2}H${WINDOW_SECONDS}M0 0.5H${WINDOW_SECONDS}` }),
       this.area, this.line, this.mark,
     );
     this.canvas = el(
@@ -42,7 +42,7 @@ export class Plot {
   add(samples) {
     this.samples.push(...samples);
     const now = this.samples.at(-1)?.[0] ?? 0;
-    const first = this.samples.findIndex(([at]) => at >= now - SPAN - GAP);
+    const first = this.samples.findIndex(([at]) => at >= now - WINDOW_SECONDS - MAX_GAP_SECONDS);
     if (first > 0) this.samples.splice(0, first);
     this.#draw();
   }
@@ -55,25 +55,25 @@ export class Plot {
   #draw() {
     const samples = this.samples;
     const now = samples.at(-1)?.[0] ?? 0;
-    const most = this.ceiling(Math.max(this.least, ...samples.map(this.value)));
+    const most = this.ceiling(Math.max(this.minScale, ...samples.map(this.value)));
     let line = "", area = "", before = null;
-    const x = (sample) => (SPAN - now + sample[0]).toFixed(1);
+    const x = (sample) => (WINDOW_SECONDS - now + sample[0]).toFixed(1);
     for (const sample of samples) {
-      const place = `${x(sample)} ${(HEIGHT - (this.value(sample) / most) * (HEIGHT - 4)).toFixed(1)}`;
-      if (before && sample[0] - before[0] < GAP) {
-        line += `L${place}`;
-        area += `L${place}`;
+      const position = `${x(sample)} ${(HEIGHT - (this.value(sample) / most) * (HEIGHT - 4)).toFixed(1)}`;
+      if (before && sample[0] - before[0] < MAX_GAP_SECONDS) {
+        line += `L${position}`;
+        area += `L${position}`;
       } else {
         if (before) area += `V${HEIGHT}Z`;
-        line += `M${place}`;
-        area += `M${x(sample)} ${HEIGHT}L${place}`;
+        line += `M${position}`;
+        area += `M${x(sample)} ${HEIGHT}L${position}`;
       }
       before = sample;
     }
     this.line.setAttribute("d", line);
     this.area.setAttribute("d", area && `${area}V${HEIGHT}Z`);
-    say(this.top, samples.length ? this.show(most) : "");
-    this.#tell();
+    setText(this.top, samples.length ? this.show(most) : "");
+    this.#updateCaption();
   }
 
   #point(event) {
@@ -83,21 +83,21 @@ export class Plot {
     } else {
       this.pointed = null;
     }
-    this.#tell();
+    this.#updateCaption();
   }
 
-  #tell() {
+  #updateCaption() {
     const now = this.samples.at(-1)?.[0] ?? 0;
     let sample = this.samples.at(-1);
     if (this.pointed != null && sample) {
-      const at = now - SPAN + this.pointed * SPAN;
+      const at = now - WINDOW_SECONDS + this.pointed * WINDOW_SECONDS;
       sample = this.samples.reduce((best, each) => (Math.abs(each[0] - at) < Math.abs(best[0] - at) ? each : best));
-      this.mark.setAttribute("d", `M${(SPAN - now + sample[0]).toFixed(1)} 0V${HEIGHT}`);
-      say(this.when, `${format.time(Math.round(now - sample[0]))} ago`);
+      this.mark.setAttribute("d", `M${(WINDOW_SECONDS - now + sample[0]).toFixed(1)} 0V${HEIGHT}`);
+      setText(this.when, `${format.time(Math.round(now - sample[0]))} ago`);
     } else {
       this.mark.setAttribute("d", "");
-      say(this.when, "");
+      setText(this.when, "");
     }
-    say(this.number, sample ? this.show(this.value(sample)) : "–");
+    setText(this.number, sample ? this.show(this.value(sample)) : "–");
   }
 }

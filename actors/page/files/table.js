@@ -1,11 +1,11 @@
-// The table of actors. It has elements for the lines on the screen only, and asks the server for no others.
+// The virtualized actor table. Only rows near the viewport are requested and rendered.
 
-import { el, say } from "./dom.js";
+import { el, setText } from "./dom.js";
 import * as format from "./format.js";
 
-export const LINE = 28; // pixels, as in page.css
-const MORE = 30; // lines that are there above and below the screen
-const EDGE = 12; // as soon as no more than so many of them are left, others are wanted
+export const ROW_HEIGHT = 28; // pixels, as in page.css
+const OVERSCAN = 30; // extra rows rendered above and below the viewport
+const PREFETCH_MARGIN = 12; // request a new range when this few extra rows remain
 
 const COLUMNS = [
   { name: "path", title: "Actor", hint: "In tree order" },
@@ -14,21 +14,21 @@ const COLUMNS = [
   { name: "rate", title: "Per second", sorts: true, hint: "Messages handled per second" },
   { name: "handled", title: "Handled", sorts: true, hint: "Messages handled since it was spawned" },
   { name: "restarts", title: "Restarts", sorts: true },
-  { name: "age", title: "In hand", sorts: true, hint: "The message in hand, and for how long" },
+  { name: "age", title: "Processing", sorts: true, hint: "The current message and its processing time so far" },
   { name: "error", title: "Last error" },
 ];
 
 export class Table {
-  /** `hooks`: `want(changes)` asks for other lines, `open(path)` shows one actor. */
+  /** `hooks`: `updateRequest(changes)` updates the view request, `open(path)` shows one actor. */
   constructor(root, hooks) {
     this.hooks = hooks;
-    this.wish = { first: 0, count: 60, sort: "path", filter: "", folded: [], unfolded: [] };
+    this.request = { first: 0, count: 60, sort: "path", filter: "", folded: [], unfolded: [] };
     this.lines = [];
     this.first = 0;
     this.total = 0;
-    this.rows = new Map(); // by the number of the line
+    this.rows = new Map(); // keyed by row index
     this.serial = 0;
-    this.chosen = null; // the path on which the keys act
+    this.selectedPath = null; // path of the selected actor
     this.opened = null; // the last path that was opened from here
     this.heads = new Map();
     this.head = el("div", { class: "line head", role: "row" }, ...COLUMNS.map((column) => this.#head(column)));
@@ -46,31 +46,31 @@ export class Table {
     this.#sorted();
   }
 
-  // -- what comes from the server
+  // -- server updates
 
   show({ total, first, lines, changes, line }) {
     this.total = total;
-    if (lines) this.#take(first, lines);
+    if (lines) this.#setRows(first, lines);
     for (const [number, change] of Object.entries(changes ?? {})) {
       Object.assign(this.lines[number], change);
       this.#draw(this.rows.get(this.first + Number(number)), this.lines[number]);
     }
-    const height = `${total * LINE}px`;
+    const height = `${total * ROW_HEIGHT}px`;
     if (this.space.style.height !== height) this.space.style.height = height;
     this.scroller.setAttribute("aria-rowcount", total + 1);
     this.empty.hidden = total > 0;
-    if (lines) this.#mark();
-    if (line != null && this.opened !== this.chosen) this.reveal(line); // somebody has come to it by a link
+    if (lines) this.#markSelected();
+    if (line != null && this.opened !== this.selectedPath) this.reveal(line); // opened through a link
   }
 
-  /** Other lines are there. Those that were there before keep their elements. */
-  #take(first, lines) {
+  /** Replaces the rendered range. Rows that stay in range keep their elements. */
+  #setRows(first, lines) {
     const end = first + lines.length;
     const free = [...this.rows.keys()].filter((number) => number < first || number >= end);
     this.first = first;
     this.lines = lines;
-    for (const [place, line] of lines.entries()) {
-      const number = first + place;
+    for (const [position, line] of lines.entries()) {
+      const number = first + position;
       let row = this.rows.get(number);
       if (!row) {
         const old = free.pop();
@@ -78,7 +78,7 @@ export class Table {
         this.rows.delete(old);
         this.rows.set(number, row);
         row.number = number;
-        row.root.style.top = `${number * LINE}px`;
+        row.root.style.top = `${number * ROW_HEIGHT}px`;
         row.root.setAttribute("aria-rowindex", number + 2);
       }
       if (row.isFlat !== this.isFlat || !isSame(row.line, line)) this.#draw(row, line);
@@ -89,72 +89,72 @@ export class Table {
     }
   }
 
-  // -- what people do
+  // -- user input
 
   filter(text) {
-    this.#want({ filter: text, first: 0 });
+    this.#updateRequest({ filter: text, first: 0 });
     this.scroller.scrollTop = 0;
   }
 
   sort(name) {
-    const sort = name === this.wish.sort ? "path" : name;
-    this.#want({ sort, first: 0 });
+    const sort = name === this.request.sort ? "path" : name;
+    this.#updateRequest({ sort, first: 0 });
     this.scroller.scrollTop = 0;
     this.#sorted();
   }
 
   fold(path, open) {
     const without = (paths) => paths.filter((other) => other !== path);
-    const { folded, unfolded } = this.wish;
-    this.#want({
+    const { folded, unfolded } = this.request;
+    this.#updateRequest({
       folded: open ? without(folded) : latest([...without(folded), path]),
       unfolded: open ? latest([...without(unfolded), path]) : without(unfolded),
     });
   }
 
   choose(path) {
-    this.chosen = path;
-    this.#mark();
+    this.selectedPath = path;
+    this.#markSelected();
   }
 
-  /** Scrolls to a line, unless it can be seen. */
-  reveal(place) {
-    const top = place * LINE, height = this.scroller.clientHeight - LINE;
+  /** Scrolls a row into view. */
+  reveal(position) {
+    const top = position * ROW_HEIGHT, height = this.scroller.clientHeight - ROW_HEIGHT;
     if (top < this.scroller.scrollTop) this.scroller.scrollTop = top;
-    else if (top + LINE > this.scroller.scrollTop + height) this.scroller.scrollTop = top + LINE - height;
+    else if (top + ROW_HEIGHT > this.scroller.scrollTop + height) this.scroller.scrollTop = top + ROW_HEIGHT - height;
   }
 
   focus() {
     this.scroller.focus({ preventScroll: true });
   }
 
-  /** Moves the choice by so many lines. */
+  /** Moves the selection by `by` rows. */
   move(by) {
-    const now = this.lines.findIndex((line) => line.path === this.chosen);
-    const place = now < 0 ? this.#top() : Math.max(0, Math.min(this.total - 1, this.first + now + by));
-    const line = this.lines[place - this.first];
+    const now = this.lines.findIndex((line) => line.path === this.selectedPath);
+    const position = now < 0 ? this.#top() : Math.max(0, Math.min(this.total - 1, this.first + now + by));
+    const line = this.lines[position - this.first];
     if (line) this.choose(line.path);
-    this.reveal(place);
+    this.reveal(position);
   }
 
   get isFlat() {
-    return this.wish.sort !== "path" || this.wish.filter.trim() !== "";
+    return this.request.sort !== "path" || this.request.filter.trim() !== "";
   }
 
-  #want(changes) {
-    Object.assign(this.wish, changes);
-    this.hooks.want(this.wish);
+  #updateRequest(changes) {
+    Object.assign(this.request, changes);
+    this.hooks.updateRequest(this.request);
   }
 
-  /** What a key does to the table, whether it has the focus or nobody has. */
+  /** Handles a navigation key when the table, or no element, has focus. */
   key(event) {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
-    const page = Math.max(1, Math.floor(this.scroller.clientHeight / LINE) - 2);
+    const page = Math.max(1, Math.floor(this.scroller.clientHeight / ROW_HEIGHT) - 2);
     const steps = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1, PageDown: page, PageUp: -page, Home: -Infinity, End: Infinity };
-    const line = this.lines.find((each) => each.path === this.chosen);
+    const line = this.lines.find((each) => each.path === this.selectedPath);
     if (event.key in steps) {
       if (Number.isFinite(steps[event.key])) this.move(steps[event.key]);
-      else this.scroller.scrollTop = steps[event.key] < 0 ? 0 : this.total * LINE;
+      else this.scroller.scrollTop = steps[event.key] < 0 ? 0 : this.total * ROW_HEIGHT;
     } else if (event.key === "Enter" && line) {
       this.#open(line.path);
     } else if (event.key === "ArrowRight" && line?.below && !line.open && !this.isFlat) {
@@ -174,23 +174,23 @@ export class Table {
   }
 
   #toParent(line) {
-    const place = this.lines.indexOf(line);
-    const parent = this.lines.slice(0, place).findLast((each) => each.level < line.level);
-    if (parent) this.move(this.lines.indexOf(parent) - place);
+    const position = this.lines.indexOf(line);
+    const parent = this.lines.slice(0, position).findLast((each) => each.level < line.level);
+    if (parent) this.move(this.lines.indexOf(parent) - position);
   }
 
   #top() {
-    return Math.floor(this.scroller.scrollTop / LINE);
+    return Math.floor(this.scroller.scrollTop / ROW_HEIGHT);
   }
 
   #scrolled() {
     const top = this.#top();
-    const seen = Math.ceil(this.scroller.clientHeight / LINE) + 1;
-    const { first, count } = this.wish;
-    const isAbove = first === 0 || top >= first + EDGE;
-    const isBelow = first + count >= this.total || top + seen <= first + count - EDGE;
-    if (!isAbove || !isBelow || count < seen + MORE) {
-      this.#want({ first: Math.max(0, top - MORE), count: Math.min(400, seen + 2 * MORE) });
+    const seen = Math.ceil(this.scroller.clientHeight / ROW_HEIGHT) + 1;
+    const { first, count } = this.request;
+    const isAbove = first === 0 || top >= first + PREFETCH_MARGIN;
+    const isBelow = first + count >= this.total || top + seen <= first + count - PREFETCH_MARGIN;
+    if (!isAbove || !isBelow || count < seen + OVERSCAN) {
+      this.#updateRequest({ first: Math.max(0, top - OVERSCAN), count: Math.min(400, seen + 2 * OVERSCAN) });
     }
   }
 
@@ -209,14 +209,14 @@ export class Table {
 
   #sorted() {
     for (const [name, cell] of this.heads) {
-      if (name === this.wish.sort) cell.setAttribute("aria-sort", name === "path" ? "none" : "descending");
+      if (name === this.request.sort) cell.setAttribute("aria-sort", name === "path" ? "none" : "descending");
       else cell.removeAttribute("aria-sort");
     }
   }
 
-  #mark() {
+  #markSelected() {
     for (const row of this.rows.values()) {
-      const is = row.line.path === this.chosen;
+      const is = row.line.path === this.selectedPath;
       if (is !== row.is) row.root.setAttribute("aria-selected", (row.is = is));
       if (is) this.scroller.setAttribute("aria-activedescendant", row.root.id);
     }
@@ -238,7 +238,7 @@ export class Table {
     row.message = el("span", {});
     row.since = el("span", { class: "since" });
     row.age.append(row.message, row.since);
-    // What was there when the button went down is meant, whatever has moved since.
+    // Act on the actor that was under the pointer at pointerdown; rows may reorder before the click.
     let pressed = null;
     row.root.addEventListener("pointerdown", () => (pressed = { ...row.line }));
     row.root.addEventListener("click", (event) => {
@@ -269,29 +269,29 @@ export class Table {
     row.twisty.dataset.open = line.open;
     if (line.below && !flat) row.root.setAttribute("aria-expanded", line.open);
     else row.root.removeAttribute("aria-expanded");
-    say(row.above, flat ? line.path.slice(0, split) : "");
-    say(row.own, line.path.slice(split));
-    say(row.body, line.below && !line.open && !flat ? `${line.body} · ${format.count(line.below)} below` : line.body);
-    say(row.state, line.state);
-    say(row.depth, line.queued ? format.count(line.queued) : "0");
+    setText(row.above, flat ? line.path.slice(0, split) : "");
+    setText(row.own, line.path.slice(split));
+    setText(row.body, line.below && !line.open && !flat ? `${line.body} · ${format.count(line.below)} below` : line.body);
+    setText(row.state, line.state);
+    setText(row.depth, line.queued ? format.count(line.queued) : "0");
     const full = line.queued / line.capacity;
     row.bar.style.inlineSize = full < 0.1 ? "0" : `${Math.min(100, 100 * full)}%`;
     row.queued.classList.toggle("none", !line.queued);
     row.queued.classList.toggle("hot", line.queued >= line.capacity / 2);
-    say(row.rate, format.rate(line.rate));
+    setText(row.rate, format.rate(line.rate));
     row.rate.classList.toggle("none", !line.rate);
-    say(row.handled, format.count(line.handled));
-    say(row.restarts, format.count(line.restarts));
+    setText(row.handled, format.count(line.handled));
+    setText(row.restarts, format.count(line.restarts));
     row.restarts.classList.toggle("none", !line.restarts);
-    say(row.message, line.message ?? "");
-    say(row.since, line.message && line.age >= 0.001 ? format.time(line.age) : "");
+    setText(row.message, line.message ?? "");
+    setText(row.since, line.message && line.age >= 0.001 ? format.time(line.age) : "");
     row.age.classList.toggle("hot", line.age >= 10);
-    say(row.error, line.error ?? "");
+    setText(row.error, line.error ?? "");
     row.error.title = line.error ?? "";
   }
 }
 
-/** As many of the last paths as a message to the server has room for. */
+/** Returns the most recent paths that fit within the server's message size limit. */
 function latest(paths) {
   let room = 25000;
   return paths.reverse().filter((path) => (room -= JSON.stringify(path).length + 1) > 0).reverse();

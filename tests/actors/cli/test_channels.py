@@ -164,10 +164,10 @@ SECRET = "hunter2"
     ("arguments", "status", "words"),
     [
         (["etcd://127.0.0.1:1/"], 1, "Connection refused"),
-        (["redis://127.0.0.1:1/"], 2, "begins with 'etcd://'"),
+        (["redis://127.0.0.1:1/"], 2, "'etcd://HOST:PORT'"),
         (["embedded:"], 2, "await kv.channels()"),
         ([f"etcd://me:{SECRET}@127.0.0.1/"], 2, "password-file="),
-        ([f"etcdd://me:{SECRET}@127.0.0.1/"], 2, "begins with 'etcd://'"),
+        ([f"etcdd://me:{SECRET}@127.0.0.1/"], 2, "'etcd://HOST:PORT'"),
     ],
 )
 def test_what_goes_wrong_is_one_line_that_says_what_to_do(

@@ -83,7 +83,7 @@ async def test_a_cluster_without_members_and_a_record_that_cannot_be_read(
     ("url", "status", "words"),
     [
         ("embedded:", 2, "`leases.members()`"),
-        ("redis://h", 2, "begins with 'etcd://'"),
+        ("redis://h", 2, "'etcd://HOST:PORT'"),
         ("etcd://me:hunter2@h", 2, "password-file="),
         ("etcd://127.0.0.1:1", 1, "Connection refused"),
     ],

@@ -59,7 +59,7 @@ def test_a_save_that_fails_leaves_the_old_one_and_nothing_else(
     save(file, CHECKPOINT)
     with monkeypatch.context() as patch:
         patch.setattr(f"os.{step}", fail)
-        with pytest.raises(CheckpointUnwritable, match=r"No space left on device.*make room"):
+        with pytest.raises(CheckpointUnwritable, match=r"No space left on device.*free space"):
             save(file, Checkpoint("/elsewhere"))
     assert load(file) == CHECKPOINT
     assert [path.name for path in tmp_path.iterdir()] == ["c"]
@@ -101,11 +101,11 @@ def of_another_directory() -> bytes:
 @pytest.mark.parametrize(
     ("content", "words"),
     [
-        (b"", "is damaged, or no checkpoint"),
-        (b"Dear diary,\n", "is damaged, or no checkpoint"),
-        (b"{}\n{}\n", "is damaged, or no checkpoint"),
-        (b"[" * 999, "is damaged, or no checkpoint"),
-        (of_another_directory()[:-9], "is damaged, or no checkpoint"),
+        (b"", "is corrupt or not a checkpoint"),
+        (b"Dear diary,\n", "is corrupt or not a checkpoint"),
+        (b"{}\n{}\n", "is corrupt or not a checkpoint"),
+        (b"[" * 999, "is corrupt or not a checkpoint"),
+        (of_another_directory()[:-9], "is corrupt or not a checkpoint"),
         (newer(), f"has format {FORMAT + 1}, and this version reads up to {FORMAT}"),
     ],
     ids=["empty", "text", "JSON", "nested", "torn", "newer"],
@@ -116,7 +116,7 @@ def test_a_file_that_is_not_understood_is_refused_and_left_as_it_is(
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
     file = tmp_path / "c"
     file.write_bytes(content)
-    assert_refused(demo(root, "--checkpoint", file, *fresh), str(file), words, "it is left as it is")
+    assert_refused(demo(root, "--checkpoint", file, *fresh), str(file), words, "the file was not modified")
     assert file.read_bytes() == content
     assert sorted(path.name for path in tmp_path.iterdir()) == ["c", "root"]
 
@@ -125,7 +125,7 @@ def test_a_checkpoint_of_another_directory_is_replaced_only_if_that_is_wanted(tm
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
     file = tmp_path / "c"
     file.write_bytes(of_another_directory())
-    assert_refused(demo(root, "--checkpoint", file), "is of a run over /elsewhere", "--fresh")
+    assert_refused(demo(root, "--checkpoint", file), "belongs to /elsewhere", "--fresh")
     assert file.read_bytes() == of_another_directory()
     assert demo(root, "--checkpoint", file, "--fresh")[0] == 0
 
@@ -133,6 +133,6 @@ def test_a_checkpoint_of_another_directory_is_replaced_only_if_that_is_wanted(tm
 def test_what_is_no_file_is_refused(tmp_path: Path) -> None:
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
     os.mkfifo(tmp_path / "pipe")
-    assert_refused(demo(root, "--checkpoint", tmp_path), "is no file")
-    assert_refused(demo(root, "--checkpoint", tmp_path / "pipe"), "is no file")
+    assert_refused(demo(root, "--checkpoint", tmp_path), "is not a regular file")
+    assert_refused(demo(root, "--checkpoint", tmp_path / "pipe"), "is not a regular file")
     assert_refused(demo(root, "--checkpoint", root / "a.txt" / "c"), "Not a directory")

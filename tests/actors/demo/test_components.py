@@ -9,12 +9,12 @@ import pytest
 import trio
 
 from actors import Inbox, System, open_system
-from actors.demo._counts import MOST_TOKENS, TOKENS_OF_A_FILE, Counts, Sum, count_text
+from actors.demo._counts import MAX_TOKENS, TOKENS_PER_FILE, Counts, Sum, count_text
 from actors.demo._errors import FileChanged, NotAFile
-from actors.demo._faults import Faults, PlannedFault
-from actors.demo._files import BLOCK, LONGEST_LINE, list_files, open_file, read_block
+from actors.demo._faults import FaultPlan, InjectedFault
+from actors.demo._files import BLOCK_SIZE, MAX_LINE_BYTES, list_files, open_file, read_block
 from actors.demo._messages import Count, Counted, Failed, Read
-from actors.demo._reader import TRIES, Reader
+from actors.demo._reader import MAX_ATTEMPTS, Reader
 
 
 def append(path: Path) -> None:
@@ -30,29 +30,31 @@ def blocks(root: Path, path: str) -> list[bytes]:
     return found
 
 
-@pytest.mark.parametrize("line", [b"word\n", b"x" * 99 + b"\n", b"y" * (BLOCK - 1) + b"\n", b"z" * (BLOCK + 5) + b"\n"])
+@pytest.mark.parametrize(
+    "line", [b"word\n", b"x" * 99 + b"\n", b"y" * (BLOCK_SIZE - 1) + b"\n", b"z" * (BLOCK_SIZE + 5) + b"\n"]
+)
 def test_blocks_end_where_lines_do_and_make_up_the_file(tmp_path: Path, line: bytes) -> None:
-    content = line * (10 * BLOCK // len(line) + 1) + b"the end"
+    content = line * (10 * BLOCK_SIZE // len(line) + 1) + b"the end"
     (tmp_path / "f").write_bytes(content)
     found = blocks(tmp_path, "f")
     whole = b"".join(found) == content  # apart, since pytest would show the difference
     assert whole
     assert len(found) > 1
     assert all(block.endswith(b"\n") for block in found[:-1])
-    assert max(map(len, found)) <= max(BLOCK, LONGEST_LINE)
+    assert max(map(len, found)) <= max(BLOCK_SIZE, MAX_LINE_BYTES)
 
 
 def test_a_line_that_is_too_long_is_read_in_parts(tmp_path: Path) -> None:
-    content = b"x" * (LONGEST_LINE + 10) + b"\nend\n"
+    content = b"x" * (MAX_LINE_BYTES + 10) + b"\nend\n"
     (tmp_path / "f").write_bytes(content)
     found = blocks(tmp_path, "f")
     whole = b"".join(found) == content
     assert whole
-    assert len(found[0]) == LONGEST_LINE
+    assert len(found[0]) == MAX_LINE_BYTES
 
 
 def test_a_file_that_changes_between_two_blocks_is_noticed(tmp_path: Path) -> None:
-    (tmp_path / "f").write_bytes(b"word\n" * BLOCK)
+    (tmp_path / "f").write_bytes(b"word\n" * BLOCK_SIZE)
     file, block = open_file(tmp_path, "f")
     append(tmp_path / "f")
     with pytest.raises(FileChanged):
@@ -79,34 +81,34 @@ def test_counts_of_parts_add_up_to_those_of_the_whole() -> None:
         parts.add(count_text(line.encode(), "python"))
     assert parts == whole
     assert whole.functions == whole.lines == 100
-    assert len(whole.of_a_file().tokens) <= TOKENS_OF_A_FILE
+    assert len(whole.to_file_counts().tokens) <= TOKENS_PER_FILE
 
 
 def test_a_sum_holds_a_bounded_number_of_tokens() -> None:
     total = Sum()
     total.add(Counts(0, 0, 0, {"often": 1_000_000}))
-    for start in range(0, 2 * MOST_TOKENS, 10_000):
+    for start in range(0, 2 * MAX_TOKENS, 10_000):
         total.add(Counts(0, 0, 0, {f"rare{n}": 1 for n in range(start, start + 10_000)}))
-        assert len(total.tokens) <= MOST_TOKENS
+        assert len(total.tokens) <= MAX_TOKENS
     assert total.tokens["often"] == 1_000_000
 
 
 def test_faults_depend_on_the_work_alone() -> None:
-    def crashes(faults: Faults) -> list[tuple[int, int]]:
+    def crashes(faults: FaultPlan) -> list[tuple[int, int]]:
         found = []
         for n in range(300):
             for attempt in (1, 2):
                 try:
-                    faults.strike(f"file{n}", attempt)
-                except PlannedFault:
+                    faults.maybe_fail(f"file{n}", attempt)
+                except InjectedFault:
                     found.append((n, attempt))
         return found
 
-    assert crashes(Faults(1, 0.1)) == crashes(Faults(1, 0.1)) != crashes(Faults(2, 0.1))
-    assert 30 < len(crashes(Faults(1, 0.1))) < 90
-    assert set(crashes(Faults(1, 0.1))) < set(crashes(Faults(1, 0.2)))
-    assert crashes(Faults(1, 0)) == []
-    assert len(crashes(Faults(1, 1))) == 600
+    assert crashes(FaultPlan(1, 0.1)) == crashes(FaultPlan(1, 0.1)) != crashes(FaultPlan(2, 0.1))
+    assert 30 < len(crashes(FaultPlan(1, 0.1))) < 90
+    assert set(crashes(FaultPlan(1, 0.1))) < set(crashes(FaultPlan(1, 0.2)))
+    assert crashes(FaultPlan(1, 0)) == []
+    assert len(crashes(FaultPlan(1, 1))) == 600
 
 
 # ---------------------------------------------------------------- the reader, with a log in use
@@ -127,7 +129,7 @@ async def read_log(system: System, root: Path, changes: int) -> Counted | Failed
     async def tally(inbox: Inbox[Counted | Failed]) -> None:
         told.extend([msg async for msg in inbox])
 
-    (root / "log").write_bytes(b"word\n" * BLOCK)
+    (root / "log").write_bytes(b"word\n" * BLOCK_SIZE)
     workers = await system.pool(worker, size=1)
     ref = await system.spawn(tally)
     reader = await system.spawn(Reader, root, workers, ref, trio.CapacityLimiter(1))
@@ -139,13 +141,13 @@ async def read_log(system: System, root: Path, changes: int) -> Counted | Failed
 
 async def test_a_file_that_changes_while_it_is_read_is_read_again(tmp_path: Path) -> None:
     async with open_system() as system:
-        report = await read_log(system, tmp_path, TRIES - 1)
+        report = await read_log(system, tmp_path, MAX_ATTEMPTS - 1)
     assert isinstance(report, Counted)
-    assert report.counts.lines == BLOCK + TRIES - 1
+    assert report.counts.lines == BLOCK_SIZE + MAX_ATTEMPTS - 1
     assert report.file.size == (tmp_path / "log").stat().st_size
 
 
 async def test_a_file_that_never_keeps_still_is_reported(tmp_path: Path) -> None:
     async with open_system() as system:
-        report = await read_log(system, tmp_path, TRIES)
+        report = await read_log(system, tmp_path, MAX_ATTEMPTS)
     assert report == Failed("log", "changed while it was read")

@@ -69,7 +69,7 @@ def test_people_get_a_table_and_the_shutdown_report(tmp_path: Path) -> None:
     assert re.search(r"^kind +files +bytes +lines +words +functions$", output, re.MULTILINE)
     assert re.search(r"^python +24 ", output, re.MULTILINE)
     assert "most frequent: " in output
-    assert "crashes of workers: 0 (seed 1, 0% of all tries)" in output
+    assert "worker crashes: 0 (seed 1, 0% of attempts)" in output
     assert "\nshutdown of demo: healthy, completed in " in output
     assert re.search(r"tally +drained", output)
 
@@ -120,7 +120,7 @@ def test_a_block_that_always_crashes_its_worker_is_reported_and_the_next_run_tri
     status, output, _ = demo(*options, "--fault-rate", "1")
     result = json.loads(output)
     assert status == 1
-    reason = "crashed its worker 5 times (PlannedFault: planned for try 5 at {!r} by seed 1)"
+    reason = "crashed its worker 5 times (InjectedFault: injected in attempt 5 at {!r} by seed 1)"
     assert result["files"]["failed"] == {name: reason.format(f"{name}:0") for name in ("a.txt", "b.txt")}
     assert result["repairs"]["crashes"] == 10
     status, output, _ = demo(*options, "--fault-rate", "0")
@@ -198,13 +198,13 @@ def assert_refused(outcome: tuple[int, str, str], *words: str) -> None:
 
 
 def test_a_path_that_does_not_exist_is_empty_or_a_file_is_refused(tmp_path: Path) -> None:
-    give = "give a directory with text or log files"
+    give = "specify a directory with text or log files"
     plant(tmp_path, {"file.txt": "word\n"})
     (tmp_path / "empty" / "inner").mkdir(parents=True)
     checkpoint = ("--checkpoint", tmp_path / "c")
     assert_refused(demo(tmp_path / "missing", *checkpoint), "missing", "No such file or directory", give)
-    assert_refused(demo(tmp_path / "empty", *checkpoint), "holds no files", give)
-    assert_refused(demo(tmp_path / "file.txt", *checkpoint), "is no directory", give)
+    assert_refused(demo(tmp_path / "empty", *checkpoint), "contains no files", give)
+    assert_refused(demo(tmp_path / "file.txt", *checkpoint), "is not a directory", give)
     assert not (tmp_path / "c").exists()
 
 
@@ -250,7 +250,7 @@ def test_progress_is_shown_on_a_terminal_and_taken_away_at_the_end(tmp_path: Pat
     assert status == 0
     assert "\x1b" not in output
     lines = shown.split("\r\x1b[K")
-    form = re.compile(r"\[#*\.*\] ([\d,]+)/120 files, [\d,]+ lines, (\d+) crashes healed")
+    form = re.compile(r"\[#*\.*\] ([\d,]+)/120 files, [\d,]+ lines, (\d+) crashes retried")
     files = [int(match[1]) for line in lines if (match := form.fullmatch(line))]
     assert len(files) > 1
     assert files == sorted(files)

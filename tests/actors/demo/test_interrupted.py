@@ -70,7 +70,7 @@ def test_interrupted_again_and_again_it_counts_every_file_once(tmp_path: Path, s
         assert before == counted(file)
         finished = result["finished"]
         if not finished:
-            assert errors == "interrupted: finishing what is in hand, within 10 s (again: end at once)\n"
+            assert errors == "interrupted: finishing files in flight, within 10 s (Ctrl-C again to abort)\n"
     assert runs > 2
     assert_counted(result, root)
 
@@ -162,7 +162,7 @@ def interrupt(root: Path, file: Path, *options: str) -> subprocess.Popen[str]:
     until(lambda: counted(file) == 20, process)  # all others, so none is to be written soon
     process.send_signal(signal.SIGINT)
     assert process.stderr is not None
-    assert process.stderr.readline().startswith("interrupted: finishing what is in hand")
+    assert process.stderr.readline().startswith("interrupted: finishing files in flight")
     return process
 
 

@@ -9,8 +9,8 @@ import msgspec
 from actors import System
 from actors.page import PageSources
 from actors.page._panels import Panels
-from actors.page._sampler import Sampler
-from actors.page._view import View, ViewRequest
+from actors.page._sampler import TreeSampler
+from actors.page._view import ViewerState, ViewRequest
 
 from .._systems import Doer
 from .._trees import spawns
@@ -28,24 +28,24 @@ class Screen:
     """What a browser has on its screen, put together from what it was sent."""
 
     def __init__(self, system: System, sources: PageSources | None = None, **options: Any) -> None:
-        self.sampler = Sampler(system)
-        self.parts = Panels(sources or PageSources())
-        system.service.group.spawn_cancellable(self.parts.run)
-        self.view = View(self.sampler, self.parts, **options)
+        self.sampler = TreeSampler(system)
+        self.panels = Panels(sources or PageSources())
+        system.service.group.spawn_cancellable(self.panels.run)
+        self.view = ViewerState(self.sampler, self.panels, **options)
         self.lines: list[dict[str, Any]] = []
         self.total = 0
         self.first = 0
         self.last: dict[str, Any] = {}
 
-    async def look(self, **wish: Any) -> dict[str, Any]:
+    async def sample(self, **wish: Any) -> dict[str, Any]:
         """Take a sample, and see what is new."""
-        await self.sampler.look()
+        await self.sampler.sample()
         return await self.see(**wish)
 
     async def see(self, **wish: Any) -> dict[str, Any]:
         """Wish something else, and see what is new."""
         if wish:
-            self.view.want(msgspec.structs.replace(self.view.wish, **wish))
+            self.view.set_request(msgspec.structs.replace(self.view.request, **wish))
         message: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(await self.view.update()))
         self.last = message
         if "lines" in message:

@@ -38,7 +38,7 @@ def chromium() -> Generator[str]:
 @pytest.fixture(autouse=True)
 def haste(monkeypatch: pytest.MonkeyPatch) -> None:
     """Viewers get news four times as often as others do."""
-    monkeypatch.setattr(_sampler, "WATCHED", 0.25)
+    monkeypatch.setattr(_sampler, "ACTIVE_INTERVAL", 0.25)
 
 
 @asynccontextmanager
@@ -135,7 +135,7 @@ async def test_an_actor_is_restarted_and_stopped_with_the_token(chromium: str, t
             await tab.until("document.activeElement.id === 'token'")
             await tab.type("wrong")
             await tab.press("Enter")
-            await tab.until("document.querySelector('#order .error').textContent.includes('not the admin token')")
+            await tab.until("document.querySelector('#order .error').textContent.includes('Invalid admin token')")
             await tab.type(TOKEN)
             await tab.press("Enter")
             await tab.until("!document.querySelector('#order').open")

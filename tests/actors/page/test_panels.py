@@ -19,9 +19,9 @@ from ..node._pair import open_pair
 from ._sample_tree import Screen
 
 
-def rows(part: list[dict[str, Any]]) -> list[dict[str, Any]]:
+def rows(panel: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """The rows of the only table, by the titles of the columns."""
-    (table,) = part
+    (table,) = panel
     titles = [column["title"] for column in table["columns"]]
     return [dict(zip(titles, row, strict=True)) for row in table["rows"]]
 
@@ -35,13 +35,13 @@ async def test_schedules_and_leases_are_found_in_the_tree(actor_system: System) 
     screen = Screen(actor_system)
     async with await manager.grant(store, 10, label="shop/open"):
         await trio.sleep(13)
-        head = (await screen.look(tab="schedules"))["head"]
+        head = (await screen.sample(tab="schedules"))["head"]
         assert head["tabs"] == [["actors", "Actors"], ["schedules", "Schedules"], ["leases", "Leases"]]
         assert "lines" not in screen.last
         (row,) = rows(screen.last["part"])
         assert (row["Schedule"], row["State"], row["Next run in"], row["Runs"]) == ("compaction", "running", 7, 2)
         (row,) = rows((await screen.see(tab="leases"))["part"])
-        assert (row["Held for"], row["State"], row["Time to live"]) == ("shop/open", "kept", 10)
+        assert (row["Labels"], row["State"], row["Time to live"]) == ("shop/open", "kept", 10)
         assert 0 < row["Time left"] <= 10
     assert (await screen.see(tab="tubes"))["part"] == []
     assert "lines" in await screen.see(tab="")
@@ -52,7 +52,7 @@ async def test_what_is_no_actor_is_given_to_the_page(actor_system: System) -> No
     schedules.add(Schedule("rounds", trio.lowlevel.checkpoint, FixedRate(10)))
     await trio.sleep(1)
     screen = Screen(actor_system, PageSources(schedules=schedules, leases=manager))
-    assert [row["Schedule"] for row in rows((await screen.look(tab="schedules"))["part"])] == ["rounds"]
+    assert [row["Schedule"] for row in rows((await screen.sample(tab="schedules"))["part"])] == ["rounds"]
     assert rows((await screen.see(tab="leases"))["part"]) == []
 
 
@@ -75,8 +75,8 @@ async def test_channels_are_read_beside_the_page_and_not_too_often(actor_system:
     for _ in range(8):
         notes.append((await screen.see(tab="channels"))["part"][0]["note"])
         await trio.sleep(1)
-    assert notes[:2] == ["reading", "0 channels"]
-    assert notes[-1] == "as they were: the store cannot be read now (no route)"
+    assert notes[:2] == ["loading", "0 channels"]
+    assert notes[-1] == "stale: cannot read the store (no route)"
     assert client.calls == 2
 
 
@@ -91,7 +91,7 @@ async def test_tubes_with_their_jobs() -> None:
             await client.watch("mail")
             await client.reserve()
             screen = Screen(system)
-            found = {row["Tube"]: row for row in rows((await screen.look(tab="tubes"))["part"])}
+            found = {row["Tube"]: row for row in rows((await screen.sample(tab="tubes"))["part"])}
             assert set(found) == {"default", "mail"}
             assert (found["mail"]["Ready"], found["mail"]["Reserved"], found["mail"]["Put"]) == (2, 1, 3)
         system.stop()
@@ -107,9 +107,9 @@ class LocalTubes(TubeServer):
 async def test_nodes_with_their_links(actor_system: System) -> None:
     async with open_pair() as pair:
         screen = Screen(pair.here)
-        (row,) = rows((await screen.look(tab="nodes"))["part"])
-        assert (row["Other node"], row["Link"], row["Asked, unanswered"]) == ("b", "up", 0)
+        (row,) = rows((await screen.sample(tab="nodes"))["part"])
+        assert (row["Peer"], row["Link"], row["Outbound asks"]) == ("b", "up", 0)
         assert row["Sent"] > 0
         pair.cable.cut()
         await settled(1)
-        assert rows((await screen.look(tab="nodes"))["part"]) == []
+        assert rows((await screen.sample(tab="nodes"))["part"]) == []

@@ -5,9 +5,9 @@ from __future__ import annotations
 import trio
 
 from actors import System
-from actors.page._actor_history import EVERY, KEPT, Archive
-from actors.page._sampler import PIECE, Sampler
-from actors.page._tree_index import Index
+from actors.page._actor_history import MAX_SNAPSHOTS, SNAPSHOT_INTERVAL, ActorHistory
+from actors.page._sampler import BATCH_SIZE, TreeSampler
+from actors.page._tree_index import TreeIndex
 
 from .._systems import Doer, Note, Recorder
 from .._trees import settled, spawns
@@ -17,17 +17,17 @@ from ._sample_tree import plant
 async def test_the_tree_is_that_of_the_dump(actor_system: System) -> None:
     await plant(actor_system, 3, 0, 2)
     await actor_system.find("/a/1", Doer).ask(spawns(Doer, name="leaf"))
-    tree = await Index(actor_system).refresh()
+    tree = await TreeIndex(actor_system).refresh()
     dump = actor_system.dump().actors
     assert tree.paths == [actor.path for actor in dump]
     assert tree.levels == [actor.level for actor in dump]
-    assert tree.widths == [3, 0, 1, 0, 0, 0, 2, 0, 0]
+    assert tree.child_counts == [3, 0, 1, 0, 0, 0, 2, 0, 0]
     assert tree.ends == [5, 2, 4, 4, 5, 6, 9, 8, 9]
 
 
 async def test_the_tree_is_read_again_only_when_actors_have_come_or_gone(actor_system: System) -> None:
     await plant(actor_system, 1)
-    index = Index(actor_system)
+    index = TreeIndex(actor_system)
     tree = await index.refresh()
     assert await index.refresh() is tree
     ref = await actor_system.spawn(Doer, name="new")
@@ -38,10 +38,10 @@ async def test_the_tree_is_read_again_only_when_actors_have_come_or_gone(actor_s
 
 async def test_rates_are_those_between_two_looks(actor_system: System) -> None:
     refs = [await actor_system.spawn(Recorder, [], name=name) for name in "ab"]
-    sampler = Sampler(actor_system)
+    sampler = TreeSampler(actor_system)
     refs[0].tell(Note(0))
     await settled(1)
-    await sampler.look()
+    await sampler.sample()
     assert sampler.last.rate == 0  # what was before nobody has seen
     for number in range(6):
         refs[1].tell(Note(number))
@@ -50,17 +50,17 @@ async def test_rates_are_those_between_two_looks(actor_system: System) -> None:
     for number in range(4):
         late.tell(Note(number))
     await settled()
-    await sampler.look()
-    assert [sampler.last.rate_of(place) for place in range(3)] == [0, 3, 2]
+    await sampler.sample()
+    assert [sampler.last.rate_of(position) for position in range(3)] == [0, 3, 2]
     assert sampler.last.rate == 5
     await refs[1].stop()
     await settled(1)
-    await sampler.look()
+    await sampler.sample()
     assert sampler.last.rate == 0  # and not below
 
 
 async def test_nobody_looks_rarely_and_somebody_every_second(actor_system: System) -> None:
-    sampler = Sampler(actor_system)
+    sampler = TreeSampler(actor_system)
     seen: list[float] = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(sampler.run)
@@ -70,7 +70,7 @@ async def test_nobody_looks_rarely_and_somebody_every_second(actor_system: Syste
         await trio.sleep(20)
         unseen = sampler.history.count
         assert unseen <= 4
-        with sampler.seen_by(lambda: seen.append(trio.current_time())):
+        with sampler.subscribe(lambda: seen.append(trio.current_time())):
             assert sampler.viewers == 1
             await trio.sleep(10)
         assert 10 <= len(seen) <= 11
@@ -79,47 +79,47 @@ async def test_nobody_looks_rarely_and_somebody_every_second(actor_system: Syste
 
 async def test_the_history_of_an_actor_is_there_when_it_is_opened(actor_system: System) -> None:
     ref = await actor_system.spawn(Recorder, [], name="a")
-    sampler = Sampler(actor_system)
+    sampler = TreeSampler(actor_system)
     for _ in range(4):
-        await sampler.look()
+        await sampler.sample()
         for number in range(10):
             ref.tell(Note(number))
-        await settled(EVERY)
+        await settled(SNAPSHOT_INTERVAL)
     cell = ref.box_.cell
     assert [sample[1:] for sample in sampler.track(cell).since(0)] == [(2, 0)] * 3
     await settled(1)
-    await sampler.look()
+    await sampler.sample()
     assert len(sampler.track(cell).since(3)) == 1
 
 
 async def test_an_archive_forgets_who_has_gone_and_gives_the_seat_to_another(actor_system: System) -> None:
-    index, archive = Index(actor_system), Archive()
+    index, archive = TreeIndex(actor_system), ActorHistory()
 
-    async def mark(now: float, *handled: int) -> None:
-        archive.mark(now, await index.refresh(), list(handled), [0] * len(handled))
+    async def record(now: float, *handled: int) -> None:
+        archive.record(now, await index.refresh(), list(handled), [0] * len(handled))
 
     a = await actor_system.spawn(Doer, name="a")
     b = await actor_system.spawn(Doer, name="b")
-    await mark(0, 1000, 7)
-    await mark(10, 2000, 17)
+    await record(0, 1000, 7)
+    await record(10, 2000, 17)
     assert archive.samples(a.box_.cell) == [(10, 100, 0)]
     old = a.box_.cell
     await a.stop()
     c = await actor_system.spawn(Doer, name="c")
-    await mark(20, 27, 5)
-    await mark(30, 47, 6)
+    await record(20, 27, 5)
+    await record(30, 47, 6)
     assert archive.samples(old) == []
     assert archive.samples(b.box_.cell) == [(10, 1, 0), (20, 1, 0), (30, 2, 0)]
     assert archive.samples(c.box_.cell) == [(30, 0.1, 0)]
-    for number in range(2 * KEPT):
-        await mark(40 + number, 2**32 * number, number)
-    assert len(archive.samples(b.box_.cell)) == KEPT - 1
+    for number in range(2 * MAX_SNAPSHOTS):
+        await record(40 + number, 2**32 * number, number)
+    assert len(archive.samples(b.box_.cell)) == MAX_SNAPSHOTS - 1
 
 
 async def test_sampling_yields_whenever_its_time_slice_has_expired(actor_system: System, monkeypatch) -> None:
-    monkeypatch.setattr("actors.page._tree_index.SLICE", -1.0)  # Always expired, so no timing is involved.
-    await plant(actor_system, *[PIECE] * 8)
-    sampler, turns = Sampler(actor_system), 0
+    monkeypatch.setattr("actors.page._tree_index.TIME_SLICE", -1.0)  # Always expired, so no timing is involved.
+    await plant(actor_system, *[BATCH_SIZE] * 8)
+    sampler, turns = TreeSampler(actor_system), 0
 
     async def count_turns() -> None:
         nonlocal turns
@@ -129,10 +129,10 @@ async def test_sampling_yields_whenever_its_time_slice_has_expired(actor_system:
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(count_turns)
-        await sampler.look()  # Indexes the tree, and may yield after each actor.
-        assert len(sampler.last.tree) == 8 * PIECE + 8
-        assert turns >= 8 * PIECE
+        await sampler.sample()  # Indexes the tree, and may yield after each actor.
+        assert len(sampler.last.tree) == 8 * BATCH_SIZE + 8
+        assert turns >= 8 * BATCH_SIZE
         turns = 0
-        await sampler.look()  # Reuses the index, and may yield after each batch.
+        await sampler.sample()  # Reuses the index, and may yield after each batch.
         assert turns >= 8
         nursery.cancel_scope.cancel()

@@ -16,15 +16,15 @@ from ._sample_tree import Screen, ViewRequest, plant
 async def test_the_first_message_has_the_lines_and_the_next_ones_what_has_changed(actor_system: System) -> None:
     await plant(actor_system, 2, 0)
     screen = Screen(actor_system)
-    await screen.look()
+    await screen.sample()
     assert screen.paths == ["/a", "/a/0", "/a/1", "/b"]
     assert [(line["level"], line["below"], line["open"]) for line in screen.lines] == [
         (0, 2, True), (1, 0, False), (1, 0, False), (0, 0, False),
     ]  # fmt: skip
-    assert (await screen.look())["changes"] == {}
+    assert (await screen.sample())["changes"] == {}
     actor_system.find("/a/1", Doer).tell(sleeps(100))
     await settled(2)
-    changes = (await screen.look())["changes"]
+    changes = (await screen.sample())["changes"]
     assert changes == {"2": {"state": "running", "message": "Do", "age": 2.0}}
     await actor_system.find("/a/1", Doer).kill()
 
@@ -32,7 +32,7 @@ async def test_the_first_message_has_the_lines_and_the_next_ones_what_has_change
 async def test_only_the_lines_that_are_wished_are_sent(actor_system: System) -> None:
     await plant(actor_system, 80)
     screen = Screen(actor_system)
-    await screen.look(first=10, count=5)
+    await screen.sample(first=10, count=5)
     assert (screen.first, screen.total, screen.paths) == (10, 81, [f"/a/{number}" for number in range(9, 14)])
     assert "lines" in await screen.see(first=11)
     assert screen.paths[0] == "/a/10"
@@ -43,7 +43,7 @@ async def test_only_the_lines_that_are_wished_are_sent(actor_system: System) -> 
 async def test_a_family_is_folded_by_hand_and_a_large_one_by_itself(actor_system: System) -> None:
     await plant(actor_system, 2, 101)
     screen = Screen(actor_system)
-    await screen.look()
+    await screen.sample()
     assert screen.paths == ["/a", "/a/0", "/a/1", "/b"]
     assert (screen.lines[3]["below"], screen.lines[3]["open"]) == (101, False)
     await screen.see(folded=frozenset({"/a"}), unfolded=frozenset({"/b"}))
@@ -54,7 +54,7 @@ async def test_a_filter_finds_words_in_paths_and_classes_wherever_they_are(actor
     await plant(actor_system, 2, 101)
     await actor_system.spawn(Recorder, [], name="notes")
     screen = Screen(actor_system)
-    await screen.look(filter="RECORD")
+    await screen.sample(filter="RECORD")
     assert screen.paths == ["/notes"]
     await screen.see(filter="/b/ 99")
     assert screen.paths == ["/b/99"]
@@ -67,7 +67,7 @@ async def test_the_largest_come_first_whatever_is_folded(actor_system: System, o
     quiet = await actor_system.spawn(Recorder, [], name="quiet")
     child = await supervised(actor_system, Recorder, [])
     screen = Screen(actor_system)
-    await screen.look()
+    await screen.sample()
     for number in range(3):
         child.tell(Note(number))
     quiet.tell(Note(0))
@@ -82,7 +82,7 @@ async def test_the_largest_come_first_whatever_is_folded(actor_system: System, o
         await settled(1)
         free.append(await busy(quiet))
     await settled(1)
-    await screen.look(sort=order, folded=frozenset({"/supervisor"}))
+    await screen.sample(sort=order, folded=frozenset({"/supervisor"}))
     assert screen.paths[0] == "/supervisor/child"
     assert screen.total == 3
     for event in free:
@@ -92,24 +92,24 @@ async def test_the_largest_come_first_whatever_is_folded(actor_system: System, o
 async def test_an_actor_is_shown_with_those_around_it(actor_system: System) -> None:
     await plant(actor_system, 2)
     screen = Screen(actor_system)
-    found = (await screen.look(actor="/a"))["actor"]
+    found = (await screen.sample(actor="/a"))["actor"]
     assert (found["path"], found["children"], found["child_count"]) == ("/a", ["/a/0", "/a/1"], 2)
     assert screen.last["line"] == 0
     await screen.see(actor="/a/1")
     assert (screen.last["actor"]["parent"], screen.last["line"]) == ("/a", 2)
-    assert "line" not in await screen.look()  # it is where it was: nobody scrolls back to it
+    assert "line" not in await screen.sample()  # it is where it was: nobody scrolls back to it
     assert (await screen.see(actor="/a/2"))["actor"] is None
 
 
 async def test_an_actor_that_is_opened_again_brings_its_whole_history(actor_system: System) -> None:
     await plant(actor_system, 1)
     screen = Screen(actor_system)
-    await screen.look(actor="/a")
+    await screen.sample(actor="/a")
     for _ in range(3):
         await settled(1)
-        await screen.look()
+        await screen.sample()
     assert (len(screen.last["track"]), screen.last["fresh"]) == (1, False)
-    screen.view.want(ViewRequest())  # closed, and opened again before there was a message
+    screen.view.set_request(ViewRequest())  # closed, and opened again before there was a message
     assert len((await screen.see(actor="/a"))["track"]) == 3
 
 
@@ -120,7 +120,7 @@ async def test_an_actor_is_shown_with_its_budget(actor_system: System) -> None:
     free = await busy(ref)
     ref.tell(Note(1))
     screen = Screen(actor_system)
-    found = (await screen.look(actor="/a"))["actor"]
+    found = (await screen.sample(actor="/a"))["actor"]
     assert found["budget"] == {"path": budget.path, "count": 2, "most": 10, "size": 200, "most_bytes": 1000}
     assert (found["queued"], found["capacity"]) == (1, 5)
     free.set()
@@ -128,9 +128,9 @@ async def test_an_actor_is_shown_with_its_budget(actor_system: System) -> None:
 
 async def test_the_head_says_how_the_system_is(actor_system: System) -> None:
     await plant(actor_system, 1)
-    screen = Screen(actor_system, can_order=True)
+    screen = Screen(actor_system, admin_enabled=True)
     await trio.sleep(7)
-    head = (await screen.look())["head"]
+    head = (await screen.sample())["head"]
     assert (head["system"], head["actors"], head["uptime"], head["left"]) == ("system", 2, 7, None)
     assert (head["orders"], head["tabs"]) == (True, [["actors", "Actors"]])
 
@@ -139,12 +139,12 @@ async def test_plots_begin_with_all_there_is_and_go_on_with_what_is_new(actor_sy
     await plant(actor_system, 1)
     screen = Screen(actor_system)
     for _ in range(5):
-        await screen.sampler.look()
+        await screen.sampler.sample()
         await trio.sleep(1)
-    first = await screen.look()
+    first = await screen.sample()
     assert (len(first["points"]), first["begins"]) == (5, True)
     await trio.sleep(1)
-    second = await screen.look()
+    second = await screen.sample()
     assert (len(second["points"]), second["begins"]) == (1, False)
     assert second["points"][0][0] > first["points"][-1][0]
 
@@ -152,5 +152,5 @@ async def test_plots_begin_with_all_there_is_and_go_on_with_what_is_new(actor_sy
 async def test_a_supervisor_without_a_name_adds_no_level_to_paths(actor_system: System) -> None:
     await actor_system.supervise(one_for_one(), Child(Doer, name="a"))
     screen = Screen(actor_system)
-    await screen.look()
+    await screen.sample()
     assert [(line["path"], line["level"]) for line in screen.lines] == [("/supervisor-1", 0), ("/a", 1)]

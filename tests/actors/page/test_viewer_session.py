@@ -11,8 +11,7 @@ import pytest
 import trio
 
 from actors import Child, one_for_one
-from actors.page import LivePage, PageSettings
-from actors.page import _viewer_session as talk
+from actors.page import LivePage, PageSettings, _viewer_session as talk
 from actors.testing import eventually
 from tests.transport.http._websocket import Closed, Websocket, websocket
 
@@ -50,12 +49,12 @@ async def test_a_viewer_gets_what_it_wishes_at_once_and_then_what_is_new_each_se
 
 
 async def test_who_does_not_say_that_it_has_seen_a_message_gets_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(talk, "PATIENCE", 1.5)
+    monkeypatch.setattr(talk, "ACK_TIMEOUT", 1.5)
     async with served() as page, viewer(page) as socket:
         assert json.loads(await socket.hear())["seq"] == 1
         with pytest.raises(Closed) as raised:
             await socket.hear()
-        assert raised.value.said == (1008, "nobody looks")
+        assert raised.value.said == (1008, "acknowledgment timeout")
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"wish": 1}', '{"wish": {"sort": "size"}}', '{"other": 1}', "{" * 1000])

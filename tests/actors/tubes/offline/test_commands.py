@@ -104,7 +104,7 @@ def test_jobs_go_from_a_real_server_through_a_damaged_directory_into_a_new_one(
     assert file.stat().st_mode & 0o777 == 0o600
     status, _, errors = tubes(capsys, "export", first, file)
     assert status == 2
-    assert "name a new file" in errors
+    assert "choose a new file" in errors
 
     assert tubes(capsys, "import", file, "-b", second) == (0, f"28 jobs written to {second}, in 1 slots\n", "")
     assert tubes(capsys, "check", second)[0] == 0

@@ -1,17 +1,17 @@
-// The connection to the server. It is there again by itself, and everything that was wished is wished again.
+// The WebSocket connection. It reconnects with exponential backoff and resends the view request.
 
-const SILENCE = 8000; // the server speaks every second
-const HIDDEN = 60000; // a page that nobody sees costs nothing after this
-const LONGEST = 10000;
+const IDLE_TIMEOUT_MS = 8000; // the server sends an update every second
+const HIDDEN_TIMEOUT_MS = 60000; // a hidden tab disconnects after this long
+const MAX_RETRY_DELAY_MS = 10000;
 
-export class Link {
+export class Connection {
   /** `hooks`: `state(name, details)` for connecting, live, lost and full, and `message(data)`. */
   constructor(hooks) {
     this.hooks = hooks;
-    this.wish = {};
-    this.pause = 500;
+    this.request = {};
+    this.retryDelay = 500;
     this.timers = {};
-    document.addEventListener("visibilitychange", () => this.#seen());
+    document.addEventListener("visibilitychange", () => this.#onVisibilityChange());
     addEventListener("online", () => this.retry());
   }
 
@@ -21,47 +21,47 @@ export class Link {
     url.protocol = url.protocol.replace("http", "ws");
     const socket = new WebSocket(url, "tenure.ui.v1");
     this.socket = socket;
-    socket.onopen = () => socket.send(JSON.stringify({ wish: this.wish }));
+    socket.onopen = () => socket.send(JSON.stringify({ wish: this.request }));
     socket.onmessage = (event) => {
       if (socket !== this.socket) return;
       const data = JSON.parse(event.data);
-      this.pause = 500;
-      this.#listen();
+      this.retryDelay = 500;
+      this.#resetIdleTimer();
       this.hooks.state("live");
       this.hooks.message(data);
       if (socket.readyState === WebSocket.OPEN) socket.send(JSON.stringify({ seen: data.seq }));
     };
-    socket.onclose = (event) => socket === this.socket && this.#lost(event);
-    this.#listen();
+    socket.onclose = (event) => socket === this.socket && this.#onDisconnect(event);
+    this.#resetIdleTimer();
   }
 
-  /** Wants something else to be shown. */
-  want(changes) {
-    Object.assign(this.wish, changes);
-    if (this.socket?.readyState === WebSocket.OPEN) this.socket.send(JSON.stringify({ wish: this.wish }));
+  /** Merges `changes` into the view request and sends it. */
+  updateRequest(changes) {
+    Object.assign(this.request, changes);
+    if (this.socket?.readyState === WebSocket.OPEN) this.socket.send(JSON.stringify({ wish: this.request }));
   }
 
   retry() {
     if (!this.socket) this.open();
   }
 
-  #listen() {
+  #resetIdleTimer() {
     clearTimeout(this.timers.silence);
-    this.timers.silence = setTimeout(() => this.#lost({ code: 0, reason: "" }), SILENCE);
+    this.timers.silence = setTimeout(() => this.#onDisconnect({ code: 0, reason: "" }), IDLE_TIMEOUT_MS);
   }
 
-  #lost(event) {
+  #onDisconnect(event) {
     clearTimeout(this.timers.silence);
     const socket = this.socket;
     this.socket = null;
     socket?.close();
-    const wait = this.pause * (0.75 + Math.random() / 2);
-    this.pause = Math.min(this.pause * 2, LONGEST);
+    const wait = this.retryDelay * (0.75 + Math.random() / 2);
+    this.retryDelay = Math.min(this.retryDelay * 2, MAX_RETRY_DELAY_MS);
     this.hooks.state(event.code === 1013 ? "full" : "lost", { reason: event.reason, until: Date.now() + wait });
     this.timers.retry = setTimeout(() => this.retry(), wait);
   }
 
-  #seen() {
+  #onVisibilityChange() {
     clearTimeout(this.timers.hidden);
     if (!document.hidden) {
       this.retry();
@@ -72,7 +72,7 @@ export class Link {
         const socket = this.socket;
         this.socket = null;
         socket?.close();
-      }, HIDDEN);
+      }, HIDDEN_TIMEOUT_MS);
     }
   }
 }

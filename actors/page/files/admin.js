@@ -1,10 +1,10 @@
-// The dialog before an order. The token stays in this page's memory, and goes into one header.
+// The confirmation dialog for admin actions. The token is kept in memory and sent only in the Authorization header.
 
-import { byId, el, say } from "./dom.js";
+import { byId, el, setText } from "./dom.js";
 
 const TEXTS = {
-  stop: ["Stop", "It ends after the message in hand, and what is queued is given up. Its supervisor does not start it again."],
-  restart: ["Restart", "It begins anew after the message in hand. Its mailbox stays as it is."],
+  stop: ["Stop", "The actor stops after its current message and is not restarted. Queued messages are discarded."],
+  restart: ["Restart", "The actor restarts after its current message. Its mailbox is preserved."],
 };
 
 let token = "";
@@ -18,13 +18,13 @@ async function send(name, path) {
   if (answer.ok) return null;
   if (answer.status === 401) {
     token = "";
-    return "That is not the admin token.";
+    return "Invalid admin token.";
   }
-  return answer.status === 403 ? "This server takes no orders: it has no admin token." : (await answer.text()).trim();
+  return answer.status === 403 ? "Admin actions are disabled: no admin token is configured." : (await answer.text()).trim();
 }
 
-/** Asks whether it is meant, and for the token if that is not known yet. */
-export function order(name, path) {
+/** Asks for confirmation, and for the token on first use, then sends the action. */
+export function confirmAction(name, path) {
   const [verb, what] = TEXTS[name];
   const dialog = byId("order");
   const problem = el("p", { class: "error", role: "alert" });
@@ -39,9 +39,9 @@ export function order(name, path) {
     }
     go.disabled = true;
     try {
-      say(problem, (await send(name, path)) ?? "");
+      setText(problem, (await send(name, path)) ?? "");
     } catch {
-      say(problem, "The server does not answer.");
+      setText(problem, "The server is unreachable.");
     }
     go.disabled = false;
     field.hidden = token !== "";

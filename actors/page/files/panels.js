@@ -1,20 +1,20 @@
-// Tables of what is no actor: tubes, channels, schedules, leases, nodes. The server says which columns they have.
+// Component tabs: tubes, channels, schedules, leases and nodes. The server defines the columns.
 
-import { el, say } from "./dom.js";
+import { el, setText } from "./dom.js";
 import * as format from "./format.js";
 
-const SHOWS = { count: format.count, rate: format.rate, bytes: format.bytes, time: format.time };
+const FORMATTERS = { count: format.count, rate: format.rate, bytes: format.bytes, time: format.time };
 
 function write(cell, { kind }, value) {
   const isNone = value == null || value === "" || value === 0;
   cell.className = isNone ? `${kind} none` : kind;
-  say(cell, value == null ? "–" : (SHOWS[kind] ?? String)(value));
+  setText(cell, value == null ? "–" : (FORMATTERS[kind] ?? String)(value));
   if (kind === "text") cell.title = value ?? "";
   if (kind === "state") cell.dataset.state = value;
 }
 
-/** One table. Its elements stay, so that a selection and the place to which somebody scrolled stay too. */
-class PartTable {
+/** A table that reuses its elements, to preserve text selection and scroll position. */
+class PanelTable {
   constructor({ title, columns }) {
     this.columns = columns;
     this.note = el("small", {});
@@ -25,23 +25,23 @@ class PartTable {
       { class: "plain", tabindex: 0, role: "group", "aria-label": title },
       el("table", {}, el("thead", {}, el("tr", {}, ...heads)), this.body),
     );
-    this.empty = el("p", { class: "empty" }, "Nothing here at the moment.");
+    this.empty = el("p", { class: "empty" }, "No entries.");
     this.root = el("section", {}, el("h2", {}, title, this.note), this.table, this.empty);
   }
 
   show({ note, rows }) {
-    say(this.note, note);
+    setText(this.note, note);
     this.table.hidden = !rows.length;
     this.empty.hidden = rows.length > 0;
     while (this.body.rows.length > rows.length) this.body.lastChild.remove();
     for (const [number, row] of rows.entries()) {
       const line = this.body.rows[number] ?? this.body.appendChild(el("tr", {}, ...row.map(() => el("td"))));
-      row.forEach((value, place) => write(line.cells[place], this.columns[place], value));
+      row.forEach((value, position) => write(line.cells[position], this.columns[position], value));
     }
   }
 }
 
-export class Parts {
+export class Panels {
   constructor(root) {
     this.root = root;
     this.shape = "";
@@ -52,7 +52,7 @@ export class Parts {
     const shape = JSON.stringify(tables.map(({ title, columns }) => [title, columns]));
     if (shape !== this.shape) {
       this.shape = shape;
-      this.tables = tables.map((each) => new PartTable(each));
+      this.tables = tables.map((each) => new PanelTable(each));
       this.root.replaceChildren(...this.tables.map((each) => each.root));
     }
     tables.forEach((each, number) => this.tables[number].show(each));
