@@ -1,1 +1,1 @@
-"""Examples. Each runs by `python -m examples.NAME`, prints what it shows and ends with the shutdown report."""
+"""Runnable examples. Start one with `python -m examples.NAME`."""

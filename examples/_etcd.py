@@ -1,4 +1,4 @@
-"""An etcd server for an example, on a free port of this machine, with its data in a temporary directory."""
+"""Start a temporary etcd server on a free loopback port."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ import trio
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-READY_WITHIN = 30.0
+STARTUP_TIMEOUT = 30.0
 """Seconds."""
 
 
 class NoEtcd(Exception):
-    """There is no etcd on this machine, or it did not start; the message says what to do."""
+    """etcd is not installed or failed to start."""
 
 
 @attrs.frozen
 class Etcd:
-    """A server that runs: the URL of a store on it, and its process."""
+    """A running etcd server."""
 
     url: str
     process: trio.Process
@@ -41,7 +41,7 @@ def etcd_program() -> Path:
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports of the loopback that nobody has at the moment."""
+    """Return `count` loopback ports that are currently unused."""
     held = [socket.socket() for _ in range(count)]
     try:
         for item in held:
@@ -54,14 +54,14 @@ def free_ports(count: int) -> list[int]:
 
 @asynccontextmanager
 async def etcd_server() -> AsyncGenerator[Etcd, None]:
-    """It runs for the length of the block; then it is ended, and its data is removed. Raises `NoEtcd`."""
+    """Run etcd for the duration of the block, then delete its data. Raises `NoEtcd` if it cannot start."""
     program = etcd_program()
     client, peer = free_ports(2)
-    with tempfile.TemporaryDirectory(prefix="tenure-etcd-") as place:
+    with tempfile.TemporaryDirectory(prefix="tenure-etcd-") as directory:
         command: list[str] = [
             str(program),
             "--name=example",
-            f"--data-dir={place}/data",
+            f"--data-dir={directory}/data",
             "--log-level=error",
             "--logger=zap",
         ]
@@ -72,7 +72,7 @@ async def etcd_server() -> AsyncGenerator[Etcd, None]:
         command += [f"--initial-cluster=example=http://127.0.0.1:{peer}"]
         process = await trio.lowlevel.open_process(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
-            await _answers(process, client)
+            await _wait_until_ready(process, client)
             yield Etcd(f"etcd://127.0.0.1:{client}/example", process)
         finally:
             process.kill()
@@ -80,15 +80,15 @@ async def etcd_server() -> AsyncGenerator[Etcd, None]:
                 await process.wait()
 
 
-async def _answers(process: trio.Process, port: int) -> None:
-    """Wait until the server takes writes."""
+async def _wait_until_ready(process: trio.Process, port: int) -> None:
+    """Wait until a store can be opened on the server."""
     from leases import EtcdStore, LeasesError
 
-    with trio.move_on_after(READY_WITHIN):
+    with trio.move_on_after(STARTUP_TIMEOUT):
         while process.poll() is None:
             try:
                 async with EtcdStore(f"etcd://127.0.0.1:{port}/ready?rpc=gateway"):
                     return
             except LeasesError:
                 await trio.sleep(0.05)
-    raise NoEtcd(f"etcd did not come up on port {port} within {READY_WITHIN:.0f} s, or has ended by itself")
+    raise NoEtcd(f"etcd exited or was not ready on port {port} within {STARTUP_TIMEOUT:.0f} s")

@@ -1,4 +1,4 @@
-"""A Redis-compatible server for an example, on a free port of this machine."""
+"""Start a temporary Redis or Valkey server on a free loopback port."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ from examples._etcd import free_ports
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-READY_WITHIN = 30.0
+STARTUP_TIMEOUT = 30.0
 """Seconds."""
 
 
 class NoRedis(Exception):
-    """There is no Redis on this machine, or it did not start; the message says what to do."""
+    """Redis is not installed or failed to start."""
 
 
 def redis_program() -> Path:
-    """The server's program: the one on PATH."""
+    """Return the Valkey or Redis executable on PATH. Raises `NoRedis` if there is none."""
     found = shutil.which("valkey-server") or shutil.which("redis-server")
     if found is None:
-        raise NoRedis("there is no Redis here: apt install redis-server")
+        raise NoRedis("Redis was not found on PATH. On Debian: apt install redis-server")
     return Path(found)
 
 
 @attrs.frozen
 class Redis:
-    """A server that runs: its URL, and its process."""
+    """A running Redis server."""
 
     url: str
     process: trio.Process
@@ -43,15 +43,14 @@ class Redis:
 
 @asynccontextmanager
 async def redis_server(*flags: str) -> AsyncGenerator[Redis, None]:
-    """It runs for the length of the block, with more flags if they are given; then it is ended, and what it has on disk
-    is removed. Raises `NoRedis`."""
+    """Run Redis with extra `flags` for the duration of the block. Raises `NoRedis` if it cannot start."""
     program = redis_program()
     (port,) = free_ports(1)
-    with tempfile.TemporaryDirectory(prefix="tenure-redis-") as place:
-        command = [str(program), "--port", str(port), "--bind", "127.0.0.1", "--dir", place, "--save", "", *flags]
+    with tempfile.TemporaryDirectory(prefix="tenure-redis-") as directory:
+        command = [str(program), "--port", str(port), "--bind", "127.0.0.1", "--dir", directory, "--save", "", *flags]
         process = await trio.lowlevel.open_process(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
-            await _answers(process, port)
+            await _wait_until_ready(process, port)
             yield Redis(f"redis://127.0.0.1:{port}", process)
         finally:
             process.kill()
@@ -59,13 +58,13 @@ async def redis_server(*flags: str) -> AsyncGenerator[Redis, None]:
                 await process.wait()
 
 
-async def _answers(process: trio.Process, port: int) -> None:
-    """Wait until the server takes connections."""
-    with trio.move_on_after(READY_WITHIN):
+async def _wait_until_ready(process: trio.Process, port: int) -> None:
+    """Wait until the server accepts connections."""
+    with trio.move_on_after(STARTUP_TIMEOUT):
         while process.poll() is None:
             try:
                 async with await trio.open_tcp_stream("127.0.0.1", port):
                     return
             except OSError:
                 await trio.sleep(0.05)
-    raise NoRedis(f"Redis did not come up on port {port} within {READY_WITHIN:.0f} s, or has ended by itself")
+    raise NoRedis(f"Redis exited or was not ready on port {port} within {STARTUP_TIMEOUT:.0f} s")

@@ -1,11 +1,10 @@
-"""A channel whose consumers come and go, one by a crash: nothing is lost, and the proof is printed.
+"""Crash one of a channel's consumers, and verify that no message is lost.
 
     python -m examples.channel
     python -m examples.channel --messages 20000
 
-Everything is in this process, on the embedded stores. Each consumer has a client of its own, and plays a process: the
-one that crashes is cut off from the store in the middle of its work, as by `kill -9`, and can take nothing back. When
-its lease has run out, the others get what it had in hand, and what waited for it.
+Everything runs in this process, on the embedded stores. One consumer has its own client, which is partitioned from the
+store to simulate `kill -9`. When its lease expires, the other consumers receive its unacknowledged messages.
 """
 
 from __future__ import annotations
@@ -23,25 +22,25 @@ from leases import MemoryPayloads, MemoryStore
 
 RETENTION = 3600  # seconds that messages are kept with no producer or consumer
 TTL = 2
-"""Seconds. Short, so that nobody waits long to see it; in production some ten and more."""
+"""Seconds. Short to keep the example fast; use ten or more in production."""
 PRODUCERS = ("ada", "ben")
 CONSUMERS = ("cleo", "dora", "emil")
 
 
 @attrs.define
 class Tally:
-    """What was put, and what was done with it, by whom."""
+    """Record of the messages that were put, and which consumer processed them."""
 
     put: set[bytes] = attrs.field(factory=set[bytes])
     done: Counter[bytes] = attrs.field(factory=Counter[bytes])
     by: Counter[str] = attrs.field(factory=Counter[str])
-    again: int = 0
+    redelivered: int = 0
 
-    def note(self, name: str, message: Message) -> None:
+    def record(self, name: str, message: Message) -> None:
         assert isinstance(message.payload, bytes)
         self.done[message.payload] += 1
         self.by[name] += 1
-        self.again += message.deliveries > 1
+        self.redelivered += message.deliveries > 1
 
 
 async def produce(kv: KvClient, name: str, count: int, tally: Tally) -> None:
@@ -54,15 +53,15 @@ async def produce(kv: KvClient, name: str, count: int, tally: Tally) -> None:
 
 
 async def consume(kv: KvClient, name: str, tally: Tally) -> None:
-    """Do messages until cancelled."""
+    """Process messages until cancelled."""
     async with kv.consumer("frames", ttl=TTL, retention=RETENTION) as frames:
         async for message in frames:
-            tally.note(name, message)
+            tally.record(name, message)
             await message.ack()
 
 
 async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, after: int) -> None:
-    """A consumer that dies with messages in hand."""
+    """Process `after` messages, then lose the connection with more in flight."""
     name = CONSUMERS[0]
     client = store.client(name)
     async with (
@@ -71,16 +70,16 @@ async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, afte
     ):
         while tally.by[name] < after:
             message = await frames.get()
-            tally.note(name, message)
+            tally.record(name, message)
             await message.ack()
         await frames.flush()
         held = await frames.get_many(20)
-        client.partition()  # from here on it cannot say anything
-        print(f"{name} has done {tally.by[name]} messages, and dies with {len(held)} in hand")
+        client.partition()  # the store gets no further acks or lease renewals
+        print(f"{name} processed {tally.by[name]} messages, and died with {len(held)} in flight")
 
 
 async def show(count: int) -> bool:
-    """Everything at once. Whether nothing was lost."""
+    """Run the producers and consumers. Return True if no message was lost."""
     tally = Tally()
     store, payloads = MemoryStore(), MemoryPayloads()
     print(f"{len(PRODUCERS)} producers put {count} messages each, {len(CONSUMERS)} consumers share them")
@@ -91,24 +90,24 @@ async def show(count: int) -> bool:
         async with trio.open_nursery() as producing:
             for name in PRODUCERS:
                 producing.start_soon(produce, kv, name, count, tally)
-        while tally.done.keys() != tally.put:  # noqa: ASYNC110 (the consumers have no end of their own)
+        while tally.done.keys() != tally.put:  # noqa: ASYNC110 (the consumers run until cancelled)
             await trio.sleep(0.05)
         nursery.cancel_scope.cancel()
     lost, more = len(tally.put - tally.done.keys()), sum(tally.done.values()) - len(tally.done)
     for name in CONSUMERS:
-        print(f"  {name} has done {tally.by[name]}")
+        print(f"  {name} processed {tally.by[name]}")
     print(f"put {len(tally.put)}, done {len(tally.done)}, lost {lost}, done twice {more}")
-    print(f"{tally.again} came with the mark that they may have been handled before")
+    print(f"{tally.redelivered} messages were marked as possible redeliveries")
     return not lost
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m examples.channel", description="Consumers crash, nothing is lost.")
-    parser.add_argument("--messages", type=int, default=2000, help="how many each producer puts (default: 2000)")
+    parser.add_argument("--messages", type=int, default=2000, help="messages per producer (default: 2000)")
     options = parser.parse_args()
     sys.exit(0 if trio.run(show, options.messages) else 1)
 
 
 if __name__ == "__main__":
-    logging.disable(logging.ERROR)  # the one that dies has much to say, and nobody listens
+    logging.disable(logging.ERROR)  # hide the partitioned client's expected errors
     main()

@@ -1,10 +1,9 @@
-"""Producers and consumers in processes of their own, on etcd and Redis; some are killed and replaced while frames flow.
+"""Run producer and consumer processes on etcd and Redis, and kill and replace some under load.
 
-    python -m examples.cluster                              on servers that the example starts
-    python -m examples.cluster --store URL --payload URL    on yours: etcd://host:port/prefix, redis://host:port
+    python -m examples.cluster                              start temporary servers
+    python -m examples.cluster --store URL --payload URL    use etcd://host:port/prefix and redis://host:port
 
-A table shows the channel live: who takes part, and how much waits. At the end every frame that was put is looked for
-among those that were done: none is missing.
+A table shows the channel's members and backlog. The example then verifies that every frame was processed.
 """
 
 from __future__ import annotations
@@ -29,9 +28,9 @@ if TYPE_CHECKING:
 
 RETENTION = 3600  # seconds that messages are kept with no producer or consumer
 TTL = 3
-"""Seconds. Short, so that nobody waits long to see a replacement; in production some ten and more."""
+"""Seconds. Short to keep the example fast; use ten or more in production."""
 LIMITS = StoreLimits(min_ttl=2)
-FRAME = 20_000
+FRAME_SIZE = 20_000
 """Bytes."""
 
 
@@ -39,18 +38,18 @@ FRAME = 20_000
 
 
 async def produce(kv: KvClient, name: str) -> None:
-    """Put frames until told to stop; say which are in the channel."""
+    """Put frames until cancelled, and print the id of each stored frame."""
     async with kv.producer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
         number = 0
         while True:
-            await frames.put(b"x" * FRAME, headers={"id": f"{name}/{number}"})
+            await frames.put(b"x" * FRAME_SIZE, headers={"id": f"{name}/{number}"})
             print("put", f"{name}/{number}", flush=True)
             number += 1
             await trio.sleep(0.01)
 
 
 async def consume(kv: KvClient) -> None:
-    """Do frames until told to stop; say which are done."""
+    """Process frames until cancelled, and print the id of each."""
     async with kv.consumer("frames", ttl=TTL, retention=RETENTION, capacity=200) as frames:
         async for message in frames:
             print("done", message.headers["id"], flush=True)
@@ -58,7 +57,7 @@ async def consume(kv: KvClient) -> None:
 
 
 async def work(options: argparse.Namespace) -> None:
-    """The main of a process: ends in order on SIGTERM."""
+    """Run a worker process until SIGTERM."""
     async with (
         open_kv_client(options.store, payload=options.payload, instance=options.name, limits=LIMITS) as kv,
         trio.open_nursery() as nursery,
@@ -75,19 +74,19 @@ async def work(options: argparse.Namespace) -> None:
 
 @attrs.define
 class Frames:
-    """What the processes have said."""
+    """The frame ids that the worker processes have reported."""
 
     put: set[str] = attrs.field(factory=set[str])
     done: set[str] = attrs.field(factory=set[str])
     twice: int = 0
 
-    async def more(self, count: int) -> None:
-        """Wait until so many more are done."""
+    async def wait_for_more(self, count: int) -> None:
+        """Wait until `count` more frames have been processed."""
         until = len(self.done) + count
-        while len(self.done) < until:  # noqa: ASYNC110 (other processes do them)
+        while len(self.done) < until:  # noqa: ASYNC110 (polls the progress of other processes)
             await trio.sleep(0.05)
 
-    def hear(self, line: str) -> None:
+    def record(self, line: str) -> None:
         what, _, frame = line.partition(" ")
         if what == "put":
             self.put.add(frame)
@@ -97,7 +96,7 @@ class Frames:
 
 
 class Worker:
-    """A process: what it says goes to `frames`."""
+    """A producer or consumer subprocess."""
 
     def __init__(self, name: str, role: str, process: trio.Process) -> None:
         self.name = name
@@ -113,14 +112,14 @@ class Worker:
         return worker
 
     async def listen(self, frames: Frames) -> None:
-        """Hear it to its end, and end it with the example."""
+        """Record the process's output in `frames`. Kill the process if cancelled."""
         rest = b""
         assert self.process.stdout is not None
         try:
             async for data in self.process.stdout:
                 *lines, rest = (rest + data).split(b"\n")
                 for line in lines:
-                    frames.hear(line.decode())
+                    frames.record(line.decode())
         finally:
             if self.process.poll() is None:
                 self.process.kill()
@@ -128,15 +127,15 @@ class Worker:
                 await self.process.wait()
 
 
-# ---------------------------------------------------------------- the play
+# ---------------------------------------------------------------- the scenario
 
 
 async def table(kv: KvClient, frames: Frames) -> None:
-    """What there is, every second."""
-    print(f"{'s':>5}  {'producers':<14}{'consumers':<14}{'waiting':>8}{'in hand':>9}{'put':>8}{'done':>8}")
+    """Print the channel's status every second."""
+    print(f"{'s':>5}  {'producers':<14}{'consumers':<14}{'waiting':>8}{'unacked':>9}{'put':>8}{'done':>8}")
     began = trio.current_time()
     while True:
-        with suppress(ChannelNotFound):  # nobody has made it yet
+        with suppress(ChannelNotFound):  # no worker has created it yet
             seen = await kv.channel("frames")
             print(
                 f"{trio.current_time() - began:5.1f}  {_row(seen)}{len(frames.put):>8}{len(frames.done):>8}", flush=True
@@ -150,8 +149,8 @@ def _row(seen: ChannelSnapshot) -> str:
     return f"{producers:<14}{consumers:<14}{seen.messages:>8}{seen.in_hand:>9}"
 
 
-async def play(urls: tuple[str, str], count: int) -> bool:
-    """Let frames flow, kill and replace; then look whether all have arrived."""
+async def run_scenario(urls: tuple[str, str], count: int) -> bool:
+    """Kill and replace a consumer and a producer. Return True if no frame was lost."""
     frames = Frames()
     async with (
         open_kv_client(urls[0], payload=urls[1], instance="table", limits=LIMITS) as kv,
@@ -162,14 +161,14 @@ async def play(urls: tuple[str, str], count: int) -> bool:
         workers = [
             await Worker.start(nursery, next(names), role, urls, frames) for role in ("producer", "consumer") * 2
         ]
-        for place in (1, 0):  # a consumer, then a producer
-            await frames.more(count // 3)
-            killed = workers[place]
+        for index in (1, 0):  # a consumer, then a producer
+            await frames.wait_for_more(count // 3)
+            killed = workers[index]
             killed.process.kill()
             name = next(name for name in names if name[0] == killed.name[0])
             print(f"{killed.role} {killed.name} is killed, and replaced by {name}", flush=True)
             workers.append(await Worker.start(nursery, name, killed.role, urls, frames))
-        await frames.more(count // 3)
+        await frames.wait_for_more(count // 3)
         for worker in workers:
             if worker.role == "producer" and worker.process.poll() is None:
                 worker.process.terminate()
@@ -183,18 +182,18 @@ async def play(urls: tuple[str, str], count: int) -> bool:
 
 
 async def run(options: argparse.Namespace) -> bool:
-    """On servers of its own, if it was given none."""
+    """Run the scenario, starting any server whose URL was not given."""
     async with AsyncExitStack() as stack:
         store = options.store or (await stack.enter_async_context(etcd_server())).url
         payload = options.payload or (await stack.enter_async_context(redis_server())).url
-        return await play((store, payload), options.frames)
+        return await run_scenario((store, payload), options.frames)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m examples.cluster", description="Frames between processes.")
-    parser.add_argument("--store", metavar="URL", help="an etcd: etcd://host:port/prefix")
-    parser.add_argument("--payload", metavar="URL", help="a Redis: redis://host:port")
-    parser.add_argument("--frames", type=int, default=600, help="how many are done before the end (default: 600)")
+    parser.add_argument("--store", metavar="URL", help="etcd URL: etcd://host:port/prefix")
+    parser.add_argument("--payload", metavar="URL", help="Redis URL: redis://host:port")
+    parser.add_argument("--frames", type=int, default=600, help="number of frames to process (default: 600)")
     parser.add_argument("--role", choices=["producer", "consumer"], help=argparse.SUPPRESS)
     parser.add_argument("--name", help=argparse.SUPPRESS)
     options = parser.parse_args()

@@ -1,4 +1,4 @@
-"""Processes for work that keeps a processor busy, behind a router. One is killed, and replaced while the work goes on.
+"""Run CPU-bound work in a process pool, and kill one process to show its restart.
 
 `python -m examples.cpu_pool [PROCESSES]`
 """
@@ -22,7 +22,7 @@ SPAN = 10_000
 
 @attrs.frozen
 class Count(Request["Counted"]):
-    """How many primes are there from `first` on, among `SPAN` numbers?"""
+    """Request to count the primes among `SPAN` integers, starting at `first`."""
 
     first: int
 
@@ -34,7 +34,7 @@ class Counted:
 
 
 class Counter(Actor[Count]):
-    """A plain handler: nothing else runs in its process meanwhile, and nothing has to."""
+    """Prime counter. Its handler may block, because the actor has its own process."""
 
     @handles(Count)
     def count(self, msg: Count) -> Counted:
@@ -44,7 +44,7 @@ class Counter(Actor[Count]):
 
 
 async def count_all(pool: Pool[Count]) -> tuple[int, dict[int, int]]:
-    """Ask for everything at once: the router gives each task to the process with the least to do."""
+    """Submit all tasks concurrently. Return the prime count and the number of tasks per process id."""
     found: list[Counted] = []
 
     async def count(first: int) -> None:
@@ -52,7 +52,7 @@ async def count_all(pool: Pool[Count]) -> tuple[int, dict[int, int]]:
             try:
                 found.append(await pool.ask(Count(first)))
             except ActorCrashed as crash:
-                print(f"asked again, since {crash.cause}")  # counting twice does no harm
+                print(f"retrying after a crash: {crash.cause}")  # counting is idempotent
             else:
                 return
 

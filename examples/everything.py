@@ -1,13 +1,12 @@
-"""A lease keepalive, a metadata writer, a tube server, a producer, a consumer and a schedule in one tree: a small shop.
+"""An order service with a lease, a metadata writer, a tube server, a producer, a consumer and a schedule in one tree.
 
-    python -m examples.everything                some seconds, or until Ctrl-C
+    python -m examples.everything                run for five seconds, or until Ctrl-C
     python -m examples.everything --seconds 60
 
-The producer takes orders while it holds the lease under which the shop is open, and puts them into tubes. The consumer
-does them, and has the metadata writer note which are done before it deletes them. Some it puts aside; the schedule
-gives those another try, and sums up. Everything is in this process: no other server is needed.
+The producer puts orders in tubes while it holds a lease. The consumer durably records each completed order before it
+deletes the job. It buries some jobs, which the schedule kicks for a retry. No external server is needed.
 
-What must outlive the crash of an actor is made outside of the tree and given to those that need it, or is in a tube.
+State that must survive a crash is either in a tube or in the `Shop`, which is created outside the actors.
 """
 
 from __future__ import annotations
@@ -35,16 +34,16 @@ if TYPE_CHECKING:
     from lifecycle import ServiceContext
 
 TUBES = ("bread", "cake", "coffee", "soup", "tea")
-"""They are spread over the slots of the server by their names."""
+"""Tube names. The server shards tubes across its slots by name."""
 OPEN = "shop/open"
-"""The key that is there while somebody takes orders."""
+"""Key that exists while the producer's lease is alive."""
 TTL = 2
-"""Seconds. Short, so that the shop is soon closed if its lease is not kept alive."""
+"""Lease TTL in seconds."""
 
 
 @attrs.define
 class Done:
-    """Which orders are done: all up to a number, and some after it."""
+    """Set of completed orders: all numbers through `up_to`, plus those in `after`."""
 
     up_to: int = 0
     after: set[int] = attrs.field(factory=set[int])
@@ -71,7 +70,7 @@ class Done:
 
 
 class Shop:
-    """What the actors share, and what outlives them."""
+    """State that the actors share and that survives their restarts."""
 
     def __init__(self, system: System, folder: Path) -> None:
         self.system = system
@@ -80,14 +79,14 @@ class Shop:
         self.store = MemoryStore()
         self.leases = LeaseManager()
         self.writer = MetadataWriter.of(system.service, "shop")
-        self.rounds = Schedule("rounds", self.go_round, FixedRate(1))
+        self.rounds = Schedule("rounds", self.kick_and_report, FixedRate(1))
         self.taken = 0
         """The last order that was put into a tube."""
         self.done = 0
-        """How many are noted as done."""
+        """Number of orders durably recorded as completed."""
 
-    def staff(self) -> dict[str, AnyChild]:
-        """The six, with the names of their supervisors."""
+    def components(self) -> dict[str, AnyChild]:
+        """Return the six child specifications, keyed by supervisor name."""
         return {
             "leases": Child(LeaseKeepalive, self.leases, name="keepalive"),
             "metadata": Child(MetadataIo, self.writer, name="writer"),
@@ -98,33 +97,32 @@ class Shop:
         }
 
     async def open(self) -> None:
-        """Start them. Each has a supervisor of its own, so that none uses up the restarts of another, and is told to
-        end when those that came after it have ended."""
+        """Start each actor under its own supervisor, to isolate restart limits. They stop in reverse order."""
         earlier: list[AnyRef] = []
-        for name, child in self.staff().items():
+        for name, child in self.components().items():
             strategy = one_for_one(max_restarts=20, within=5, backoff=Backoff(0.05, max=0.5))
             earlier.append(await self.system.spawn(Supervisor, strategy, child, name=name, needs=earlier))
 
     async def connect(self) -> TubeClient:
-        """A connection to the tube server, wherever it listens now."""
+        """Connect to the tube server, whose port changes when it restarts."""
         (address,) = await self.system.find("/tubes/server", TubeServer).ask(GetAddresses())
         return await TubeClient.connect(address)
 
     async def load(self) -> Done:
-        """What is noted on the disk."""
+        """Load the completed orders from disk."""
         found = await self.writer.load("done", self.folder / "done")
         return Done() if found is None else Done.from_json(found.data)
 
-    async def note(self, done: Done) -> None:
-        """Return when it is on the disk."""
+    async def record(self, done: Done) -> None:
+        """Save the completed orders and wait until they are durable."""
         metadata = self.system.find("/metadata/writer", MetadataIo)
         receipt = await metadata.ask(SubmitNext("done", self.folder / "done", done.to_json()))
         assert isinstance(receipt, MetadataReceipt), receipt
         await receipt.durable()
         self.done = len(done)
 
-    async def go_round(self) -> None:
-        """Give what was put aside another try, and sum up."""
+    async def kick_and_report(self) -> None:
+        """Kick the buried jobs and print a status line."""
         try:
             async with await self.connect() as tubes:
                 kicked = 0
@@ -134,27 +132,27 @@ class Shop:
                 waiting = (await tubes.stats())["current-jobs-ready"]
             held = len((await self.system.find("/leases/keepalive", LeaseKeepalive).ask(GetSnapshot())).leases)
         except (ActorCrashed, TubeDisconnected) as error:
-            show(f"  the next round will do it: {error}")
+            show(f"  status check failed, retrying on the next run: {error}")
             return
         state = "open" if await self.store.get(OPEN) else "closed"
         show(f"  {state}, leases held: {held}; orders taken: {self.taken}, waiting: {waiting}, tried again: {kicked}")
 
 
 class LocalTubes(TubeServer):
-    """For clients on this machine, on any port that is free."""
+    """Tube server that listens on a free loopback port."""
 
     def __init__(self, settings: TubeSettings) -> None:
         super().__init__(settings, listen=[("127.0.0.1", 0)])
 
 
 class Next:
-    """Time for the next order."""
+    """Timer tick that triggers the next order."""
 
 
 async def producer(inbox: Inbox[Next], shop: Shop) -> None:
-    """Takes orders. A crash before the last line puts an order into its tube once more, which the consumer notices."""
+    """Submit orders. A crash right after `put` submits a duplicate, which the consumer skips."""
     async with (
-        await shop.leases.grant(shop.store, TTL, label="producer") as lease,  # its loss would be a crash
+        await shop.leases.grant(shop.store, TTL, label="producer") as lease,  # losing it crashes this actor
         await shop.connect() as tubes,
     ):
         await shop.store.put(OPEN, b"come in", lease=lease.lease_id)
@@ -168,7 +166,7 @@ async def producer(inbox: Inbox[Next], shop: Shop) -> None:
 
 
 async def consumer(inbox: Inbox[Next], shop: Shop) -> None:
-    """Does orders. Whatever crashes, an order is in its tube until it is noted as done."""
+    """Process orders. A job is deleted only after its order is durably recorded."""
     done = await shop.load()
     async with await shop.connect() as tubes:
         for tube in TUBES:
@@ -183,10 +181,10 @@ async def consumer(inbox: Inbox[Next], shop: Shop) -> None:
             order = int(job.body)
             if order not in done:
                 if order % 10 == 0 and not (await tubes.stats_job(job.id))["kicks"]:
-                    await tubes.bury(job.id)  # something is missing
+                    await tubes.bury(job.id)  # simulate a temporary failure
                     continue
                 done.add(order)
-                await shop.note(done)
+                await shop.record(done)
             await tubes.delete(job.id)
 
 
@@ -198,7 +196,7 @@ async def open_shop(context: ServiceContext, seconds: float, folder: Path) -> No
         shop = Shop(system, folder)
         await shop.open()
         (address,) = await system.find("/tubes/server", TubeServer).ask(GetAddresses())
-        show(f"the shop is open; any beanstalkd client may look into its tubes at {address}")
+        show(f"the shop is open; beanstalkd clients can connect to {address}")
         with trio.move_on_after(seconds):
             await system.stopping.wait()
     show(f"{shop.taken} orders taken, {shop.done} done, the others are in the tubes")
@@ -211,7 +209,7 @@ def show(text: str) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m examples.everything", description="Everything in one tree.")
-    parser.add_argument("--seconds", type=float, default=5, help="how long the shop is open (default: 5)")
+    parser.add_argument("--seconds", type=float, default=5, help="run time in seconds (default: 5)")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="tenure-") as folder:
         runtime = Runtime.plan(RuntimeConfig(name="everything", shutdown_within=5)).build()

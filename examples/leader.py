@@ -1,12 +1,11 @@
-"""Three candidates, one leader: kill it, and watch the next in line take over with a higher token.
+"""Leader election and failover among three candidates, with fencing tokens.
 
-    python -m examples.leader                 three processes on an etcd that the example starts, if there is one
+    python -m examples.leader                 three processes on a temporary etcd
     python -m examples.leader --store URL     three processes on your etcd: etcd://host:port/prefix
     python -m examples.leader --embedded      three clients of one embedded store, in this process
 
-The first leader is killed as by `kill -9`: the next leads when the store has given the dead one up, within its TTL. The
-second leaves in order: the next leads at once. What each writes carries its token, so a leader that does not know yet
-that it is none is refused.
+The first leader is killed, so failover waits for its lease to expire. The second resigns, so failover is immediate.
+Every write checks the leader's fencing token, and the store rejects writes from a stale leader.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ if TYPE_CHECKING:
     from leases import CoordinationStore
 
 TTL = 3
-"""Seconds. Short, so that nobody waits long to see it; in production five and more."""
+"""Seconds. Short to keep the example fast; use five or more in production."""
 LIMITS = StoreLimits(min_ttl=2)
 CLAIM = "example"
 NAMES = ("ada", "ben", "cleo")
@@ -39,20 +38,20 @@ NAMES = ("ada", "ben", "cleo")
 # ---------------------------------------------------------------- a candidate
 
 
-async def stand(leases: Leases, name: str, say: Callable[[str], None]) -> None:
+async def campaign(leases: Leases, name: str, log: Callable[[str], None]) -> None:
     """Wait to be the leader, then lead until cancelled or until the lease is lost."""
-    say("stands")
+    log("campaigning")
     async with leases.claim(CLAIM, ttl=TTL, value=name.encode()) as held:
         await leases.store.commit([held.compare()], [Put("work", name.encode(), lease=NO_LEASE)])
-        say(f"leads {held.token}")
+        log(f"leads {held.token}")
         await trio.sleep_forever()
 
 
 async def candidate(url: str, name: str) -> None:
-    """The main of a candidate's process: ends in order on SIGTERM."""
+    """Run a candidate process, which resigns on SIGTERM."""
     async with open_leases(url, limits=LIMITS) as leases, trio.open_nursery() as nursery:
         with trio.open_signal_receiver(signal.SIGTERM) as signals:
-            nursery.start_soon(stand, leases, name, partial(print, flush=True))
+            nursery.start_soon(campaign, leases, name, partial(print, flush=True))
             async for _ in signals:
                 nursery.cancel_scope.cancel()
                 break
@@ -63,24 +62,24 @@ async def candidate(url: str, name: str) -> None:
 
 @attrs.define
 class Candidate:
-    """One that stands: what it says, one line at a time, and the two ways to end it."""
+    """Handle for a candidate: its output lines, and callbacks that kill it or make it resign."""
 
     name: str
-    said: trio.MemoryReceiveChannel[str]
+    lines: trio.MemoryReceiveChannel[str]
     kill: Callable[[], None]
     leave: Callable[[], None]
 
     async def until(self, word: str) -> int:
-        """Wait until it says the word; the number that follows it."""
-        async for line in self.said:
+        """Wait for a line that starts with `word`, and return the number after it."""
+        async for line in self.lines:
             first, _, number = line.partition(" ")
             if first == word:
                 return int(number or 0)
-        raise RuntimeError(f"{self.name} ended before it said {word!r}")
+        raise RuntimeError(f"{self.name} exited before it printed {word!r}")
 
 
 async def as_process(nursery: trio.Nursery, url: str, name: str) -> Candidate:
-    """A candidate in a process of its own."""
+    """Start a candidate in a subprocess."""
     command = [sys.executable, "-m", "examples.leader", "--store", url, "--candidate", name]
     send, receive = trio.open_memory_channel[str](16)
     process = await trio.lowlevel.open_process(command, stdout=-1)
@@ -105,7 +104,7 @@ async def as_process(nursery: trio.Nursery, url: str, name: str) -> Candidate:
 
 
 async def as_client(nursery: trio.Nursery, store: MemoryStore, name: str) -> Candidate:
-    """A candidate in this process, with a client of its own: killed, it can no longer tell the store anything."""
+    """Start a candidate in this process. A partition from the store simulates killing it."""
     send, receive = trio.open_memory_channel[str](16)
     client: MemoryClient = store.client(name)
     scope = trio.CancelScope()
@@ -113,7 +112,7 @@ async def as_client(nursery: trio.Nursery, store: MemoryStore, name: str) -> Can
     async def run() -> None:
         with scope:
             async with open_leases(client) as leases:
-                await stand(leases, name, send.send_nowait)
+                await campaign(leases, name, send.send_nowait)
 
     def kill() -> None:
         client.partition()
@@ -123,11 +122,11 @@ async def as_client(nursery: trio.Nursery, store: MemoryStore, name: str) -> Can
     return Candidate(name, receive, kill, scope.cancel)
 
 
-# ---------------------------------------------------------------- what is shown
+# ---------------------------------------------------------------- the scenario
 
 
 async def show(candidates: list[Candidate], leases: Leases) -> bool:
-    """The contest. Whether everything went as it must."""
+    """Force two failovers. Return True if the tokens increased and a stale write was rejected."""
     first, second, third = candidates
     tokens = [await first.until("leads")]
     print(f"{first.name} leads with token {tokens[0]}; {second.name} and {third.name} wait in line")
@@ -153,7 +152,7 @@ async def show(candidates: list[Candidate], leases: Leases) -> bool:
 
 
 async def is_refused(leases: Leases, token: int, leader: Candidate) -> bool:
-    """Write as one who believes to lead with an old token; whether the store refuses."""
+    """Write with a stale fencing token. Return True if the store rejects it."""
     from leases import Compare, CompareFailed
 
     work = await leases.store.get("work")
@@ -170,7 +169,7 @@ async def is_refused(leases: Leases, token: int, leader: Candidate) -> bool:
 
 @asynccontextmanager
 async def contest(options: argparse.Namespace) -> AsyncGenerator[tuple[list[Candidate], Leases], None]:
-    """Three candidates that stand one after the other, and a client that looks on."""
+    """Start three candidates in order, and yield them with an observer's client."""
     async with AsyncExitStack() as stack:
         store: CoordinationStore | str
         if options.embedded:
@@ -189,13 +188,13 @@ async def contest(options: argparse.Namespace) -> AsyncGenerator[tuple[list[Cand
                 else as_process(nursery, str(store), name)
             )
             candidates.append(await made)
-            await until_standing(leases, len(candidates))
+            await wait_for_candidates(leases, len(candidates))
         yield candidates, leases
         nursery.cancel_scope.cancel()
 
 
-async def until_standing(leases: Leases, number: int) -> None:
-    """Wait until so many are in line."""
+async def wait_for_candidates(leases: Leases, number: int) -> None:
+    """Wait until `number` candidates hold or are waiting for the claim."""
     async with leases.hub.view(f"claims/{CLAIM}/") as line:
         await line.until(lambda view: len(view.items) >= number)
 
@@ -207,7 +206,7 @@ async def compete(options: argparse.Namespace) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m examples.leader", description="Three candidates, one leader.")
-    parser.add_argument("--store", metavar="URL", help="an etcd: etcd://host:port/prefix")
+    parser.add_argument("--store", metavar="URL", help="etcd URL: etcd://host:port/prefix")
     parser.add_argument("--embedded", action="store_true", help="in this process, on an embedded store")
     parser.add_argument("--candidate", help=argparse.SUPPRESS)
     options = parser.parse_args()

@@ -1,10 +1,10 @@
-"""Contributors come and go, and a table shows what keeps which lease alive.
+"""Show how shared handles keep a lease alive.
 
     python -m examples.leases                 on the embedded store
     python -m examples.leases --store URL     on etcd: etcd://host:port/prefix
 
-Two leases, each with a key bound to it. While anybody holds a handle of a lease, it is renewed, once per cadence
-however many hold it. When the last has left, nobody renews, nobody revokes: it runs out, and its key goes with it.
+Each of two leases has one key attached. A lease is renewed once per interval while it has any handle. After the last
+handle is released, the lease is not revoked: it expires after its TTL, and its key is deleted.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ TTL = 3
 STEP = 0.5
 """Seconds between two lines of the table."""
 
-# When, who, what, which lease.
+# Time in seconds, holder, action, lease.
 SCRIPT = (
     (0.0, "ada", "takes", "frames"),
     (0.0, "ben", "takes", "index"),
@@ -38,7 +38,7 @@ END = 10.5
 
 
 async def contribute(leases: Leases, ids: dict[str, int]) -> None:
-    """The comings and goings of the script."""
+    """Acquire and release handles according to `SCRIPT`."""
     held: dict[tuple[str, str], LeaseHandle] = {}
     begun = trio.current_time()
     for at, who, what, lease in SCRIPT:
@@ -55,7 +55,7 @@ async def contribute(leases: Leases, ids: dict[str, int]) -> None:
 
 
 async def watch(leases: Leases, ids: dict[str, int]) -> bool:
-    """The table, live. Whether every lease lived as long as somebody held it, and no longer than its TTL after."""
+    """Print the leases periodically. Return True if each stayed alive while held and then expired."""
     begun = trio.current_time()
     good = True
     async with leases.hub.view("example/") as view:
@@ -74,7 +74,7 @@ async def watch(leases: Leases, ids: dict[str, int]) -> bool:
 
 
 async def remaining(leases: Leases, lease_id: int) -> str:
-    """What is left of a lease, as the store says it."""
+    """Format the remaining TTL that the store reports for a lease."""
     from leases import LeaseNotFound
 
     if not lease_id:
@@ -91,13 +91,13 @@ async def show(store: str) -> bool:
     async with open_leases(store, limits=limits) as leases, trio.open_nursery() as nursery:
         nursery.start_soon(contribute, leases, ids)
         good = await watch(leases, ids)
-    print("each lease lived as long as it was held, and then ran out" if good else "a lease lived wrongly")
+    print("each lease lived as long as it was held, and then expired" if good else "a lease expired too early or late")
     return good
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m examples.leases", description="Who keeps which lease alive.")
-    parser.add_argument("--store", metavar="URL", default="embedded:", help="an etcd: etcd://host:port/prefix")
+    parser = argparse.ArgumentParser(prog="python -m examples.leases", description="Show lease renewal and expiry.")
+    parser.add_argument("--store", metavar="URL", default="embedded:", help="etcd URL: etcd://host:port/prefix")
     sys.exit(0 if trio.run(show, parser.parse_args().store) else 1)
 
 

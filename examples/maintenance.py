@@ -1,9 +1,9 @@
-"""A service that keeps something in order: compaction that overruns, a slow disk, an overload, durable metadata.
+"""The runtime without actors: overlapping scheduled jobs, a slow disk, load shedding and durable metadata.
 
-    python -m examples.maintenance            until Ctrl-C, which drains: the report at the end is healthy
-    python -m examples.maintenance --stuck    one closure never returns: the report says which, and where it stands
+    python -m examples.maintenance            run until Ctrl-C, then print a healthy shutdown report
+    python -m examples.maintenance --stuck    make one blocking call hang; the report shows its stack
 
-`--seconds N` presses Ctrl-C by itself.
+`--seconds N` shuts down after N seconds.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ LANES = attrs.evolve(
 
 
 def plan_compaction(context: ServiceContext) -> list[Schedule]:
-    """The same slow job under the three policies for ticks that come while it runs."""
+    """Schedule the same slow job under each of the three missed-tick policies."""
 
     async def compact() -> None:
         await trio.sleep(3.4 * PERIOD)
@@ -69,45 +69,45 @@ def plan_compaction(context: ServiceContext) -> list[Schedule]:
 
 
 def show_schedule(counts: ScheduleSnapshot) -> str:
-    return f"  {counts.name:<9} {counts.runs:>3} runs, {counts.skips:>3} ticks left out, {counts.pending} waiting"
+    return f"  {counts.name:<9} {counts.runs:>3} runs, {counts.skips:>3} ticks skipped, {counts.pending} waiting"
 
 
 # ---------------------------------------------------------------- a slow disk
 
 
 class Disk:
-    """A disk whose every second call takes three times as long as anybody waits for."""
+    """Simulated disk on which every other read takes three times the lane's timeout."""
 
     def __init__(self, stuck: bool) -> None:
         self.calls = 0
-        self.gave_up = 0
+        self.timeouts = 0
         self.never = threading.Event() if stuck else None
 
     def read(self) -> None:
         self.calls += 1
         if self.never is not None and self.calls == 3:
-            self.never.wait()  # a mount that has gone away
+            self.never.wait()  # simulate a dead mount
         time.sleep(0.3 if self.calls % 2 else 0.02)
 
 
 async def keep_reading(context: ServiceContext, disk: Disk) -> None:
-    """A caller that is tired of waiting frees no slot: the thread is still in the disk's hands."""
+    """Read until shutdown. A call that times out keeps its lane slot until its thread returns."""
     lane = context.lanes.storage_io
     while not context.stopping.is_set():
         try:
             await lane.run(disk.read, name="read")
         except LaneTimedOut:
-            disk.gave_up += 1
+            disk.timeouts += 1
         except LaneClosed:
-            break  # this part of the service was told to stop while the call waited for a slot
+            break  # shutdown began while the call was queued
         await trio.sleep(0.02)
 
 
 # ---------------------------------------------------------------- an overload
 
 
-class Inbox:
-    """Twice as many requests as are answered. A control message gets in all the same."""
+class RequestQueue:
+    """Request queue that rejects excess load, but reserves capacity for control messages."""
 
     def __init__(self, process: Budget) -> None:
         budget = process.child("requests", count=20, bytes=20 * 1024, control_reserve=Reserve(count=4, bytes=4 * 1024))
@@ -127,22 +127,22 @@ class Inbox:
             await trio.sleep(0.01)
 
 
-async def overload(context: ServiceContext, inbox: Inbox) -> None:
+async def overload(context: ServiceContext, requests: RequestQueue) -> None:
     tick = 0
     while not context.stopping.is_set():
-        inbox.offer(f"request {tick}")
+        requests.offer(f"request {tick}")
         if tick % 20 == 19:
-            inbox.offer("flush", control=True)
+            requests.offer("flush", control=True)
         tick += 1
         await trio.sleep(0.005)
-    inbox.queue.close()
+    requests.queue.close()
 
 
 # ---------------------------------------------------------------- durable metadata
 
 
 class Ledger:
-    """A counter on disk. Every step is accepted at once; what is durable is another question."""
+    """Persistent counter. Each update is accepted immediately and becomes durable later."""
 
     def __init__(self, context: ServiceContext, target: Path) -> None:
         self.target = target
@@ -158,7 +158,7 @@ class Ledger:
             assert isinstance(receipt, MetadataReceipt), receipt
             self.newest = receipt
             await trio.sleep(0.005)
-        # The gate is closed, what was accepted is still written: this waits for the proof of it.
+        # During shutdown the writer rejects new updates, but still writes the accepted ones.
         if self.newest is not None:
             await self.newest.durable()
 
@@ -172,40 +172,45 @@ def show(what: object) -> None:
 
 async def serve(context: ServiceContext, options: argparse.Namespace, folder: Path) -> None:
     schedules = plan_compaction(context)
-    disk, inbox = Disk(options.stuck), Inbox(context.budget)
+    disk, requests = Disk(options.stuck), RequestQueue(context.budget)
     storage, front, state = (context.component(name) for name in ("storage", "front", "state"))
     ledger = Ledger(state, folder / "steps")
     for number in range(2):
         storage.group.spawn_service(keep_reading, storage, disk, name=f"reader-{number}")
-    front.group.spawn_service(inbox.answer, name="answer")
-    front.group.spawn_service(overload, front, inbox)
+    front.group.spawn_service(requests.answer, name="answer")
+    front.group.spawn_service(overload, front, requests)
     state.group.spawn_service(ledger.keep, state)
 
-    show(f"keeping {folder} in order; Ctrl-C ends it")
+    show(f"working in {folder}; press Ctrl-C to stop")
     with trio.move_on_after(options.seconds):
         while not context.stopping.is_set():
             with trio.move_on_after(0.5):
                 await context.stopping.wait()
             done = sum(schedule.snapshot().runs for schedule in schedules)
             print(
-                f"  {done} compactions, {disk.gave_up} readers gave up, {inbox.rejected} requests rejected", flush=True
+                f"  {done} compactions, {disk.timeouts} readers timed out, {requests.rejected} requests rejected",
+                flush=True,
             )
     context.runtime.request_shutdown("asked")
 
     print("a compaction that takes 3.4 periods, by policy:")
     print("\n".join(show_schedule(schedule.snapshot()) for schedule in schedules))
     lane = context.lanes.storage_io.snapshot()
-    print(f"the disk: {disk.calls} calls, {disk.gave_up} callers gave up, {lane.timed_out_still_running} still in it")
-    print(f"the queue: {inbox.answered} answered, {inbox.rejected} rejected, {inbox.controls} controls got in")
+    print(
+        f"the disk: {disk.calls} calls, {disk.timeouts} callers timed out, {lane.timed_out_still_running} still running"
+    )
+    print(
+        f"the queue: {requests.answered} answered, {requests.rejected} rejected, {requests.controls} control messages"
+    )
     await state.group.wait_over()
     durable = ledger.writer.confirmed("steps")
     show(f"the ledger: {ledger.steps} steps accepted, generation {durable} durable")
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m examples.maintenance", description="Keep something in order.")
+    parser = argparse.ArgumentParser(prog="python -m examples.maintenance", description="Run a service under overload.")
     parser.add_argument("--stuck", action="store_true", help="one blocking call never returns")
-    parser.add_argument("--seconds", type=float, default=float("inf"), help="end by itself")
+    parser.add_argument("--seconds", type=float, default=float("inf"), help="run time (default: until Ctrl-C)")
     options = parser.parse_args()
 
     config = RuntimeConfig(name="maintenance", shutdown_within=3, lanes=LANES, report_sink=show)

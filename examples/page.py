@@ -1,9 +1,9 @@
-"""A busy shop to look at: the live page in a web browser.
+"""Serve the dashboard for a simulated online shop.
 
     python -m examples.page                   until Ctrl-C; it prints the address to open
     python -m examples.page --port 8080 --seconds 60
 
-To stop and restart actors from the page, name a file with a token of 16 characters or more: `--admin-token FILE`.
+To stop and restart actors from the dashboard, pass `--admin-token FILE` with a token of at least 16 characters.
 """
 
 from __future__ import annotations
@@ -44,60 +44,60 @@ if TYPE_CHECKING:
     from lifecycle import ServiceContext
 
 
-class BankSilent(Exception):
-    """The bank gives no answer."""
+class PaymentTimeout(Exception):
+    """The payment provider timed out."""
 
 
 @attrs.frozen
 class Browse:
-    """A customer looks at something."""
+    """A product page view."""
 
 
 @attrs.frozen
 class PlaceOrder:
-    """A customer buys something."""
+    """A new order."""
 
     number: int
 
 
 @attrs.frozen
 class ChargeCard(Request[None]):
-    """Take the money."""
+    """Request to charge the card for an order."""
 
     number: int
 
 
 @attrs.frozen
 class SendReceipt:
-    """Tell the customer."""
+    """Command to email an order's receipt."""
 
     number: int
 
 
 @attrs.frozen
 class ResizePhoto:
-    """Make a photo fit a screen."""
+    """Command to resize a photo, which takes `seconds`."""
 
     seconds: float
 
 
 @attrs.frozen
 class BuildReport:
-    """Sum up a year."""
+    """Command to build an annual report."""
 
     year: int
 
 
 class Visit(Actor[Browse]):
-    """One customer in the shop."""
+    """A customer session."""
 
     @handles(Browse)
     def browse(self, msg: Browse) -> None:
-        """Costs nothing."""
+        """Do nothing; these messages only generate traffic."""
 
 
 class Checkout(Actor[PlaceOrder]):
-    """Takes orders, and waits for the money."""
+    """Order processor that waits for each payment."""
 
     mailbox = Mailbox(limit=200, policy="drop_newest")
 
@@ -106,58 +106,56 @@ class Checkout(Actor[PlaceOrder]):
 
     @handles(PlaceOrder)
     async def place(self, msg: PlaceOrder) -> None:
-        """Charge, then tell the customer."""
+        """Charge the card, then send the receipt."""
         try:
             await self.system.find("/payments/card-gateway", CardGateway).ask(ChargeCard(msg.number))
             self.system.find("/mail/receipts", Mailer).tell(SendReceipt(msg.number))
         except ActorError:
-            pass  # this customer will not come back
+            pass  # drop the order; the dashboard shows the failure
 
 
 class CardGateway(Actor[ChargeCard]):
-    """Talks to the bank, which is not always there."""
+    """Client for an unreliable payment provider."""
 
     @handles(ChargeCard)
     async def charge(self, msg: ChargeCard) -> None:
-        """Crashes now and then; its supervisor starts it again."""
+        """Simulate a charge, and crash occasionally to show restarts."""
         await trio.sleep(random.expovariate(500))
         if random.random() < 0.002:
-            raise BankSilent(f"no answer for order {msg.number} within 2 s")
+            raise PaymentTimeout(f"payment for order {msg.number} timed out after 2 s")
 
 
 class Mailer(Actor[SendReceipt]):
-    """Is slow, so that its mailbox fills at times."""
+    """Slow mail sender whose mailbox sometimes backs up."""
 
     mailbox = Mailbox(limit=500, policy="drop_oldest")
 
     @handles(SendReceipt)
     async def send(self, msg: SendReceipt) -> None:
-        """Takes about as long as there is."""
         await trio.sleep(random.uniform(0.002, 0.02))
 
 
 class Resizer(Actor[ResizePhoto]):
-    """One of several."""
+    """Photo worker that drops new messages when overloaded."""
 
     mailbox = Mailbox(limit=50, policy="drop_newest")
 
     @handles(ResizePhoto)
     async def resize(self, msg: ResizePhoto) -> None:
-        """Takes as long as the photo is large."""
         await trio.sleep(msg.seconds)
 
 
 class Reporter(Actor[BuildReport]):
-    """Has one large thing to do."""
+    """Actor with one long-running handler."""
 
     @handles(BuildReport)
     async def build(self, msg: BuildReport) -> None:
-        """Takes its time, and leaves off when it is told to."""
+        """Stay busy until shutdown."""
         await self.context.system.stopping.wait()
 
 
 class Shop:
-    """The tree, and the customers."""
+    """The actor tree and its load generator."""
 
     def __init__(self, system: System) -> None:
         self.system = system
@@ -166,8 +164,8 @@ class Shop:
         self.held: list[LeaseHandle] = []
 
     async def open(self) -> None:
-        """Start everybody."""
-        staff: dict[str, list[AnyChild]] = {
+        """Start all actors."""
+        components: dict[str, list[AnyChild]] = {
             "mail": [Child(Mailer, name="receipts")],
             "payments": [Child(CardGateway, name="card-gateway")],
             "orders": [Child(Checkout, self.system, name=f"checkout-{number}") for number in range(1, 5)],
@@ -182,15 +180,15 @@ class Shop:
             "storefront": [Child(Visit, name=f"visit-{number}") for number in range(1, 41)],
         }
         strategy = one_for_one(max_restarts=100, within=60, backoff=Backoff(0.3, max=1))
-        earlier: list[AnyRef] = []  # told to end when those that came after them have ended
-        for name, children in staff.items():
+        earlier: list[AnyRef] = []  # `needs` makes the supervisors stop in reverse order
+        for name, children in components.items():
             earlier.append(await self.system.spawn(Supervisor, strategy, *children, name=name, needs=earlier))
         self.system.find("/reports/yearly", Reporter).tell(BuildReport(2025))
         for label in ("shop/open", "orders/writer", "payments/leader"):
             self.held.append(await self.leases.grant(self.store, 10, label=label))
 
     async def serve_customers(self) -> None:
-        """They come in waves."""
+        """Generate traffic at a periodically varying rate."""
         visits = [self.system.find(f"/storefront/visit-{number}", Visit) for number in range(1, 41)]
         checkouts = [self.system.find(f"/orders/checkout-{number}", Checkout) for number in range(1, 5)]
         resizers = [self.system.find(f"/photos/resizer-{number}", Resizer) for number in range(1, 5)]
@@ -216,18 +214,18 @@ async def open_shop(context: ServiceContext, options: argparse.Namespace) -> Non
         try:
             with trio.move_on_after(options.seconds):
                 await shop.serve_customers()
-        finally:  # a signal ends it too
+        finally:  # also runs on a signal
             for lease in shop.held:
                 lease.release()
         system.stop()
 
 
 def main() -> int:
-    logging.getLogger("tenure.actors").setLevel(logging.CRITICAL)  # crashes are seen on the page
-    parser = argparse.ArgumentParser(prog="python -m examples.page", description="The live page of a busy shop.")
-    parser.add_argument("--port", type=int, default=0, help="where the page is (default: a free one)")
-    parser.add_argument("--seconds", type=float, default=math.inf, help="how long the shop is open (default: for ever)")
-    parser.add_argument("--admin-token", metavar="FILE", help="the token that stops and restarts actors")
+    logging.getLogger("tenure.actors").setLevel(logging.CRITICAL)  # the dashboard shows the crashes
+    parser = argparse.ArgumentParser(prog="python -m examples.page", description="Serve a dashboard with sample load.")
+    parser.add_argument("--port", type=int, default=0, help="dashboard port (default: any free port)")
+    parser.add_argument("--seconds", type=float, default=math.inf, help="run time (default: until Ctrl-C)")
+    parser.add_argument("--admin-token", metavar="FILE", help="file with the token for stopping and restarting actors")
     options = parser.parse_args()
     report = Runtime.plan(RuntimeConfig(name="page", shutdown_within=5)).build().run(open_shop, options)
     return 0 if report.is_healthy() else 1

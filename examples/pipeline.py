@@ -1,4 +1,4 @@
-"""Readers, a pool of workers that crash on purpose, a tally with a checkpoint: the pipeline behind `tenure demo`.
+"""Run the `tenure demo` pipeline: file readers, a worker pool with injected crashes, and checkpointed totals.
 
 `python -m examples.pipeline [DIRECTORY]`; the default is a part of Python's standard library. The pipeline itself is in
 `actors/demo`; begin with `_pipeline.py` there.
@@ -18,7 +18,7 @@ def main() -> None:
     directory = Path(sys.argv[1]) if len(sys.argv) > 1 else standard_library() / "email"
     with tempfile.TemporaryDirectory() as place:
         settings = Settings(directory, Path(place) / "checkpoint", fault_rate=0.2, terminal=sys.stderr)
-        print(f"Counting {directory}; of all tries, {settings.fault_rate:.0%} crash their worker.")
+        print(f"Counting {directory}; {settings.fault_rate:.0%} of attempts crash their worker.")
         try:
             result = run(settings)
         except DemoError as error:
@@ -28,5 +28,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    logging.disable(logging.ERROR)  # every crash is logged, and here many are wanted
+    logging.disable(logging.ERROR)  # hide the tracebacks of the injected crashes
     main()

@@ -1,8 +1,8 @@
-"""An actor in another process: asked, given a deadline, watched, killed, and found again.
+"""Call an actor in another process, time out, watch it, kill its process and reconnect.
 
     python -m examples.remote
 
-The other process is this program too: `python -m examples.remote bank SOCKET`. Over a network, nodes listen at
+The example starts the server as `python -m examples.remote bank SOCKET`. Across a network, nodes would listen on
 `tcp://host:port`, with a token and TLS.
 """
 
@@ -24,27 +24,27 @@ from actors.node import Node, NodeKeeper, NodeSettings
 
 @attrs.frozen
 class Deposit(Request[int]):
-    """Answered with the balance."""
+    """Request to deposit money. The reply is the new balance."""
 
     amount: int
 
 
 @attrs.frozen
 class Audit(Request[str]):
-    """Takes longer than anybody waits."""
+    """Request that always outlasts the caller's timeout."""
 
 
 @attrs.frozen
-class GivenUp(Request[int]):
-    """Answered with how many audits were cancelled."""
+class CountCancelled(Request[int]):
+    """Request for the number of cancelled audits."""
 
 
-class Account(Actor[Deposit | Audit | GivenUp]):
-    """Lives in the bank's process."""
+class Account(Actor[Deposit | Audit | CountCancelled]):
+    """Bank account that runs in the server process."""
 
     def __init__(self) -> None:
         self.balance = 0
-        self.given_up = 0
+        self.cancelled = 0
 
     @handles(Deposit)
     def deposit(self, msg: Deposit) -> int:
@@ -55,18 +55,18 @@ class Account(Actor[Deposit | Audit | GivenUp]):
     async def audit(self, msg: Audit) -> str:
         try:
             await trio.sleep(3600)
-        except trio.Cancelled:  # nobody waits any more
-            self.given_up += 1
+        except trio.Cancelled:  # the caller's timeout propagates across the link
+            self.cancelled += 1
             raise
         return "all is well"
 
-    @handles(GivenUp)
-    def audits_given_up(self, msg: GivenUp) -> int:
-        return self.given_up
+    @handles(CountCancelled)
+    def count_cancelled(self, msg: CountCancelled) -> int:
+        return self.cancelled
 
 
 async def bank(socket: str) -> None:
-    """The other process: an account that others may find."""
+    """Run the server process, which exports one account, until SIGTERM."""
     async with open_system(name="bank") as system:
         node = Node(NodeSettings("bank", listen=[f"unix:{socket}"]))
         node.export(await system.spawn(Account, name="alice"), "alice")
@@ -76,17 +76,19 @@ async def bank(socket: str) -> None:
                 break
 
 
-async def watcher(inbox: Inbox[Terminated], account: Ref[Deposit | Audit | GivenUp], told: trio.Event) -> None:
-    """Says how the account ended."""
+async def watcher(
+    inbox: Inbox[Terminated], account: Ref[Deposit | Audit | CountCancelled], notified: trio.Event
+) -> None:
+    """Print why the account terminated."""
     inbox.context.watch(account)
     async for msg in inbox:
-        print(f"told of the end of {msg.ref.path}: {msg.reason.kind} ({msg.reason.cause})")
-        told.set()
+        print(f"{msg.ref.path} terminated: {msg.reason.kind} ({type(msg.reason.cause).__name__})")
+        notified.set()
 
 
 @asynccontextmanager
 async def bank_process(socket: str) -> AsyncGenerator[trio.Process]:
-    """The bank, for the length of the block."""
+    """Run the server process for the duration of the block."""
     process = await trio.lowlevel.open_process([sys.executable, "-m", "examples.remote", "bank", socket])
     try:
         yield process
@@ -113,13 +115,13 @@ async def main() -> None:
                 with trio.move_on_after(0.5) as waited:
                     await account.ask(Audit())
                 print("the audit took too long:", waited.cancelled_caught)
-                print("audits that the bank has cancelled:", await account.ask(GivenUp()))
+                print("audits that the bank has cancelled:", await account.ask(CountCancelled()))
                 print("the account is free again, and has", await account.ask(Deposit(0)))
 
-                told = trio.Event()
-                await system.spawn(watcher, account, told, name="watcher")
+                notified = trio.Event()
+                await system.spawn(watcher, account, notified, name="watcher")
                 process.send_signal(signal.SIGKILL)
-                await told.wait()
+                await notified.wait()
 
             async with bank_process(socket):
                 account = await node.find("alice", Account, at="bank")

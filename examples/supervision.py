@@ -1,4 +1,4 @@
-"""Crashes, and what comes of them: restarts with back-off, a choice by type of error, escalation."""
+"""Supervision: restarts with backoff, directives by exception type, and escalation."""
 
 from __future__ import annotations
 
@@ -30,28 +30,28 @@ BEGAN = time.monotonic()
 
 
 class Jammed(Exception):
-    """Starting again helps."""
+    """A transient failure that a restart fixes."""
 
 
 class Stolen(Exception):
-    """Starting again does not."""
+    """A permanent failure."""
 
 
 @attrs.frozen
 class Coin(Request[int]):
-    """Answered with the number of coins."""
+    """Request to insert a coin. The reply is the coin count."""
 
     kind: str = "good"
 
 
 class Till(Actor[Coin]):
-    """Counts coins, and fails on bad ones."""
+    """Coin counter that crashes on bad coins."""
 
     def __init__(self) -> None:
         self.coins = 0
 
     async def started(self) -> None:
-        say(f"{self.context.path} starts with no coins")
+        log(f"{self.context.path} starts with no coins")
 
     @handles(Coin)
     def take(self, msg: Coin) -> int:
@@ -64,18 +64,18 @@ class Till(Actor[Coin]):
 
 
 async def restarts(system: System) -> None:
-    print("A crash costs the message in hand and the state; the ref stays good. Each restart in a row waits longer:")
+    print("A crash loses the current message and the state, but the ref stays valid. Consecutive restarts back off:")
     patient = one_for_one(max_restarts=5, within=5, backoff=Backoff(0.1, factor=2))
     await system.supervise(patient, Child(Till, name="till"))
     till = system.find("/till", Till)
-    say(f"coins: {await till.ask(Coin())}, {await till.ask(Coin())}")
+    log(f"coins: {await till.ask(Coin())}, {await till.ask(Coin())}")
     for _ in range(3):
         await crash(till, "bent")
-    say(f"coins: {await till.ask(Coin())}, in life number {till.generation}")
+    log(f"coins: {await till.ask(Coin())}, in generation {till.generation}")
 
 
 async def choices(system: System) -> None:
-    print("A supervisor chooses by the type of the error. This one does not start the actor again:")
+    print("A supervisor chooses a directive by exception type. This one stops the actor:")
     await system.supervise(one_for_one(on={Stolen: "stop"}), Child(Till, name="kiosk"))
     kiosk = system.find("/kiosk", Till)
     guard = await system.spawn(watcher, kiosk, name="guard")
@@ -87,20 +87,18 @@ async def crash(till: Ref[Coin], kind: str) -> None:
     try:
         await till.ask(Coin(kind))
     except ActorCrashed as error:
-        say(f"the asker is told: {error.cause!r}")
+        log(f"the caller gets: {error.cause!r}")
 
 
 async def watcher(inbox: Inbox[Terminated], watched: Ref[Coin]) -> None:
     inbox.context.watch(watched)
     async for msg in inbox:
-        say(f"{inbox.context.path} is told: {msg.ref.path} {msg.reason.kind}, {msg.reason.cause!r}")
+        log(f"{inbox.context.path} is notified: {msg.ref.path} {msg.reason.kind}, {msg.reason.cause!r}")
         return
 
 
 async def escalation(system: System) -> None:
-    print(
-        "A supervisor that has restarted too often fails too. Its own supervisor starts it again, with all that it had:"
-    )
+    print("A supervisor that exceeds its restart limit fails. Its parent then restarts it with all its children:")
     stall = (Child(Till, name="till"), Child(thief, name="thief"))
     market = Child(Supervisor, one_for_all(max_restarts=1), *stall, name="stall")
     await system.supervise(one_for_one(max_restarts=1), market, name="market")
@@ -121,16 +119,16 @@ async def main() -> None:
             await choices(system)
             await escalation(system)
     except RestartLimitExceeded as error:
-        print("The topmost one has nobody above it. Its failure leaves the block, with all the causes:")
+        print("The top supervisor has no parent, so open_system raises its failure with all the causes:")
         for cause in error.exceptions:
-            say(f"{cause!r}")
+            log(f"{cause!r}")
         print(error.report)
 
 
-def say(text: str) -> None:
+def log(text: str) -> None:
     print(f"  {time.monotonic() - BEGAN:5.2f} s  {text}")
 
 
 if __name__ == "__main__":
-    logging.disable(logging.ERROR)  # every crash is logged, and a report that is not healthy
+    logging.disable(logging.ERROR)  # hide the expected crash logs and unhealthy report
     trio.run(main)

@@ -1,4 +1,4 @@
-"""A page of metrics, as Prometheus reads it."""
+"""Parse Prometheus exposition text for assertions."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ Numbers = dict[tuple[str, ...], float]
 
 
 def numbers_of(page: bytes, prefix: str, **same: str) -> Numbers:
-    """Every sample by its name without `prefix` and the values of its labels, in the order of their names; each is
-    there once. All bear the labels `same`, which are left out."""
+    """Map (name without `prefix`, label values sorted by label name) to each sample's value.
+
+    Asserts that every series is unique and has the labels in `same`, which are omitted from the keys.
+    """
     found: Numbers = {}
     for family in text_string_to_metric_families(page.decode()):
         for sample in family.samples:

@@ -1,4 +1,4 @@
-"""A process for the length of a block."""
+"""Run a subprocess for the duration of a block."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from tools.conformance import ROOT
 
 @asynccontextmanager
 async def running(command: Sequence[str], environment: Mapping[str, str] | None = None) -> AsyncGenerator[trio.Process]:
-    """Started in the root of the repository, with pipes to and from it; killed at the end, whatever it does."""
+    """Run `command` in the repository root with piped stdin and stdout, and kill it on exit."""
     process = await trio.lowlevel.open_process(command, cwd=ROOT, stdin=PIPE, stdout=PIPE, env=environment)
     try:
         yield process
     finally:
         process.kill()
-        with trio.CancelScope(shield=True):  # it is killed: it takes no longer than the system does
+        with trio.CancelScope(shield=True):  # the wait is short, because the process was killed
             await process.wait()
             for pipe in (process.stdin, process.stdout):
                 if pipe is not None:

@@ -1,4 +1,4 @@
-"""Where tests keep files whose safety they do not test: in memory, so that nobody waits for a slow disk."""
+"""Choose a RAM-backed temporary directory for tests that do not check durability."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-MEMORY: Final = Path("/dev/shm")
-"""A file system in memory, on Linux."""
+TMPFS: Final = Path("/dev/shm")
+"""A tmpfs mount on Linux."""
 
-ENOUGH: Final = 2 << 30
-"""Bytes that must be free there. An etcd takes 128 MiB from its start."""
+MIN_FREE_BYTES: Final = 2 << 30
+"""Each etcd server preallocates 128 MiB."""
 
 
 def quick_place() -> Path:
-    """The directory for such files, shared by all programs: in memory if there is room, else that of temporary ones."""
+    """Return the tmpfs mount if it has enough free space, or else the default temporary directory."""
     try:
-        has_room = os.access(MEMORY, os.W_OK) and shutil.disk_usage(MEMORY).free >= ENOUGH
+        has_space = os.access(TMPFS, os.W_OK) and shutil.disk_usage(TMPFS).free >= MIN_FREE_BYTES
     except OSError:
-        has_room = False
-    return MEMORY if has_room else Path(tempfile.gettempdir())
+        has_space = False
+    return TMPFS if has_space else Path(tempfile.gettempdir())

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from _pytest.terminal import TerminalReporter
 
-# No deadline: a shared machine stalls, and the tests of time run on a virtual clock.
+# Hypothesis deadlines are disabled because they fail spuriously on loaded machines.
 hypothesis.settings.register_profile("default", deadline=None)
 hypothesis.settings.register_profile("ci", deadline=None, derandomize=True, print_blob=True)
 hypothesis.settings.load_profile("ci" if os.environ.get("CI") else "default")
@@ -81,18 +81,17 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
                 row_of(mark)
             except MalformedRow as error:
                 raise pytest.UsageError(f"{item.nodeid}: {error}") from None
-    if hasattr(config, "workerinput"):  # one worker begins with the slow ones, the others take its rest from it
+    if hasattr(config, "workerinput"):  # start slow tests first; idle xdist workers steal the rest
         items.sort(key=lambda item: item.get_closest_marker("slow") is None)
 
 
 def pytest_collection_finish() -> None:
-    """Ten thousand tests stay to the end: the garbage collector need not go through them each time that a test asks."""
+    """Freeze the collected test items, so that tests that call `gc.collect()` do not rescan them."""
     gc.collect()
     gc.freeze()
 
 
-# What proves a row must run: a test that skips itself while it runs fails the whole run, where the suite is complete
-# and, with CI=true, everywhere.
+# A conformance test that skips at run time fails the run if its suite is in COMPLETE or CI is set.
 SKIPPED = pytest.StashKey[list[str]]()
 
 

@@ -1,1 +1,1 @@
-"""Generators for parts of the documentation; `make docs` runs them."""
+"""Development tools: documentation generators and import rules."""

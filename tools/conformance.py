@@ -1,8 +1,7 @@
-"""Writes docs/conformance.md: which tests prove which rows of the conformance suites.
+"""Generate docs/conformance.md, which maps each conformance requirement to its tests.
 
-`python -m tools.conformance` writes the page, `--check` compares it with the committed one. A test names the row that
-it proves by `@pytest.mark.row("suite:ID")`, and may name several by several marks. The requirements and the
-deliberate differences are in conformance.toml.
+`python -m tools.conformance` writes the page, and `--check` verifies that it is current. A test declares each row that
+it covers with `@pytest.mark.row("suite:ID")`. The requirements and deliberate differences are in conformance.toml.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ PAGE = ROOT / "docs" / "conformance.md"
 
 REQUIREMENTS = tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
 SUITES: dict[str, dict[str, str]] = {name: suite["rows"] for name, suite in REQUIREMENTS.items()}
-# Suites of which every row must have a test that runs.
+# In these suites, every row must have a test that is not skipped.
 COMPLETE: frozenset[str] = frozenset({"runtime"})
 
 Found = list[tuple[str, str, str]]  # suite, row, test
@@ -35,11 +34,11 @@ class MalformedRow(Exception):
 
 
 class NotConformant(Exception):
-    """The page cannot be written: the message has a line for each mistake."""
+    """The row marks are invalid or incomplete. The message lists one problem per line."""
 
 
 def row_of(mark: pytest.Mark) -> tuple[str, str]:
-    """The suite and the row that a mark names; whether there is such a row is not looked up."""
+    """Parse a mark into a suite and row id, without checking that the row exists."""
     if len(mark.args) == 1 and not mark.kwargs:
         suite, _, row = str(mark.args[0]).partition(":")
         if suite in SUITES and re.fullmatch(r"[A-Z][0-9]*", row):
@@ -49,12 +48,12 @@ def row_of(mark: pytest.Mark) -> tuple[str, str]:
 
 
 def rows_of(item: pytest.Item) -> list[tuple[str, str]]:
-    """The suites and rows that a test is marked with."""
+    """Return the suite and row id of each of a test's row marks."""
     return [row_of(mark) for mark in item.iter_markers("row")]
 
 
 def is_skipped(item: pytest.Item) -> bool:
-    """Whether a mark says that the test does not run here."""
+    """Return whether a `skip` or `skipif` mark disables the test."""
     if item.get_closest_marker("skip") is not None:
         return True
     return any(bool(mark.kwargs.get("condition", mark.args and mark.args[0])) for mark in item.iter_markers("skipif"))
@@ -75,7 +74,7 @@ class _Collector:
 
 
 def collect() -> Found:
-    """Suite, row and test of each row mark, without running a test. NotConformant if a mark skips one of them."""
+    """Collect all row marks without running tests. Raises `NotConformant` if a marked test is skipped."""
     collector = _Collector()
     output = io.StringIO()
     with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
@@ -88,25 +87,25 @@ def collect() -> Found:
 
 
 def arrange(found: Found) -> Page:
-    """The tests by suite and row, in the order of SUITES; NotConformant for an unknown or an uncovered row."""
+    """Group the tests by suite and row. Raises `NotConformant` for an unknown or uncovered row."""
     tests: dict[tuple[str, str], set[str]] = defaultdict(set)
     for suite, row, test in found:
         tests[suite, row].add(test)
     known = {(suite, row) for suite, rows in SUITES.items() for row in rows}
-    mistakes = [
+    errors = [
         f"{test}: there is no row {suite}:{row}"
         for suite, row in sorted(tests.keys() - known)
         for test in sorted(tests[suite, row])
     ]
-    mistakes += [
+    errors += [
         f"{suite}:{row} has no test"
         for suite in SUITES
         if suite in COMPLETE
         for row in SUITES[suite]
         if (suite, row) not in tests
     ]
-    if mistakes:
-        raise NotConformant("\n".join(mistakes))
+    if errors:
+        raise NotConformant("\n".join(errors))
     return {
         suite: {row: sorted(tests[suite, row]) for row in rows if (suite, row) in tests}
         for suite, rows in SUITES.items()
@@ -114,7 +113,7 @@ def arrange(found: Found) -> Page:
 
 
 def render(page: Page) -> str:
-    """The page as Markdown."""
+    """Render the page as Markdown."""
     lines = [
         "# Conformance",
         "",
@@ -153,7 +152,7 @@ def main() -> int:
     if not options.check:
         PAGE.parent.mkdir(exist_ok=True)
         PAGE.write_text(text, encoding="utf-8")
-        print(f"{shown} is written")
+        print(f"Wrote {shown}")
     elif not PAGE.exists() or PAGE.read_text(encoding="utf-8") != text:
         print(f"{shown} is not up to date: run `make docs`", file=sys.stderr)
         return 1

@@ -1,6 +1,6 @@
-"""`python -m tools.dashboard_screenshot [SECONDS]`: takes the picture of the live page that the documentation shows.
+"""Capture the dashboard screenshot for the documentation: `python -m tools.dashboard_screenshot [SECONDS]`.
 
-The shop of `examples.page` is open for so long before (default: five minutes, which fills the plots).
+`examples.page` runs for SECONDS first. The default, 300, fills the plots.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""The Grafana dashboard: what its panels ask, and the JSON that Grafana imports. `python -m tools.metrics_docs` writes
-it."""
+"""Definition of the Grafana dashboard. `python -m tools.metrics_docs` writes its JSON."""
 
 from __future__ import annotations
 
@@ -14,7 +13,7 @@ SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 
 @attrs.frozen
 class Panel:
-    """Graphs of some queries, each with the name of its lines. `@` stands for the chosen processes."""
+    """A panel of (PromQL, legend) pairs. In a query, `@` expands to the instance filter."""
 
     title: str
     unit: str
@@ -29,31 +28,31 @@ def panel(title: str, unit: str, description: str, *queries: tuple[str, str], **
 
 
 def rate(metric: str, by: str, where: str = "") -> str:
-    """What is added a second, summed up by labels."""
+    """Return PromQL for a counter's per-second rate, summed by the labels in `by`."""
     return f"sum by ({by}) (rate({metric}{{{where}@}}[$__rate_interval]))"
 
 
 ROWS: Final[dict[str, tuple[Panel, ...]]] = {
     "Runtime": (
         panel(
-            "Ready", "bool_yes_no", "Whether each process may be sent work: no task has failed, nothing is ending.",
+            "Ready", "bool_yes_no", "Whether each process has no failed task and is not shutting down.",
             ("tenure_runtime_ready{@}", "{{instance}}"), kind="stat",
         ),
         panel(
-            "Tasks", "short", "Tasks that have not ended, by what they are.",
+            "Tasks", "short", "Running tasks, by kind.",
             ("sum by (kind) (tenure_runtime_tasks{@})", "{{kind}}"),
         ),
         panel(
-            "Tasks that ended badly", "ops", "Tasks that failed, panicked or had to be aborted.",
+            "Task failures", "ops", "Tasks that failed, panicked or were aborted.",
             (rate("tenure_runtime_tasks_ended_total", "outcome", 'outcome=~"failed|panicked|aborted",'), "{{outcome}}"),
         ),
         panel(
-            "Blocking calls", "short", "Calls in the threads of each lane, and those that wait for one.",
+            "Blocking calls", "short", "Running and queued calls in each thread pool (lane).",
             ("sum by (lane) (tenure_blocking_running{@})", "{{lane}} running"),
             ("sum by (lane) (tenure_blocking_queued{@})", "{{lane}} waiting"),
         ),
         panel(
-            "Wait for a thread, 99th percentile", "s", "How long blocking calls waited for their turn.",
+            "Thread pool queue time (p99)", "s", "Time that blocking calls waited for a thread.",
             (
                 "histogram_quantile(0.99, sum by (lane, le)"
                 " (rate(tenure_blocking_queue_seconds_bucket{@}[$__rate_interval])))",
@@ -61,55 +60,55 @@ ROWS: Final[dict[str, tuple[Panel, ...]]] = {
             ),
         ),
         panel(
-            "Budget in use", "percentunit", "What is held of the memory that the process may use.",
+            "Memory budget utilization", "percentunit", "Fraction of the process's byte budget in use.",
             ('tenure_budget_held{unit="bytes",@} / tenure_budget_limit{unit="bytes",@}', "{{instance}}"),
         ),
     ),
     "Actors": (
         panel(
-            "Actors", "short", "Actors that have not ended, by class.",
+            "Actors", "short", "Live actors, by class.",
             ("sum by (actor) (tenure_actors_alive{@})", "{{actor}}"),
         ),
         panel(
-            "Messages handled", "mps", "Messages that handlers have dealt with, by class.",
+            "Message throughput", "mps", "Messages processed, by actor class.",
             (rate("tenure_actors_messages_total", "actor", 'event="handled",'), "{{actor}}"),
         ),
         panel(
-            "Messages queued", "short", "Messages in mailboxes. What only grows has too few actors, or slow ones.",
+            "Mailbox depth", "short", "Queued messages. Steady growth means that the actors cannot keep up.",
             ("sum by (actor) (tenure_actors_queued_messages{@})", "{{actor}}"),
         ),
         panel(
-            "Crashes and restarts", "ops", "Exceptions that left a handler or a hook, and lives that followed.",
+            "Crashes and restarts", "ops", "Unhandled exceptions and restarts, by actor class.",
             (rate("tenure_actors_crashes_total", "actor"), "{{actor}} crashes"),
             (rate("tenure_actors_restarts_total", "actor"), "{{actor}} restarts"),
         ),
         panel(
-            "Dead letters", "mps", "Messages that nobody has handled, by the reason.",
+            "Dead letters", "mps", "Unprocessed messages, by reason.",
             (rate("tenure_actors_dead_letters_total", "reason"), "{{reason}}"),
         ),
         panel(
-            "Busy actors", "short", "Actors with a message in hand, and answers that actors wait for.",
+            "Busy actors", "short", "Actors that are processing a message, and their pending asks.",
             ("sum by (actor) (tenure_actors_busy{@})", "{{actor}} busy"),
             ("sum by (actor) (tenure_actors_waiting_asks{@})", "{{actor}} asking"),
         ),
     ),
     "Channels": (
         panel(
-            "Messages", "mps", "What became of messages, over all channels.",
+            "Messages", "mps", "Message events across all channels.",
             (rate("tenure_channels_messages_total", "event"), "{{event}}"),
         ),
         panel(
-            "Backlog", "short", "Messages that are not done, as consumers see it.",
+            "Backlog", "short", "Unacknowledged messages, as reported by consumers.",
             ('sum by (channel) (tenure_channels_backlog{view="client",@})', "{{channel}}"),
         ),
         panel(
-            "Age of the first message", "s", "For how long the oldest message of each channel has been there.",
+            "Oldest message age", "s", "Age of the oldest unacknowledged message in each channel.",
             ("max by (channel) (tenure_channels_oldest_seconds{@})", "{{channel}}"),
         ),
     ),
     "Tubes": (
         panel(
-            "Jobs", "short", "Jobs that are there, by state, over all tubes.",
+            "Jobs", "short", "Jobs in all tubes, by state.",
             ("sum by (state) (tenure_tubes_jobs{@})", "{{state}}"),
         ),
         panel(
@@ -117,31 +116,31 @@ ROWS: Final[dict[str, tuple[Panel, ...]]] = {
             ('sum by (tube) (tenure_tubes_jobs{state="ready",@})', "{{tube}}"),
         ),
         panel(
-            "Commands", "reqps", "What clients ask of the server.",
+            "Commands", "reqps", "Client commands, by type.",
             (rate("tenure_tubes_commands_total", "command"), "{{command}}"),
         ),
         panel(
-            "Clients", "short", "Open connections, and what their clients do.",
+            "Clients", "short", "Open connections, and clients by role.",
             ("sum by (server) (tenure_tubes_connections{@})", "{{server}} connections"),
             ("sum by (role) (tenure_tubes_clients{@})", "{{role}}"),
         ),
         panel(
-            "Reservations that ran out", "ops", "Jobs that a worker has held for longer than it said.",
+            "Expired reservations", "ops", "Reserved jobs that exceeded their time to run.",
             (rate("tenure_tubes_expired_reservations_total", "server"), "{{server}}"),
         ),
         panel(
-            "Records in the log", "recps", "Changes that were written to disk, and those that made room there.",
+            "Write-ahead log records", "recps", "Records written, and records moved by compaction.",
             (rate("tenure_tubes_log_records_total", "server"), "{{server}}"),
             (rate("tenure_tubes_log_moved_records_total", "server"), "{{server}} moved"),
         ),
     ),
     "Leases": (
         panel(
-            "Leases", "short", "Leases that are kept alive.",
+            "Leases", "short", "Leases being renewed.",
             ("sum by (manager) (tenure_leases_kept{@})", "{{manager}}"),
         ),
         panel(
-            "Time to the first loss", "s", "How long until a lease is lost if none is renewed. Near 0 is bad.",
+            "Time to lease loss", "s", "Time until the first lease is lost if renewals stop. Alert near 0.",
             ("min by (manager) (tenure_leases_first_loss_seconds{@})", "{{manager}}"),
         ),
         panel(
@@ -153,7 +152,7 @@ ROWS: Final[dict[str, tuple[Panel, ...]]] = {
     ),
     "Links": (
         panel(
-            "Links", "short", "Other nodes that each node is linked with.",
+            "Links", "short", "Connected peers per node.",
             ("sum by (node) (tenure_links_up{@})", "{{node}}"),
         ),
         panel(
@@ -161,19 +160,19 @@ ROWS: Final[dict[str, tuple[Panel, ...]]] = {
             (rate("tenure_links_bytes_total", "node, direction"), "{{node}} {{direction}}"),
         ),
         panel(
-            "Bytes that wait", "bytes", "What could not be sent yet. A peer that does not read makes it grow.",
+            "Send queue", "bytes", "Bytes waiting to be sent. Growth indicates a slow peer.",
             ("sum by (node, peer) (tenure_links_queued_bytes{@})", "{{node}} to {{peer}}"),
         ),
         panel(
-            "Round trip", "s", "The time to the other node and back.",
+            "Round-trip time", "s", "Latency to each peer and back.",
             ("max by (node, peer) (tenure_links_round_trip_seconds{@})", "{{node}} to {{peer}}"),
         ),
         panel(
-            "Links that were made anew", "ops", "How often links came up, the first time too.",
+            "Connection rate", "ops", "Links established, including reconnections.",
             (rate("tenure_links_opened_total", "node, peer"), "{{node}} to {{peer}}"),
         ),
         panel(
-            "Requests under way", "short", "Requests without an answer, to and from other nodes.",
+            "Requests in flight", "short", "Inbound and outbound requests awaiting a reply.",
             ("sum by (node, direction) (tenure_nodes_requests{@})", "{{node}} {{direction}}"),
         ),
     ),
@@ -181,7 +180,7 @@ ROWS: Final[dict[str, tuple[Panel, ...]]] = {
 
 
 def dashboard() -> dict[str, Any]:
-    """What Grafana imports. The data source is chosen there."""
+    """Return the dashboard's JSON model. The user selects the data source in Grafana."""
     return {
         "title": "Tenure",
         "uid": "tenure",
@@ -234,12 +233,12 @@ def _instance() -> dict[str, Any]:
 
 
 def _panels() -> list[dict[str, Any]]:
-    made: list[dict[str, Any]] = []
+    result: list[dict[str, Any]] = []
     y = 0
     for title, panels in ROWS.items():
-        made.append(
+        result.append(
             {
-                "id": len(made) + 1,
+                "id": len(result) + 1,
                 "type": "row",
                 "title": title,
                 "collapsed": False,
@@ -252,10 +251,10 @@ def _panels() -> list[dict[str, Any]]:
         for each in panels:
             if x + each.width > WIDTH:
                 x, y = 0, y + HEIGHT
-            made.append(_panel(each, len(made) + 1, {"h": HEIGHT, "w": each.width, "x": x, "y": y}))
+            result.append(_panel(each, len(result) + 1, {"h": HEIGHT, "w": each.width, "x": x, "y": y}))
             x += each.width
         y += HEIGHT
-    return made
+    return result
 
 
 def _panel(panel: Panel, number: int, place: dict[str, int]) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Writes the table of metrics in docs/operations/metrics.md, and docs/grafana/tenure.json: `python -m tools.metrics_docs`."""
+"""Generate the metric tables and the Grafana dashboard in docs/: `python -m tools.metrics_docs`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DASHBOARD: Final = ROOT / "docs" / "grafana" / "tenure.json"
 BEGIN: Final = "<!-- The tables are written by `make docs`. -->\n"
 END: Final = "<!-- End of the tables. -->\n"
 
-VOCABULARY: Final[dict[str, tuple[Metric, ...]]] = {
+METRICS_BY_COLLECTOR: Final[dict[str, tuple[Metric, ...]]] = {
     "RuntimeMetrics": tuple(RUNTIME.values()),
     "ActorMetrics": ACTORS,
     "ChannelMetrics": CHANNELS,
@@ -29,14 +29,13 @@ VOCABULARY: Final[dict[str, tuple[Metric, ...]]] = {
     "LeaseMetrics": LEASES,
     "NodeMetrics": NODES,
 }
-"""All metrics there are, by the collector that has them."""
 
 
 def tables() -> str:
-    """A table for each collector."""
+    """Render one Markdown table per collector."""
     lines: list[str] = []
-    for collector, metrics in VOCABULARY.items():
-        lines += [f"### `{collector}`", "", "| metric | labels | is |", "|---|---|---|"]
+    for collector, metrics in METRICS_BY_COLLECTOR.items():
+        lines += [f"### `{collector}`", "", "| Metric | Labels | Description |", "|---|---|---|"]
         lines += [_row(metric) for metric in metrics]
         lines.append("")
     return "\n".join(lines)
@@ -52,14 +51,14 @@ def _row(metric: Metric) -> str:
 
 
 def page(text: str) -> str:
-    """The page with tables that are up to date."""
+    """Replace the generated tables in the page's `text`."""
     before, rest = text.split(BEGIN)
     _, after = rest.split(END)
     return f"{before}{BEGIN}\n{tables()}\n{END}{after}"
 
 
 def dashboard_text() -> str:
-    """The dashboard as it is in its file."""
+    """Serialize the Grafana dashboard."""
     return json.dumps(dashboard(), indent=2) + "\n"
 
 
@@ -67,7 +66,7 @@ def main() -> int:
     PAGE.write_text(page(PAGE.read_text(encoding="utf-8")), encoding="utf-8")
     DASHBOARD.parent.mkdir(exist_ok=True)
     DASHBOARD.write_text(dashboard_text(), encoding="utf-8")
-    print(f"{PAGE.relative_to(ROOT)} and {DASHBOARD.relative_to(ROOT)} are written")
+    print(f"Wrote {PAGE.relative_to(ROOT)} and {DASHBOARD.relative_to(ROOT)}")
     return 0
 
 

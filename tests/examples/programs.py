@@ -1,4 +1,4 @@
-"""Running programs, and trees of files for them to count."""
+"""Helpers that run programs, generate input for the demo, and check its results."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from tests._temp_dirs import quick_place
 from tools.conformance import ROOT
 
 LONGEST = 60.0
-"""Seconds after which a program or a condition is given up."""
+"""Timeout in seconds for a program or condition."""
 
 
 def environment() -> dict[str, str]:
-    """Without what pytest and make say to their own children, and with temporary files in memory."""
+    """Return a child environment without pytest's and make's options, and with a RAM-backed TMPDIR."""
     outer = ("PYTEST_ADDOPTS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
     inner = {name: value for name, value in os.environ.items() if name not in outer}
     return {**inner, "TMPDIR": str(quick_place())}
 
 
 def start(*arguments: str | Path, stderr: int = subprocess.PIPE, folder: Path = ROOT) -> subprocess.Popen[str]:
-    """`python ARGUMENTS`, from the root of the repository or another folder, with Ctrl-C as at a terminal."""
+    """Start `python ARGUMENTS` in `folder`, with default SIGINT handling."""
 
     def take_interrupts() -> None:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
@@ -50,7 +50,7 @@ def start(*arguments: str | Path, stderr: int = subprocess.PIPE, folder: Path = 
 
 @contextmanager
 def tube_server(command: Sequence[str] = ("tubes", "-l", "127.0.0.1")) -> Generator[int]:
-    """`tenure tubes` at a port of its own, which is given."""
+    """Run `tenure tubes` on a free port, and yield the port."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port: int = free.getsockname()[1]
@@ -63,13 +63,13 @@ def tube_server(command: Sequence[str] = ("tubes", "-l", "127.0.0.1")) -> Genera
 
 
 def is_listening(port: int) -> bool:
-    """Whether somebody takes connections there."""
+    """Return whether a loopback port accepts connections."""
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def finish(process: subprocess.Popen[str]) -> tuple[int, str, str]:
-    """Wait for its end; status, output, errors."""
+    """Wait for the process, and return its exit status, stdout and stderr."""
     try:
         output, errors = process.communicate(timeout=LONGEST)
     except subprocess.TimeoutExpired:
@@ -79,7 +79,7 @@ def finish(process: subprocess.Popen[str]) -> tuple[int, str, str]:
 
 
 def run(*command: str | Path) -> tuple[int, str, str]:
-    """Run any program to its end."""
+    """Run a command, and return its exit status, stdout and stderr."""
     done = subprocess.run(
         command, cwd=ROOT, env=environment(), text=True, capture_output=True, timeout=LONGEST, check=False
     )
@@ -87,31 +87,31 @@ def run(*command: str | Path) -> tuple[int, str, str]:
 
 
 def python(*arguments: str | Path, folder: Path = ROOT) -> tuple[int, str, str]:
-    """Run `python ARGUMENTS` to its end."""
+    """Run `python ARGUMENTS` to completion."""
     return finish(start(*arguments, folder=folder))
 
 
 def demo(*arguments: str | Path) -> tuple[int, str, str]:
-    """Run `tenure demo ARGUMENTS` to its end."""
+    """Run `tenure demo ARGUMENTS` to completion."""
     return python("-m", "actors.cli", "demo", *arguments)
 
 
 def until(condition: Callable[[], object], process: subprocess.Popen[str]) -> None:
     """Wait until the condition holds, while the process runs."""
-    given_up = time.monotonic() + LONGEST
+    deadline = time.monotonic() + LONGEST
     while not condition():
         assert process.poll() is None, f"the program has ended: {finish(process)}"
-        assert time.monotonic() < given_up
+        assert time.monotonic() < deadline
         time.sleep(0.005)
 
 
 def counted(checkpoint: Path) -> int:
-    """How many files the checkpoint holds."""
+    """Return the number of files in the checkpoint, or -1 if it does not exist."""
     return len(body(checkpoint)["counted"]) if checkpoint.exists() else -1
 
 
 def body(checkpoint: Path) -> dict[str, Any]:
-    """What a checkpoint says."""
+    """Parse a checkpoint's JSON body."""
     data: dict[str, Any] = json.loads(checkpoint.read_bytes().splitlines()[1])
     return data
 
@@ -128,7 +128,7 @@ def plant(root: Path, files: Mapping[str, str | bytes]) -> Path:
 
 
 def many_files(root: Path, count: int = 120) -> Path:
-    """Files of several kinds that all differ."""
+    """Create `count` distinct files of several types under `root`."""
     files = {}
     for n in range(count):
         suffix = ("py", "log", "txt", "rst", "json")[n % 5]
@@ -137,7 +137,7 @@ def many_files(root: Path, count: int = 120) -> Path:
     return plant(root, files)
 
 
-# ---------------------------------------------------------------- the same, counted plainly
+# ---------------------------------------------------------------- reference implementation
 
 SUFFIXES = {
     **dict.fromkeys(("py", "pyi"), "python"),
@@ -148,7 +148,7 @@ SUFFIXES = {
 
 
 def plain_count(root: Path) -> tuple[dict[str, dict[str, int]], Counter[str]]:
-    """Totals by kind and tokens: one thread, one file after the other."""
+    """Compute the demo's totals and token counts sequentially."""
     kinds: dict[str, dict[str, int]] = {}
     tokens: Counter[str] = Counter()
     for path in sorted(root.rglob("*")):
@@ -173,7 +173,7 @@ def plain_count(root: Path) -> tuple[dict[str, dict[str, int]], Counter[str]]:
 
 
 def assert_counted(result: dict[str, Any], root: Path) -> None:
-    """The result of `tenure demo --json` is what a plain count gives."""
+    """Assert that the output of `tenure demo --json` matches the reference implementation."""
     kinds, tokens = plain_count(root)
     assert result["kinds"] == kinds
     expected = sorted(tokens.items(), key=lambda item: (-item[1], item[0]))[:10]

@@ -1,4 +1,4 @@
-"""`examples.everything`: six actors in one tree, each of which crashes in its turn, and a stop under load."""
+"""`examples.everything`: crash each of its six actors in turn, then shut down under load."""
 
 from __future__ import annotations
 
@@ -25,103 +25,103 @@ from examples.everything import OPEN, TTL, Done, Shop
 from lifecycle import LocalFiles, read_envelope
 from tests.examples.programs import finish, python, start
 
-SIX = ("leases", "metadata", "tubes", "producer", "consumer", "schedule")
-WITHIN = 2.0
-"""Seconds for the end of all, on the virtual clock."""
+COMPONENTS = ("leases", "metadata", "tubes", "producer", "consumer", "schedule")
+SHUTDOWN_TIMEOUT = 2.0
+"""Shutdown timeout in virtual seconds."""
 
 
 # ---------------------------------------------------------------- the program
 
 
-def test_it_ends_by_itself_with_a_line_for_each_of_the_six() -> None:
+def test_exits_with_a_report_line_per_component() -> None:
     status, output, errors = python("-m", "examples.everything", "--seconds", "1.5")
     assert (status, errors) == (0, "")
     assert re.search(r"^  open, leases held: 1; orders taken: [1-9]", output, re.MULTILINE)
     taken, done = map(int, re.findall(r"^(\d+) orders taken, (\d+) done", output, re.MULTILINE)[0])
     assert taken >= done > 0
     assert "shutdown of shop: healthy, completed in " in output
-    assert re.findall(r"── (\w+)  drained, ", output) == [*reversed(SIX)]
+    assert re.findall(r"── (\w+)  drained, ", output) == [*reversed(COMPONENTS)]
 
 
-def test_ctrl_c_ends_it_in_time() -> None:
+def test_sigint_drains_all_components() -> None:
     process = start("-m", "examples.everything", "--seconds", "1000")
     assert process.stdout is not None
     assert "the shop is open" in process.stdout.readline()
     process.send_signal(signal.SIGINT)
     status, output, errors = finish(process)
     assert (status, errors) == (0, "")
-    assert re.findall(r"── (\w+)  drained, ", output) == [*reversed(SIX)]
+    assert re.findall(r"── (\w+)  drained, ", output) == [*reversed(COMPONENTS)]
 
 
 # ---------------------------------------------------------------- on the virtual clock
 
 
 @attrs.define
-class Book:
-    """What the server has told its clients."""
+class JobHistory:
+    """Record of the server's replies."""
 
     put: dict[int, int] = attrs.field(factory=dict[int, int])
     """The order in each job that was accepted."""
     asked: set[int] = attrs.field(factory=set[int])
-    """Jobs that somebody wanted to delete, whatever came of it."""
+    """Jobs for which a delete was attempted."""
     deleted: Counter[int] = attrs.field(factory=Counter[int])
 
 
-class Witness:
-    """A client that keeps the book."""
+class RecordingClient:
+    """Client wrapper that records puts and deletes."""
 
-    def __init__(self, client: TubeClient, book: Book) -> None:
+    def __init__(self, client: TubeClient, history: JobHistory) -> None:
         self.client = client
-        self.book = book
+        self.history = history
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.client, name)
 
-    async def __aenter__(self) -> Witness:
+    async def __aenter__(self) -> RecordingClient:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.client.aclose()
 
     async def put(self, body: bytes) -> None:
-        self.book.put[await self.client.put(body)] = int(body)
+        self.history.put[await self.client.put(body)] = int(body)
 
     async def delete(self, number: int) -> None:
-        self.book.asked.add(number)
+        self.history.asked.add(number)
         await self.client.delete(number)
-        self.book.deleted[number] += 1
+        self.history.deleted[number] += 1
 
 
 class FaultyShop(Shop):
-    """The same shop: its actors crash when they are told to, its connections are in memory, its disk is slow."""
+    """Shop with injectable crashes, in-memory connections and a slow disk."""
 
     def __init__(self, system: System, folder: Path, seed: int) -> None:
         super().__init__(system, folder)
-        self.book = Book()
-        self.plans = {name: FaultPlan(seed, limit=1) for name in SIX}
+        self.history = JobHistory()
+        self.plans = {name: FaultPlan(seed, limit=1) for name in COMPONENTS}
 
-    def staff(self) -> dict[str, Any]:
-        staff = super().staff()
-        assert tuple(staff) == SIX
-        for name, child in staff.items():
+    def components(self) -> dict[str, Any]:
+        components = super().components()
+        assert tuple(components) == COMPONENTS
+        for name, child in components.items():
             child.body = self.plans[name].wrap(child.body)
-        return staff
+        return components
 
     async def connect(self) -> Any:
-        return Witness(await connect(self.system), self.book)
+        return RecordingClient(await connect(self.system), self.history)
 
-    async def note(self, done: Done) -> None:
-        await trio.sleep(0.03)  # longer than it takes until the next order comes
-        await super().note(done)
+    async def record(self, done: Done) -> None:
+        await trio.sleep(0.03)  # slower than the producer, so that a backlog builds up
+        await super().record(done)
 
     async def crash(self, name: str) -> None:
-        """Let one of the six crash, at one of its next messages."""
+        """Inject a crash into one actor and wait until it happens."""
         plan = self.plans[name]
         plan.odds["crash"] = 0.3
         schedule = self.system.find("/schedule/task", ScheduledTask)
         while not plan.log:
             try:
-                await schedule.ask(GetSnapshot())  # nobody else asks it for anything
+                await schedule.ask(GetSnapshot())  # the schedule gets no other messages to crash on
             except ActorCrashed:
                 assert name == "schedule"
             await trio.sleep(0.1)
@@ -135,7 +135,7 @@ async def connect(system: System) -> TubeClient:
 
 @pytest.fixture
 def no_threads(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The virtual clock waits for no thread, so what the lanes run is done at once. Nor is there a power cut."""
+    """Run lane calls synchronously and skip fsync, because the virtual clock does not wait for threads."""
 
     def run_now(fn: Any, deliver: Any, name: str | None = None) -> None:
         deliver(outcome.capture(fn))
@@ -146,7 +146,7 @@ def no_threads(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def kept_jobs(folder: Path, last: int) -> dict[int, int]:
-    """The jobs that the next server finds, each with its order."""
+    """Restart the server, and return the order number of each recovered job."""
     kept: dict[int, int] = {}
     async with open_test_system() as system:
         tubes = await system.spawn(TubeServer, TubeSettings(slots=4, directory=folder / "tubes"))
@@ -156,21 +156,21 @@ async def kept_jobs(folder: Path, last: int) -> dict[int, int]:
             for number in range(1, last + 1):
                 with suppress(TubeNotFound):
                     kept[number] = int((await client.peek(number)).body)
-            figures = await client.stats()
-            assert figures["current-jobs-ready"] + figures["current-jobs-buried"] == len(kept)
+            stats = await client.stats()
+            assert stats["current-jobs-ready"] + stats["current-jobs-buried"] == len(kept)
     return kept
 
 
-async def noted_orders(folder: Path) -> Done:
-    """What the ledger on the disk says."""
+async def recorded_orders(folder: Path) -> Done:
+    """Read the completed orders from disk."""
     envelope = read_envelope(LocalFiles(), folder / "done")
     assert envelope is not None
     return Done.from_json(envelope[1])
 
 
 async def all_crash(shop: FaultyShop) -> None:
-    """Each of the six, one after the other. After each crash, orders are taken and done as before."""
-    for name in SIX:
+    """Crash each actor in turn, and check that order processing resumes."""
+    for name in COMPONENTS:
         await shop.crash(name)
         if name == "leases":
             held = shop.store.state().leases
@@ -186,7 +186,7 @@ async def all_crash(shop: FaultyShop) -> None:
 @pytest.mark.parametrize("seed", range(4))
 def test_each_of_the_six_crashes_and_no_order_is_lost(seed: int, tmp_path: Path) -> None:
     async def main() -> tuple[System, FaultyShop]:
-        async with open_test_system(seed=seed, shutdown_within=WITHIN) as system:
+        async with open_test_system(seed=seed, shutdown_within=SHUTDOWN_TIMEOUT) as system:
             shop = FaultyShop(system, tmp_path, seed)
             await shop.open()
             await all_crash(shop)
@@ -195,38 +195,40 @@ def test_each_of_the_six_crashes_and_no_order_is_lost(seed: int, tmp_path: Path)
     system, shop = run_virtual(main, seed=seed)
     assert [len(plan.log) for plan in shop.plans.values()] == [1] * 6
 
-    # One deadline for all, and a line for each.
+    # Every component drained within the shared timeout.
     report = system.report
     assert report is not None
-    assert report.elapsed < WITHIN
-    assert [(node.name, node.outcome) for node in report.children] == [(name, "drained") for name in reversed(SIX)]
+    assert report.elapsed < SHUTDOWN_TIMEOUT
+    assert [(node.name, node.outcome) for node in report.children] == [
+        (name, "drained") for name in reversed(COMPONENTS)
+    ]
 
-    # The server's word: what it has accepted was deleted once, or is there.
-    book = shop.book
-    kept = run_virtual(lambda: kept_jobs(tmp_path, max(book.put) + 10))
-    assert set(book.deleted.values()) == {1}
-    assert not kept.keys() & book.deleted.keys()
-    assert book.put.keys() - kept.keys() <= book.asked
-    assert len(book.asked - book.deleted.keys()) <= 6  # the answer was lost with a connection
-    assert len(kept) > 20, "that was no load"
+    # Every accepted job was deleted exactly once or is still stored.
+    history = shop.history
+    kept = run_virtual(lambda: kept_jobs(tmp_path, max(history.put) + 10))
+    assert set(history.deleted.values()) == {1}
+    assert not kept.keys() & history.deleted.keys()
+    assert history.put.keys() - kept.keys() <= history.asked
+    assert len(history.asked - history.deleted.keys()) <= 6  # each crash can lose one reply
+    assert len(kept) > 20, "expected a backlog at shutdown"
 
-    # The shop's word: an order that was taken is noted as done, or is in a tube.
-    done = run_virtual(lambda: noted_orders(tmp_path))
+    # Every accepted order is recorded as completed or is still in a tube.
+    done = run_virtual(lambda: recorded_orders(tmp_path))
     assert len(done) == shop.done
     assert [order for order in range(1, shop.taken + 1) if order not in done and order not in kept.values()] == []
 
 
-# ---------------------------------------------------------------- what the tree needs of the server
+# ---------------------------------------------------------------- server restarts
 
 
-async def test_a_start_that_fails_or_is_given_up_leaves_the_place_to_the_next_server(tmp_path: Path) -> None:
+async def test_failed_or_cancelled_start_releases_the_data_directory(tmp_path: Path) -> None:
     def server(*addresses: tuple[str, int]) -> TubeServer:
         return TubeServer(TubeSettings(slots=4, directory=tmp_path), listen=[("127.0.0.1", 0), *addresses])
 
     async with open_system() as system:
         with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(StartFailed, match="in use"):
             await system.spawn(lambda: server(taken.getsockname()))
-        for milliseconds in range(0, 40, 2):  # somewhere in the middle of it
+        for milliseconds in range(0, 40, 2):  # cancel at different stages of startup
             with trio.move_on_after(milliseconds / 1000):
                 await (await system.spawn(server)).stop()
         assert await (await system.spawn(server)).ask(GetAddresses())

@@ -1,4 +1,4 @@
-"""The examples print what they show, and end with a report."""
+"""Run the examples and check their output."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ def test_supervision_shows_restarts_choices_and_escalation() -> None:
 
     restarts = shown[: next(i for i, line in enumerate(shown) if line.startswith("A supervisor chooses"))]
     assert restarts.count("/till starts with no coins") == 4
-    assert restarts.count("the asker is told: Jammed('a bent coin')") == 3
+    assert restarts.count("the caller gets: Jammed('a bent coin')") == 3
     assert restarts[2] == "coins: 1, 2"
-    assert restarts[-1] == "coins: 1, in life number 4"
+    assert restarts[-1] == "coins: 1, in generation 4"
 
-    assert "/guard is told: /kiosk failed, Stolen('somebody took the till')" in shown
+    assert "/guard is notified: /kiosk failed, Stolen('somebody took the till')" in shown
     assert shown.count("/kiosk starts with no coins") == 1
 
     assert shown.count("/market/stall/till starts with no coins") == 4
-    causes = shown[next(i for i, line in enumerate(shown) if line.startswith("The topmost one")) :]
+    causes = shown[next(i for i, line in enumerate(shown) if line.startswith("The top supervisor")) :]
     assert causes[1:5] == ["Stolen('somebody took the till')"] * 4
     assert REPORT.findall(output)[-1][:2] == ("supervision", "NOT HEALTHY")
 
@@ -49,7 +49,7 @@ def test_supervision_waits_longer_before_each_restart_in_a_row() -> None:
     assert all(wait >= 0.99 * wanted for wait, wanted in zip(waits, (0.1, 0.2, 0.4), strict=True))
 
 
-def test_the_shop_of_the_page_opens_and_closes() -> None:
+def test_dashboard_example_starts_and_stops() -> None:
     status, output, errors = python("-m", "examples.page", "--seconds", "0.5")
     assert (status, errors) == (0, "")
     assert re.fullmatch(r"The shop is open at http://127\.0\.0\.1:\d+\n", output)
@@ -65,8 +65,7 @@ def test_remote_asks_watches_and_finds_again() -> None:
         "the audit took too long: True",
         "audits that the bank has cancelled: 1",
         "the account is free again, and has 15",
-        "told of the end of //bank/alice: lost "
-        "(node bank is lost (the connection broke): find its actors again when it is back)",
+        "//bank/alice terminated: lost (NodeLost)",
     ]
     assert lines[6] == "in a new process the balance is 1"
     assert REPORT.findall(output)[-1][:2] == ("shop", "healthy")
@@ -78,13 +77,15 @@ def test_pipeline_counts_a_directory_and_heals(tmp_path: Path) -> None:
     assert (status, errors) == (0, "")
     kinds, _ = plain_count(root)
     assert re.search(rf"^all +120 .* {sum(kind['words'] for kind in kinds.values()):,} +\d", output, re.MULTILINE)
-    crashes = int(re.findall(r"crashes of workers: (\d+)", output)[0])
+    crashes = int(
+        re.findall(r"crashes of workers: (\d+)", output)[0]
+    )  # workers that crash during shutdown may not restart
     restarts = [int(n) for n in re.findall(r"/workers/\d (\d+)x", output)]
     assert 0 < crashes - 4 <= sum(restarts) <= crashes  # at the end some are not started again
     assert REPORT.findall(output) == [("demo", "healthy", "completed")]
 
 
-def test_pipeline_says_in_a_line_what_is_wrong(tmp_path: Path) -> None:
+def test_pipeline_reports_a_missing_directory_in_one_line(tmp_path: Path) -> None:
     status, _, errors = python("-m", "examples.pipeline", tmp_path / "missing")
     assert status == 1
     assert errors.startswith("examples.pipeline: ")
@@ -95,11 +96,11 @@ def test_leases_live_as_long_as_they_are_held() -> None:
     status, output, errors = python("-m", "examples.leases")
     assert (status, errors) == (0, "")
     assert "ada+cleo" in output
-    assert output.endswith("each lease lived as long as it was held, and then ran out\n")
+    assert output.endswith("each lease lived as long as it was held, and then expired\n")
 
 
 @pytest.mark.parametrize("options", [["--embedded"], []])
-def test_the_next_in_line_leads_with_a_higher_token(options: list[str]) -> None:
+def test_leader_failover_increases_the_fencing_token(options: list[str]) -> None:
     if not options:
         require_etcd("alternate")
     status, output, errors = python("-m", "examples.leader", *options)
@@ -114,12 +115,12 @@ def test_the_next_in_line_leads_with_a_higher_token(options: list[str]) -> None:
 def test_a_channel_loses_nothing_when_a_consumer_crashes() -> None:
     status, output, errors = python("-m", "examples.channel", "--messages", "500")
     assert (status, errors) == (0, "")
-    assert re.search(r"^cleo has done \d+ messages, and dies with [1-9]\d* in hand$", output, re.MULTILINE)
+    assert re.search(r"^cleo processed \d+ messages, and died with [1-9]\d* in flight$", output, re.MULTILINE)
     assert "put 1000, done 1000, lost 0, done twice 0\n" in output
 
 
 @pytest.mark.slow
-def test_frames_flow_between_processes_of_which_some_are_killed() -> None:
+def test_cluster_example_loses_no_frames_when_processes_are_killed() -> None:
     require_etcd("alternate")
     require_redis()
     status, output, errors = python("-m", "examples.cluster", "--frames", "300")
@@ -131,7 +132,7 @@ def test_frames_flow_between_processes_of_which_some_are_killed() -> None:
     assert lost == 0
 
 
-def test_processes_share_what_keeps_a_processor_busy_and_one_is_replaced() -> None:
+def test_cpu_pool_shares_work_and_replaces_a_killed_process() -> None:
     status, output, errors = python("-m", "examples.cpu_pool", "2")
     assert status == 0, errors
     counts = re.findall(r"^(\d+) primes", output, re.MULTILINE)

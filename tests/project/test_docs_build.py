@@ -1,4 +1,4 @@
-"""The documentation can be made: it has contents with every page, links that lead somewhere, and every public name."""
+"""The Sphinx build succeeds, which checks the table of contents, links and API reference coverage."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from tools.conformance import ROOT
 
 
-def test_the_documentation_is_made_without_a_warning(tmp_path: Path) -> None:
+def test_docs_build_without_warnings(tmp_path: Path) -> None:
     pytest.importorskip("sphinx", reason="Sphinx comes with the extra `docs`")
     options = ("-q", "-W", "--keep-going", "-b", "dummy", "-d", tmp_path)
     command = [sys.executable, "-m", "sphinx", *options, ROOT / "docs", tmp_path / "site"]

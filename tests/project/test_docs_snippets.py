@@ -1,4 +1,4 @@
-"""Every block of Python on a page of the documentation runs, and every link leads somewhere.
+"""Run the Python blocks in the documentation, and check its links.
 
 The programs of the tutorial are run by `test_tutorial.py`.
 """
@@ -23,16 +23,16 @@ PROGRAMS = [
 ]
 
 
-def test_there_are_programs_to_run() -> None:
+def test_snippets_are_collected() -> None:
     assert {"actors-1", "lifecycle-1", "testing-1"} <= {program.id for program in PROGRAMS}
 
 
 @pytest.mark.parametrize(("program", "output"), PROGRAMS)
-def test_a_program_of_a_page_runs(program: str, output: str, tmp_path: Path) -> None:
-    """And prints what the page says, if a block of text follows at once."""
+def test_snippet_runs(program: str, output: str, tmp_path: Path) -> None:
+    """A `text` block directly after a snippet is its expected output."""
     file = tmp_path / "program.py"
     file.write_text(program)
-    if "11300" in program:  # it asks the tube server, which others may have at its usual port
+    if "11300" in program:  # use a private tube server, because the default port may be taken
         with tube_server() as port:
             file.write_text(program.replace("11300", str(port)))
             status, shown, errors = python(file, folder=tmp_path)
@@ -43,7 +43,7 @@ def test_a_program_of_a_page_runs(program: str, output: str, tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
-def test_every_link_of_a_page_leads_somewhere(page: Path) -> None:
+def test_page_links_resolve(page: Path) -> None:
     prose = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     links = {link for link in re.findall(r"\]\(([^)#]+)[^)]*\)", prose) if "://" not in link}
     assert {link for link in links if not (page.parent / link).exists()} == set()

@@ -1,4 +1,4 @@
-"""What the packages export is there, documented, and typed in full."""
+"""Every exported name exists, is documented and is fully typed."""
 
 from __future__ import annotations
 
@@ -35,6 +35,7 @@ PACKAGES = (
     "transport.link",
     "transport.wire",
     "actors",
+    "actors.mq",
     "actors.tubes",
     "actors.node",
     "actors.page",
@@ -53,7 +54,7 @@ NAMES = [(package, name) for package in PACKAGES for name in exported(package)]
 
 
 def run(*command: str, cwd: Path) -> str:
-    """Standard output. From elsewhere than the root, the packages are found as if they were installed."""
+    """Run a command with the repository on PYTHONPATH, and return its stdout."""
     env = {**os.environ, "PYTHONPATH": str(ROOT)}
     done = subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, timeout=100, check=False)
     assert done.returncode in (0, 1), done.stdout + done.stderr
@@ -61,24 +62,24 @@ def run(*command: str, cwd: Path) -> str:
 
 
 @pytest.mark.parametrize("package", PACKAGES)
-def test_the_exported_names_are_sorted_and_there_once(package: str) -> None:
+def test_exported_names_are_unique_and_public(package: str) -> None:
     names = exported(package)
     assert sorted(set(names)) == sorted(names)
     assert [name for name in names if name.startswith("_")] == []
 
 
 @pytest.mark.parametrize(("package", "name"), NAMES)
-def test_an_exported_name_is_there_and_documented(package: str, name: str) -> None:
+def test_exported_name_is_documented(package: str, name: str) -> None:
     value = getattr(importlib.import_module(package), name)
     if inspect.isclass(value) or inspect.isroutine(value):
         assert value.__doc__, f"{package}.{name} has no docstring"
     else:
-        assert name in documented_assignments(package), f"{package}.{name} has no string below it that says what it is"
+        assert name in documented_assignments(package), f"{package}.{name} has no attribute docstring"
 
 
 @cache
 def documented_assignments(package: str) -> frozenset[str]:
-    """The names in a package's modules whose assignment is followed by a string."""
+    """Return the module-level names in a package that have an attribute docstring."""
     origin = inspect.getsourcefile(importlib.import_module(package))
     assert origin is not None
     found: set[str] = set()
@@ -99,7 +100,7 @@ def documented_assignments(package: str) -> frozenset[str]:
 
 
 def public_members(cls: type[object]) -> Iterator[tuple[str, object]]:
-    """A name that begins or ends with an underscore is the framework's own."""
+    """Yield the methods and properties that have no leading or trailing underscore."""
     for name, value in vars(cls).items():
         if not name.startswith("_") and not name.endswith("_"):
             if isinstance(value, (staticmethod, classmethod)):
@@ -121,7 +122,7 @@ def test_the_public_methods_of_an_exported_class_are_documented(package: str, na
 
 
 def copy_cache(target: Path) -> Path:
-    """What mypy has kept of `make check`, if that ran here. It may be at work on it, so the databases are asked."""
+    """Copy mypy's cache, if any. SQLite's backup API is safe while `make check` is writing to it."""
     for kept in (ROOT / ".mypy_cache").glob("*/*.db"):
         place = target / kept.parent.name
         place.mkdir(parents=True, exist_ok=True)
@@ -161,6 +162,6 @@ def test_the_types_of_the_public_interface_are_complete(tmp_path: Path, package:
     ]
     assert gaps == []
     within = {name for name in PACKAGES if name.partition(".")[0] == package}
-    assert within <= {module["name"] for module in found["modules"]}  # one run is for all of them
+    assert within <= {module["name"] for module in found["modules"]}  # one run covers all subpackages
     assert found["exportedSymbolCounts"]["withKnownType"] >= len(exported(package))
     assert found["completenessScore"] == 1

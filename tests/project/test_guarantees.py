@@ -1,4 +1,4 @@
-"""Every sentence of the guarantees names its test, and the test is there."""
+"""Every documented guarantee cites a distinct test that exists."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ENTRY = re.compile(r"^- (?P<sentence>.+?[.]) `(?P<test>test_\w+)`$", re.DOTALL)
 
 
 def entries(page: Path) -> list[str]:
-    """The items of the page's lists, each with the lines that continue it."""
+    """Return the page's list items, including continuation lines."""
     found: list[str] = []
     inside = False
     for line in page.read_text(encoding="utf-8").splitlines():
@@ -31,7 +31,7 @@ def entries(page: Path) -> list[str]:
 
 
 def names_of_tests() -> Counter[str]:
-    """The names of all test functions, and how often each is there."""
+    """Count the test functions by name."""
     names: Counter[str] = Counter()
     for path in (ROOT / "tests").rglob("test_*.py"):
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
@@ -46,7 +46,7 @@ def test_every_guarantee_names_a_test_that_exists() -> None:
     for page in PAGES:
         for entry in entries(page):
             match = ENTRY.match(entry)
-            assert match, f"{page.name}: one sentence or more, then its test in backticks, not {entry!r}"
+            assert match, f"{page.name}: expected a statement followed by a test name in backticks, got {entry!r}"
             named[match["test"]] += 1
     assert [name for name, count in named.items() if count > 1] == []
     there = names_of_tests()

@@ -1,4 +1,4 @@
-"""What the documentation says of metrics is so: the tables, the alerts, and the dashboard."""
+"""The metric tables, alert rules and Grafana dashboard match the exported metrics."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ import pytest
 from prometheus_client.metrics_core import METRIC_TYPES
 
 from lifecycle._metrics._metric import Metric
-from tools.metrics_docs import DASHBOARD, PAGE, VOCABULARY, dashboard_text, page
+from tools.metrics_docs import DASHBOARD, METRICS_BY_COLLECTOR, PAGE, dashboard_text, page
 
-METRICS = [metric for metrics in VOCABULARY.values() for metric in metrics]
+METRICS = [metric for metrics in METRICS_BY_COLLECTOR.values() for metric in metrics]
 SAMPLES = {
     name
     for metric in METRICS
@@ -31,7 +31,7 @@ def test_the_pages_are_up_to_date() -> None:
     assert DASHBOARD.read_text(encoding="utf-8") == dashboard_text(), "run `make docs`"
 
 
-def test_each_name_is_there_once_and_as_prometheus_recommends() -> None:
+def test_metric_names_are_unique_and_follow_prometheus_conventions() -> None:
     assert len({metric.name for metric in METRICS}) == len(METRICS)
     assert len(SAMPLES) >= len(METRICS)
     for metric in METRICS:
@@ -46,7 +46,7 @@ def test_each_name_is_there_once_and_as_prometheus_recommends() -> None:
         assert "le" not in metric.labels
 
 
-def test_a_metric_of_names_has_a_bounded_number_of_series() -> None:
+def test_label_cardinality_is_bounded() -> None:
     named = Metric("tenure_x", "gauge", "X.", {"actor": (), "component": (), "event": ("a", "b")})
     assert named.series == 201 * 2
     assert max(metric.series for metric in METRICS) <= 201 * 24
@@ -58,7 +58,7 @@ def test_a_metric_of_names_has_a_bounded_number_of_series() -> None:
 def test_the_dashboard_has_what_grafana_needs() -> None:
     board = json.loads(DASHBOARD.read_text())
     assert {"title", "uid", "schemaVersion", "version", "panels", "templating", "time", "annotations"} <= board.keys()
-    assert "id" not in board  # else it would take the place of another one
+    assert "id" not in board  # an id would overwrite an existing dashboard on import
     source, *_ = board["templating"]["list"]
     assert (source["type"], source["query"]) == ("datasource", "prometheus")
     numbers = [panel["id"] for panel in board["panels"]]
@@ -75,7 +75,7 @@ def test_the_dashboard_has_what_grafana_needs() -> None:
 
 
 @pytest.mark.parametrize("panel", PANELS, ids=lambda panel: panel["title"])
-def test_a_panel_says_what_it_shows_and_asks_for_what_there_is(panel: dict[str, Any]) -> None:
+def test_panel_is_described_and_queries_existing_metrics(panel: dict[str, Any]) -> None:
     assert panel["title"]
     assert panel["description"].endswith(".")
     assert panel["fieldConfig"]["defaults"]["unit"]
@@ -90,7 +90,7 @@ def test_a_panel_says_what_it_shows_and_asks_for_what_there_is(panel: dict[str, 
         assert set(re.findall(r"{{(\w+)}}", target["legendFormat"])) <= labels
 
 
-def test_alerts_ask_for_what_there_is() -> None:
+def test_alerts_query_existing_metrics() -> None:
     rules = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     names = {name for rule in rules for name in NAME.findall(rule)}
     assert len(names) >= 8

@@ -1,4 +1,4 @@
-"""The page for operators shows the texts that Tenure writes."""
+"""The troubleshooting page quotes Tenure's actual errors and log messages."""
 
 from __future__ import annotations
 
@@ -20,28 +20,30 @@ from tools.conformance import ROOT
 PAGE = (ROOT / "docs/operations/index.md").read_text()
 
 
-def plain(text: str) -> str:
-    """Without what differs from case to case: stores, files, numbers."""
+def normalize(text: str) -> str:
+    """Replace store URLs, file names and numbers with placeholders."""
     text = re.sub(r"\b(memory:\w+|(etcd|redis)://[\d.:]+(/\d)?)", "STORE", text)
     text = re.sub(r"(?<=')/[^']+(?=' was not replaced)", "FILE", text)
     return re.sub(r"\d+(\.\d+)?", "N", text)
 
 
-SHOWN = [plain(line) for block in re.findall(r"^```text\n(.*?)^```$", PAGE, re.M | re.S) for line in block.splitlines()]
+SHOWN = [
+    normalize(line) for block in re.findall(r"^```text\n(.*?)^```$", PAGE, re.M | re.S) for line in block.splitlines()
+]
 
 
-def is_shown(what: BaseException | logging.LogRecord) -> bool:
-    """Whether the page has this line, up to where it says `...`."""
-    if isinstance(what, logging.LogRecord):
-        line = f"{what.levelname} {what.name}: {what.getMessage()}"
+def assert_quoted(event: BaseException | logging.LogRecord) -> None:
+    """Assert that the page quotes this message, in full or up to a `...`."""
+    if isinstance(event, logging.LogRecord):
+        line = f"{event.levelname} {event.name}: {event.getMessage()}"
     else:
-        line = f"{type(what).__name__}: {what}"
-    return any(plain(line).startswith(shown.partition("...")[0]) for shown in SHOWN)
+        line = f"{type(event).__name__}: {event}"
+    assert any(normalize(line).startswith(shown.partition("...")[0]) for shown in SHOWN), f"not on the page: {line}"
 
 
 async def feed(inbox: Inbox[int]) -> None:
     inbox.ready()
-    raise ConnectionError("nobody answers")
+    raise ConnectionError("connection refused")
 
 
 async def printer(inbox: Inbox[int]) -> None:
@@ -59,7 +61,8 @@ def test_a_crash_loop(caplog: pytest.LogCaptureFixture) -> None:
         run_virtual(main)
     crashes = [record for record in caplog.records if record.name == "tenure.actors"]
     assert len(crashes) == 4
-    assert all(map(is_shown, crashes))
+    for record in crashes:
+        assert_quoted(record)
 
 
 def test_a_full_mailbox() -> None:
@@ -69,7 +72,7 @@ def test_a_full_mailbox() -> None:
             with pytest.raises(MailboxFull) as full:
                 for number in range(9):
                     ref.tell(number)
-            assert is_shown(full.value)
+            assert_quoted(full.value)
 
     run_virtual(main)
 
@@ -81,10 +84,10 @@ async def test_a_stuck_thread() -> None:
     async with open_runtime() as context:
         with pytest.raises(LaneTaskTimedOut) as late:
             await context.lanes.storage_io.run(read_disk, task_timeout=0.01)
-    assert is_shown(late.value)
+    assert_quoted(late.value)
 
 
-def test_a_lost_lease_and_a_store_that_is_away(caplog: pytest.LogCaptureFixture) -> None:
+def test_lost_lease_and_store_outage(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         for held, lost in (("lease", LeaseLost), ("claim", ClaimLost)):
             client = MemoryStore().client("worker")
@@ -95,16 +98,17 @@ def test_a_lost_lease_and_a_store_that_is_away(caplog: pytest.LogCaptureFixture)
                         with pytest.raises(StoreUnavailable):
                             await leases.store.get("a")
                         await trio.sleep_forever()
-            assert is_shown(loss.value)
+            assert_quoted(loss.value)
 
     run_virtual(main)
-    said = [record for record in caplog.records if record.name == "tenure.leases.keepalive"]
-    assert len(said) >= 4
-    assert all(map(is_shown, said))
+    records = [record for record in caplog.records if record.name == "tenure.leases.keepalive"]
+    assert len(records) >= 4
+    for record in records:
+        assert_quoted(record)
 
 
 def test_a_full_disk(tmp_path: Path) -> None:
     layer = FailingFiles(at=1, errno=errno.ENOSPC, only={"write"})
     with pytest.raises(PersistFailed) as full:
         persist(layer, tmp_path / "x", b"content")
-    assert is_shown(full.value)
+    assert_quoted(full.value)

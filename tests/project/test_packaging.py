@@ -1,4 +1,4 @@
-"""What users install: what is in the wheel, that it works alone, and that each extra can be had."""
+"""The wheel's contents, a standalone installation, and the extras."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from tests._subprocess import running
 from tests.project.test_tooling import PACKAGES, run
 from tools.conformance import ROOT
 
-OURS = {"dev", "docs", "test"}
+DEVELOPMENT_EXTRAS = {"dev", "docs", "test"}
 """Extras for work on Tenure itself."""
 
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with the sdist and the wheel."""
+    """Build the sdist and the wheel, and return their directory."""
     pytest.importorskip("hatchling", reason="hatchling comes with the extra `test`")
     place = tmp_path_factory.mktemp("built")
     build(ROOT, place)
@@ -56,7 +56,7 @@ def test_the_wheel_holds_the_four_packages_only(wheel: zipfile.ZipFile) -> None:
     assert [name for name in names if "__pycache__" in name] == []
 
 
-def test_the_wheel_holds_the_files_of_the_page(wheel: zipfile.ZipFile) -> None:
+def test_wheel_includes_the_dashboard_assets(wheel: zipfile.ZipFile) -> None:
     place = "actors/page/files/"
     files = {name.removeprefix(place) for name in wheel.namelist() if name.startswith(place)}
     assert {"index.html", "page.css", "main.js", "icon.svg"} <= files
@@ -64,7 +64,7 @@ def test_the_wheel_holds_the_files_of_the_page(wheel: zipfile.ZipFile) -> None:
     assert set(re.findall(r'(?:href|src)="([^"]+\.(?:js|css|svg))"', page)) <= files
 
 
-def test_the_wheel_names_its_program_and_its_pytest_plugin(wheel: zipfile.ZipFile) -> None:
+def test_wheel_declares_its_entry_points(wheel: zipfile.ZipFile) -> None:
     (name,) = (name for name in wheel.namelist() if name.endswith("entry_points.txt"))
     points = configparser.ConfigParser()
     points.read_string(wheel.read(name).decode())
@@ -90,7 +90,7 @@ def test_the_sdist_makes_the_same_wheel(built: Path, wheel: zipfile.ZipFile, tmp
 
 @pytest.fixture(scope="module")
 def installed_wheel(built: Path) -> Path:
-    """The programs of an environment in which there is nothing but the wheel and what it needs."""
+    """Install only the wheel in a new virtual environment, and return its bin directory."""
     (path,) = built.glob("tenure-*.whl")
     place = built / "venv"
     venv.create(place, symlinks=True)
@@ -142,14 +142,14 @@ def _version() -> str:
 
 
 def extras() -> dict[str, list[str]]:
-    """What each extra for users asks for."""
+    """Return the requirements of each user-facing extra."""
     found = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    return {name: wanted for name, wanted in found.items() if name not in OURS}
+    return {name: wanted for name, wanted in found.items() if name not in DEVELOPMENT_EXTRAS}
 
 
 @pytest.mark.parametrize("extra", extras())
-def test_an_extra_can_be_had_and_is_documented(extra: str) -> None:
-    """pip has found a set of versions that suits all of them when it installed what the tests need."""
+def test_extra_is_installable_and_documented(extra: str) -> None:
+    """The test environment includes every extra, which shows that their versions are compatible."""
     from packaging.requirements import Requirement
 
     for text in extras()[extra]:

@@ -19,7 +19,7 @@ QUEUE = next(block for language, block in BLOCKS if language == "sh" and "tenure
 
 
 def programs() -> Iterator[tuple[str, str]]:
-    """Each program with its output: the blocks of Python up to one of text."""
+    """Yield each run of Python blocks as one program, with the `text` block after it as its output."""
     program = ""
     for language, block in BLOCKS:
         if language == "python":
@@ -35,13 +35,13 @@ def test_every_block_is_of_a_known_kind() -> None:
 
 
 @pytest.mark.parametrize(("program", "output"), list(programs()), ids=["hello", "account"])
-def test_a_program_prints_what_the_readme_says(program: str, output: str) -> None:
+def test_readme_program_prints_the_documented_output(program: str, output: str) -> None:
     status, shown, errors = python("-c", program)
     assert (status, shown) == (0, output)
     assert ("crashed" in errors) == ("crashed" in program)  # every crash is logged
 
 
-def test_hello_and_an_actor_of_your_own_have_ten_lines() -> None:
+def test_readme_actors_fit_in_ten_lines() -> None:
     hello, account = [block for language, block in BLOCKS if language == "python"][:2]
     assert len([line for line in hello.splitlines() if line]) == 10
     own = account[account.index("@attrs") :]
@@ -50,15 +50,15 @@ def test_hello_and_an_actor_of_your_own_have_ten_lines() -> None:
 
 @pytest.mark.skipif(shutil.which("make") is None, reason="there is no make")
 @pytest.mark.parametrize("line", COMMANDS)
-def test_a_command_is_one_that_the_makefile_knows(line: str) -> None:
-    program, *arguments = shlex.split(line)
+def test_readme_make_target_exists(line: str) -> None:
+    program, *arguments = shlex.split(line, comments=True)
     assert program == "make"
     status, errors = run(program, "--dry-run", *arguments)[::2]
     assert status == 0, errors
 
 
 def test_a_stock_client_uses_the_queue_server() -> None:
-    """The whole block but for the address, which others may have, and the installation of the client."""
+    """Run the block on a free port, without its `pip install`."""
     pytest.importorskip("greenstalk", reason="greenstalk comes with the extra `test`")
     server, *client = (line for line in QUEUE.splitlines() if "pip" not in line)
     with tube_server(shlex.split(server.partition(" -b")[0])[1:]) as port:
@@ -66,6 +66,6 @@ def test_a_stock_client_uses_the_queue_server() -> None:
     assert (status, shown) == (0, "1 hello\n"), errors
 
 
-def test_every_link_leads_somewhere() -> None:
+def test_readme_links_resolve() -> None:
     pages = {page for page in re.findall(r"\]\(([^)#]+)\)", README) if "://" not in page}
     assert {page for page in pages if not (ROOT / page).exists()} == set()

@@ -19,7 +19,7 @@ APT = "apt install python3 python3-venv make"
 
 
 def run(*command: str | Path, cwd: Path) -> subprocess.CompletedProcess[str]:
-    """Runs to the end, output kept; outer options for pytest and make do not reach in."""
+    """Run a command and capture its output, without inheriting pytest's or make's options."""
     outer = ("PYTEST_ADDOPTS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS", "PYTHONPATH")
     env = {name: value for name, value in os.environ.items() if name not in outer}
     return subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, timeout=100, check=False)
@@ -46,7 +46,7 @@ def lint_imports(root: Path) -> subprocess.CompletedProcess[str]:
 
 
 def test_the_direction_of_imports_is_kept(tmp_path: Path) -> None:
-    result = lint_imports(copy(tmp_path, "pyproject.toml", *PACKAGES))
+    result = lint_imports(copy(tmp_path, "pyproject.toml", "tools", *PACKAGES))
     assert result.returncode == 0, result.stdout + result.stderr
 
 
@@ -62,10 +62,12 @@ def test_the_direction_of_imports_is_kept(tmp_path: Path) -> None:
         ("actors._planted", "actors.mq._planted"),
         ("actors._folder._planted", "actors.testing"),
         ("actors", "actors.cli"),
+        ("actors._planted", "leases._planted"),
+        ("actors.mq._planted", "actors.tubes._planted"),
     ],
 )
-def test_a_planted_import_against_the_direction_is_found(tmp_path: Path, importer: str, imported: str) -> None:
-    copy(tmp_path, "pyproject.toml")
+def test_forbidden_import_is_detected(tmp_path: Path, importer: str, imported: str) -> None:
+    copy(tmp_path, "pyproject.toml", "tools")
     for module in (*PACKAGES, importer, imported):
         plant(tmp_path, module)
     path = plant(tmp_path, importer)
@@ -76,7 +78,7 @@ def test_a_planted_import_against_the_direction_is_found(tmp_path: Path, importe
 
 
 def plant(root: Path, module: str) -> Path:
-    """Makes an empty module, a package unless its name is private, and the packages above it."""
+    """Create an empty module (if private) or package, with its parent packages."""
     *parents, last = module.split(".")
     place = root
     for name in parents if last.startswith("_") else [*parents, last]:
@@ -143,7 +145,7 @@ def test_ci_script_is_executable_and_parses(name: str) -> None:
 
 
 def with_test(place: Path, mark: str, body: str = "pass", complete: str = "") -> Path:
-    """A tree of its own with one test that has the mark, in which the suites in `complete` must be so."""
+    """Create a minimal project with one marked test. `complete` lists the suites that need full coverage."""
     copy(place, "pyproject.toml", "tests/__init__.py", "tests/conftest.py", "tools/__init__.py", "tools/conformance.py")
     copy(place, "tools/conformance.toml")
     script = place / "tools" / "conformance.py"

@@ -1,4 +1,4 @@
-"""The tutorial and how-to pages, as their reader does them. A part of the tutorial has the files of those before it."""
+"""Follow the tutorial and how-to guides as a reader would. Each tutorial part gets the earlier parts' files."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ import pytest
 from tests.project.tutorial_runner import PORTS, TASKS, TUTORIAL, follow, write_files
 
 
-def test_there_are_parts() -> None:
+def test_tutorial_pages_are_collected() -> None:
     assert [page.stem.partition("-")[0] for page in TUTORIAL] == list("123456789")
     assert TASKS
 
 
 @pytest.fixture
 def ports() -> dict[str, str]:
-    """Free ones, in place of those that the pages use."""
+    """Map each port that the pages use to a free one."""
     held = [socket.socket() for _ in PORTS]
     for each in held:
         each.bind(("127.0.0.1", 0))
@@ -30,10 +30,10 @@ def ports() -> dict[str, str]:
 
 
 @pytest.mark.parametrize("page", TUTORIAL + TASKS, ids=lambda page: page.stem)
-def test_a_page_does_what_it_says(page: Path, ports: dict[str, str], tmp_path: Path) -> None:
+def test_page_commands_print_the_documented_output(page: Path, ports: dict[str, str], tmp_path: Path) -> None:
     for program, package in (("etcd", "etcd-server"), ("curl", "curl")):
         if f"$ {program} " in page.read_text():
-            assert shutil.which(program), f"there is no {program} here: apt install {package}"
+            assert shutil.which(program), f"{program} was not found on PATH: apt install {package}"
     if page in TUTORIAL:
         for earlier in TUTORIAL[: TUTORIAL.index(page)]:
             write_files(earlier, tmp_path)

@@ -1,13 +1,12 @@
-"""Doing what a page of the documentation says, as its reader would: files are written, commands run, output compared.
+"""Execute a documentation page: write its files, run its commands and compare their output.
 
-A page has two kinds of blocks. One that follows "... `hello.py`:" is that file, in full. One of `console` is what a
-terminal shows: `$ command`, what it prints, and `^C` where Ctrl-C is pressed, or `^\\` for the key that kills. It is
-the first terminal, unless the line before it names another one; a block without a `$` goes on where the last one of
-that terminal ended. `...` stands for anything, within a line or for whole lines, and so does a number with a decimal
-point.
+A code block after a line that ends in "`hello.py`:" is the full content of that file. A `console` block is a terminal
+transcript with `$ command` lines, expected output, `^C` for SIGINT and `^\\` for SIGQUIT. It uses the first terminal
+unless the preceding line names another. A block without a command continues that terminal's output. `...` matches any
+text or lines, and a decimal number matches any decimal number.
 
-`python -m tests.project.tutorial_runner --bin VENV/bin` does the whole tutorial with the programs of another
-environment, installations included.
+`python -m tests.project.tutorial_runner --bin VENV/bin` runs the whole tutorial in another environment, including its
+install commands.
 """
 
 from __future__ import annotations
@@ -34,9 +33,9 @@ TASKS: Final = [page for page in sorted((ROOT / "docs/howto").glob("*.md")) if "
 TERMINALS: Final = ("first", "second", "third", "fourth")
 KEYS: Final = {"^C": signal.SIGINT, "^\\": signal.SIGQUIT}
 PORTS: Final = ("11300", "7101", "7102", "7103", "2379", "2380", "8080")
-"""Those that the tutorial uses; others may have them."""
+"""Ports that the pages use. Tests replace them, because they may be taken."""
 SERVERS: Final = {"tenure tubes": "11300", "etcd": "2379", "TENURE_HEALTH_BIND": "8080"}
-"""Commands that say nothing when they are ready, and where they listen then."""
+"""Servers that print nothing when ready, and the port to poll for each."""
 
 BLOCK = re.compile(r"(?:^(?P<before>\S[^\n]*)\n\n)?^```(?P<language>\w+)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"`([\w/.-]+\.\w+)`[^`]*:$")
@@ -45,26 +44,28 @@ INSTALL = re.compile(r"(source|pip install) .*")
 
 @attrs.frozen
 class File:
-    """One that the reader writes."""
+    """A file that the reader writes."""
 
     name: str
     text: str
 
 
 @attrs.frozen
-class Show:
-    """What is typed and read at a terminal."""
+class Transcript:
+    """The commands and expected output of one console block."""
 
     terminal: str
     lines: Sequence[str]
 
 
-def steps(page: Path) -> Iterator[File | Show]:
-    """What a page says, in order."""
+def steps(page: Path) -> Iterator[File | Transcript]:
+    """Yield the page's files and transcripts in order."""
     for block in BLOCK.finditer(page.read_text()):
         before, text = block["before"] or "", block["text"]
         if block["language"] == "console":
-            yield Show(next((each for each in TERMINALS if f"{each} terminal" in before), "first"), text.splitlines())
+            yield Transcript(
+                next((each for each in TERMINALS if f"{each} terminal" in before), "first"), text.splitlines()
+            )
         else:
             name = FILE.search(before)
             if name is not None:
@@ -72,7 +73,7 @@ def steps(page: Path) -> Iterator[File | Show]:
 
 
 def write_files(page: Path, folder: Path) -> None:
-    """Have all files of a page, without doing the rest."""
+    """Write the page's files without running its commands."""
     for step in steps(page):
         if isinstance(step, File):
             (folder / step.name).write_text(step.text)
@@ -81,13 +82,13 @@ def write_files(page: Path, folder: Path) -> None:
 def follow(
     page: Path, folder: Path, ports: Mapping[str, str], programs: Path, *, installs: bool = False, ends: bool = True
 ) -> None:
-    """Do what a page says, in a folder that has the files of the pages before it.
+    """Execute a page in `folder`, which must contain the files of earlier pages.
 
-    `ports` has another port for each of `PORTS`; `programs` is the directory of `python`. Nothing is installed unless
-    `installs`. At the end all that runs is killed, or with `ends` must have ended by itself.
+    `ports` remaps `PORTS`, and `programs` is the directory of `python`. Install commands run only with `installs`.
+    With `ends`, every command must exit on its own; otherwise the remaining ones are killed.
     """
 
-    def here(text: str) -> str:
+    def remap_ports(text: str) -> str:
         return re.sub("|".join(PORTS), lambda match: ports[match[0]], text)
 
     inner = {**environment(), **_etcd(ports), "PATH": f"{programs}:{os.environ['PATH']}", "PYTHONUNBUFFERED": "1"}
@@ -96,9 +97,9 @@ def follow(
         try:
             for step in steps(page):
                 if isinstance(step, File):
-                    (folder / step.name).write_text(here(step.text))
+                    (folder / step.name).write_text(remap_ports(step.text))
                 else:
-                    terminals[step.terminal].show([here(line) for line in step.lines], ports, installs)
+                    terminals[step.terminal].replay([remap_ports(line) for line in step.lines], ports, installs)
             for terminal in terminals.values() if ends else ():
                 terminal.finish()
         finally:
@@ -107,7 +108,7 @@ def follow(
 
 
 def _etcd(ports: Mapping[str, str]) -> dict[str, str]:
-    """An etcd that is started without a word about its addresses listens at these."""
+    """Return environment variables that move etcd's default ports."""
     client, peer = (f"http://127.0.0.1:{ports[port]}" for port in ("2379", "2380"))
     return {
         "ETCD_LISTEN_CLIENT_URLS": client,
@@ -119,7 +120,7 @@ def _etcd(ports: Mapping[str, str]) -> dict[str, str]:
 
 
 class Terminal:
-    """Runs one command after the other."""
+    """A simulated terminal that runs one command at a time."""
 
     def __init__(self, name: str, folder: Path, environment: Mapping[str, str], log: Path) -> None:
         self.name = name
@@ -129,40 +130,40 @@ class Terminal:
         self._process: subprocess.Popen[bytes] | None = None
         self._seen = 0
         self._skips = False
-        """Whether the page has said `...` last."""
+        """Whether the last expected line was `...`."""
 
-    def show(self, lines: Sequence[str], ports: Mapping[str, str], installs: bool) -> None:
-        """One block: what is printed, between what is typed."""
-        said: list[str] = []
+    def replay(self, lines: Sequence[str], ports: Mapping[str, str], installs: bool) -> None:
+        """Replay one console block."""
+        expected: list[str] = []
         for line in lines:
             command, key = line.removeprefix("$ "), KEYS.get(line)
             if command == line and key is None:
-                said.append(line)
+                expected.append(line)
                 continue
-            self.expect(said)
-            said = []
+            self.expect(expected)
+            expected = []
             if key is not None:
                 assert self._process is not None
                 os.killpg(self._process.pid, key)
             elif installs or not INSTALL.fullmatch(command):
                 self.start(command)
                 self.wait_for_server(command, ports)
-        self.expect(said)
+        self.expect(expected)
 
     def start(self, command: str) -> None:
-        """When the command before has ended, and has said nothing more."""
+        """Start a command after the previous one has finished."""
         self.finish()
         with self._log.open("wb") as output:
             self._process = subprocess.Popen(
                 ["bash", "-c", command],
                 cwd=self._folder, env=self._environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-                process_group=0, preexec_fn=_take_keys,
+                process_group=0, preexec_fn=_reset_signals,
             )  # fmt: skip
         self._seen = 0
-        self._skips = INSTALL.fullmatch(command) is not None  # pages leave out what these say
+        self._skips = INSTALL.fullmatch(command) is not None  # pages omit the output of installs
 
     def wait_for_server(self, command: str, ports: Mapping[str, str]) -> None:
-        """A reader takes longer to go to the next terminal than a server to start."""
+        """If `command` starts a server, wait until it is listening."""
         port = next((port for name, port in SERVERS.items() if command.startswith(name)), None)
         while port is not None and not self.has_ended and not is_listening(int(ports[port])):
             time.sleep(0.01)
@@ -172,23 +173,23 @@ class Terminal:
         if not lines:
             return
         wanted = re.compile(pattern(["..."] * self._skips + [*lines]))
-        given_up = time.monotonic() + LONGEST
+        deadline = time.monotonic() + LONGEST
         while True:
-            over = self.has_ended or time.monotonic() > given_up
+            over = self.has_ended or time.monotonic() > deadline
             match = wanted.match(self.unread)
             if match is not None:
                 break
-            said = "\n".join(lines)
-            assert not over, f"{self.name} terminal: the page says\n{said}\n\nand there is\n{self.unread}"
+            expected = "\n".join(lines)
+            assert not over, f"{self.name} terminal: expected\n{expected}\n\nbut got\n{self.unread}"
             time.sleep(0.01)
         self._seen += match.end()
         self._skips = lines[-1] == "..."
 
     def finish(self) -> None:
-        """Wait until the command has ended, which must have said no more than the page."""
+        """Wait for the command to exit, and assert that it printed nothing unexpected."""
         if self._process is not None:
             self._process.wait(LONGEST)
-            assert self._skips or not self.unread, f"{self.name} terminal: the page leaves out\n{self.unread}"
+            assert self._skips or not self.unread, f"{self.name} terminal: unexpected output\n{self.unread}"
 
     def kill(self) -> None:
         if not self.has_ended and self._process is not None:
@@ -205,7 +206,7 @@ class Terminal:
 
 
 def pattern(lines: Sequence[str]) -> str:
-    """A regular expression for output."""
+    """Convert expected output lines to a regular expression."""
 
     def of(line: str) -> str:
         exact = re.escape(line).replace(r"\.\.\.", r"[^\n]*")
@@ -214,7 +215,7 @@ def pattern(lines: Sequence[str]) -> str:
     return "".join(r"(?:[^\n]*\n)*?" if line == "..." else of(line) for line in lines)
 
 
-def _take_keys() -> None:
+def _reset_signals() -> None:
     for key in KEYS.values():
         signal.signal(key, signal.SIG_DFL)
 
