@@ -39,9 +39,7 @@ class TtlRefused(LeaseContractViolation):
         self.most = most
 
     def __str__(self) -> str:
-        return (
-            f"a TTL of {self.ttl!r} is refused: it must be a whole number of seconds from {self.least} to {self.most}"
-        )
+        return f"Invalid TTL {self.ttl!r}: must be an integer from {self.least} to {self.most} seconds"
 
 
 class TtlMismatch(LeaseContractViolation):
@@ -56,8 +54,8 @@ class TtlMismatch(LeaseContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"lease {self.lease_id} of {self.backend} is registered with a TTL of {self.registered} s and cannot be "
-            f"registered with {self.given} s: give the TTL that the lease was granted with"
+            f"Cannot register lease {self.lease_id} of {self.backend} with a TTL of {self.given} s: it is "
+            f"already registered with {self.registered} s. Use the TTL that it was granted with."
         )
 
 
@@ -71,7 +69,7 @@ class KeyRefused(LeaseContractViolation):
 
     def __str__(self) -> str:
         shown = repr(self.key)
-        return f"the key {shown if len(shown) <= 80 else shown[:77] + '...'} is refused: {self.problem}"
+        return f"Invalid key {shown if len(shown) <= 80 else shown[:77] + '...'}: {self.problem}"
 
 
 class ValueTooLarge(LeaseContractViolation):
@@ -85,8 +83,8 @@ class ValueTooLarge(LeaseContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"{self.size} bytes for the key {self.key!r} are over the limit of {self.limit} bytes: "
-            "nothing was written; keep large values in a payload store"
+            f"Cannot write key {self.key!r}: {self.size} bytes exceeds the limit of {self.limit} bytes. Nothing "
+            "was written. Use a payload store for large values."
         )
 
 
@@ -99,7 +97,7 @@ class ValueRefused(LeaseContractViolation, TypeError):
         self.found = found
 
     def __str__(self) -> str:
-        return f"a value for the key {self.key!r} must be bytes, not {self.found}: encode it first"
+        return f"The value for key {self.key!r} must be bytes, not {self.found}. Encode it first."
 
 
 class ArgumentRefused(LeaseContractViolation):
@@ -111,7 +109,7 @@ class ArgumentRefused(LeaseContractViolation):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"the {self.argument} is refused: {self.problem}"
+        return f"Invalid {self.argument}: {self.problem}"
 
 
 class TransactionRefused(LeaseContractViolation):
@@ -122,7 +120,7 @@ class TransactionRefused(LeaseContractViolation):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"the transaction is refused, and nothing of it was done: {self.problem}"
+        return f"Invalid transaction: {self.problem}. Nothing was written."
 
 
 class StoreUrlInvalid(LeaseContractViolation):
@@ -134,7 +132,7 @@ class StoreUrlInvalid(LeaseContractViolation):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"the store URL {self.url!r} is refused: {self.problem}"
+        return f"Invalid store URL {self.url!r}: {self.problem}"
 
 
 class StoreClosed(LeaseContractViolation):
@@ -145,7 +143,7 @@ class StoreClosed(LeaseContractViolation):
         self.store = store
 
     def __str__(self) -> str:
-        return f"the store {self.store} is not open: use it inside its `async with` block"
+        return f"Store {self.store} is not open. Use it inside its `async with` block."
 
 
 class ManagerNotRunning(LeaseContractViolation):
@@ -156,7 +154,7 @@ class ManagerNotRunning(LeaseContractViolation):
         self.manager = manager
 
     def __str__(self) -> str:
-        return f"the lease manager {self.manager!r} does not run: start its run() before, and register while it runs"
+        return f"Lease manager {self.manager!r} is not running. Start its run() method before registering leases."
 
 
 class ManagerAlreadyRunning(LeaseContractViolation):
@@ -167,7 +165,7 @@ class ManagerAlreadyRunning(LeaseContractViolation):
         self.manager = manager
 
     def __str__(self) -> str:
-        return f"the lease manager {self.manager!r} runs already: one task runs it, all may use it"
+        return f"Lease manager {self.manager!r} is already running. Call run() from one task only."
 
 
 class ManagerClosed(LeaseContractViolation):
@@ -178,7 +176,7 @@ class ManagerClosed(LeaseContractViolation):
         self.manager = manager
 
     def __str__(self) -> str:
-        return f"the lease manager {self.manager!r} is closed: make another one"
+        return f"Lease manager {self.manager!r} is closed. Create a new one."
 
 
 class HandlesExhausted(LeasesError):
@@ -191,8 +189,8 @@ class HandlesExhausted(LeasesError):
 
     def __str__(self) -> str:
         return (
-            f"the lease manager {self.manager!r} has {self.limit} handles, its limit, and registered nothing: "
-            "release some, share handles, or raise max_handles"
+            f"Cannot register the lease: manager {self.manager!r} has reached its limit of {self.limit} handles. "
+            "Release or share handles, or increase max_handles."
         )
 
 
@@ -208,7 +206,7 @@ class LeaseNotFound(StoreError):
         self.lease_id = lease_id
 
     def __str__(self) -> str:
-        return f"{self.store} has no lease {self.lease_id}: it expired, was revoked, or never was; grant a new one"
+        return f"Lease {self.lease_id} not found in {self.store}: it expired, was revoked or never existed."
 
 
 class LeaseExists(StoreError):
@@ -220,7 +218,7 @@ class LeaseExists(StoreError):
         self.lease_id = lease_id
 
     def __str__(self) -> str:
-        return f"{self.store} has a lease {self.lease_id} already: let the store choose an id, or choose another"
+        return f"Lease {self.lease_id} already exists in {self.store}. Use another ID, or let the store choose one."
 
 
 class KeyExists(StoreError):
@@ -232,7 +230,7 @@ class KeyExists(StoreError):
         self.key = key
 
     def __str__(self) -> str:
-        return f"{self.store} has the key {self.key!r} already: nothing was written; read it to see whose it is"
+        return f"Key {self.key!r} already exists in {self.store}. Nothing was written."
 
 
 class CompareFailed(StoreError):
@@ -249,8 +247,8 @@ class CompareFailed(StoreError):
     def __str__(self) -> str:
         keys = ", ".join(map(repr, self.keys))
         return (
-            f"{self.store} was, at revision {self.revision}, not as the write demands at {keys}: "
-            "nothing was written; read again and decide anew"
+            f"Transaction conditions on {keys} failed in {self.store} at revision {self.revision}. Nothing was "
+            "written. Read the keys again before retrying."
         )
 
 
@@ -264,7 +262,7 @@ class Compacted(StoreError):
         self.oldest = oldest
 
     def __str__(self) -> str:
-        return f"{self.store} no longer has revision {self.revision}: read the current state, and watch from there"
+        return f"Revision {self.revision} of {self.store} was compacted. Read the current state and watch from there."
 
 
 class RevisionNotReached(StoreError):
@@ -276,7 +274,7 @@ class RevisionNotReached(StoreError):
         self.revision = revision
 
     def __str__(self) -> str:
-        return f"{self.store} has not reached revision {self.revision}: it has lost data since; read everything anew"
+        return f"{self.store} has not reached revision {self.revision} and may have lost data. Read all keys again."
 
 
 class StoreUnavailable(StoreError):
@@ -295,8 +293,8 @@ class StoreUnavailable(StoreError):
     def __str__(self) -> str:
         tried = f" (tried {', '.join(self.endpoints)})" if self.endpoints else ""
         return (
-            f"{self.store} is unavailable for {self.operation}{tried}: {self.problem}; "
-            "it had no effect, try again later"
+            f"{self.store} is unavailable for {self.operation}{tried}: {self.problem}. The request had no effect "
+            "and can be retried."
         )
 
 
@@ -311,8 +309,8 @@ class OutcomeUnknown(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"whether {self.store} did {self.operation} is unknown: {self.problem}; "
-            "it may still take effect: read back, or repeat it only with a compare"
+            f"The outcome of {self.operation} on {self.store} is unknown: {self.problem}. It may still take "
+            "effect. Read the result back, or retry only with a compare."
         )
 
 
@@ -326,7 +324,10 @@ class StoreFull(StoreError):
         self.operation = operation
 
     def __str__(self) -> str:
-        return f"{self.store} is out of space and refuses {self.operation}: compact, defragment and disarm its alarm"
+        return (
+            f"{self.store} is out of space and rejected {self.operation}. Free space; on etcd, compact, defragment "
+            "and disarm the alarm."
+        )
 
 
 class StoreBusy(StoreError):
@@ -338,7 +339,9 @@ class StoreBusy(StoreError):
         self.operation = operation
 
     def __str__(self) -> str:
-        return f"{self.store} has too many requests and refused {self.operation}: it had no effect, try again later"
+        return (
+            f"{self.store} is overloaded and rejected {self.operation}. The request had no effect and can be retried."
+        )
 
 
 class LoginRefused(StoreError):
@@ -351,8 +354,8 @@ class LoginRefused(StoreError):
         self.problem = problem
 
     def __str__(self) -> str:
-        who = "a call without a user" if self.user is None else f"the user {self.user!r}"
-        return f"{self.store} refuses {who}: {self.problem}; check the user and the password file"
+        who = "an anonymous client" if self.user is None else f"user {self.user!r}"
+        return f"Authentication to {self.store} failed for {who}: {self.problem}. Check the user name and password."
 
 
 class PermissionRefused(StoreError):
@@ -366,8 +369,10 @@ class PermissionRefused(StoreError):
 
     def __str__(self) -> str:
         redis = self.store.startswith("redis")
-        advice = "check the user's ACL (ACL LOG shows what was denied)" if redis else "grant the role the prefix"
-        return f"{self.store} does not let the user {self.user!r} do {self.operation}: {advice}"
+        advice = (
+            "Check the user's ACL (ACL LOG shows what was denied)" if redis else "Grant its role access to the prefix"
+        )
+        return f"Permission denied for user {self.user!r} on {self.store} ({self.operation}). {advice}."
 
 
 class CertificateRefused(StoreError):
@@ -380,7 +385,8 @@ class CertificateRefused(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"no TLS connection to {self.endpoint}: {self.problem}; check ca=, cert=, key= and the server's certificate"
+            f"TLS connection to {self.endpoint} failed: {self.problem}. Check ca=, cert=, key= and the server's "
+            "certificate."
         )
 
 
@@ -402,8 +408,8 @@ class Etcd3PyMissing(StoreError):
 
     def __str__(self) -> str:
         return (
-            "there is no etcd3-py, or another package is in its place (they are all imported as `etcd3`): "
-            "pip install etcd3-py, or add rpc=gateway to the URL, which needs none"
+            "etcd3-py is not installed, or another package provides the `etcd3` module. Run `pip install "
+            "etcd3-py`, or add rpc=gateway to the URL to use the built-in client."
         )
 
 
@@ -420,7 +426,7 @@ class ServerError(StoreError):
 
     def __str__(self) -> str:
         code = "" if self.code is None else f" (gRPC code {self.code})"
-        return f"{self.store} answered {self.operation} with an error{code}: {self.message}"
+        return f"{self.store} returned an error for {self.operation}{code}: {self.message}"
 
 
 class WatchLost(StoreError):
@@ -434,7 +440,8 @@ class WatchLost(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"the watch of {self.prefix!r} on {self.store} ended: {self.problem}; open it again after the last revision"
+            f"Lost the watch of {self.prefix!r} on {self.store}: {self.problem}. Reopen it after the last "
+            "revision received."
         )
 
 
@@ -458,13 +465,13 @@ class LeaseLost(HoldingError):
     def __str__(self) -> str:
         name = f" ({self.label})" if self.label else ""
         why = {
-            "gone": "the store has no such lease any more",
+            "gone": "it no longer exists in the store",
             "expired": "no renewal succeeded in time",
-            "unkept": "the manager that renewed it has ended",
+            "unkept": "its lease manager was closed",
         }.get(self.reason, self.reason)
         return (
-            f"lease {self.lease_id}{name} of {self.backend} is lost: {why}; "
-            "end what it covered, and begin a new life with a new lease"
+            f"Lease {self.lease_id}{name} of {self.backend} was lost: {why}. Stop the work this lease protected, "
+            "then acquire a new lease."
         )
 
 
@@ -479,7 +486,7 @@ class LeaseReleased(HoldingError):
 
     def __str__(self) -> str:
         name = f" ({self.label})" if self.label else ""
-        return f"the handle of lease {self.lease_id}{name} of {self.backend} was released: register the lease anew"
+        return f"The handle of lease {self.lease_id}{name} of {self.backend} was released. Register the lease again."
 
 
 # ---------------------------------------------------------------- claims, mutexes, elections
@@ -494,7 +501,7 @@ class ClaimRefused(LeaseContractViolation):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"the claim on {self.claim!r} is refused: {self.problem}"
+        return f"Invalid claim {self.claim!r}: {self.problem}"
 
 
 class MutexReentered(LeaseContractViolation):
@@ -506,8 +513,8 @@ class MutexReentered(LeaseContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"this task holds the mutex {self.mutex!r} or waits for it already, and a mutex is not reentrant: "
-            "pass on the guard that it has"
+            f"Mutex {self.mutex!r} is not reentrant, and this task already holds it or is waiting for it. Pass "
+            "the existing guard instead."
         )
 
 
@@ -524,8 +531,8 @@ class NewerFormat(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"{self.store} has at {self.key!r} a record of format {self.found}, and this version reads up to format "
-            f"{self.known}: nothing was changed; use a newer version here too"
+            f"Record {self.key!r} in {self.store} has format {self.found}, but this version reads only up to "
+            f"format {self.known}. Nothing was changed. Upgrade Tenure."
         )
 
 
@@ -544,8 +551,8 @@ class ClaimTaken(HoldingError):
 
     def __str__(self) -> str:
         return (
-            f"the claim on {self.claim!r} is held with token {self.token}, under lease {self.lease_id}: "
-            "wait for it with `async with claim`, or try again later"
+            f"Claim {self.claim!r} is already held (token {self.token}, lease {self.lease_id}). Wait for it with "
+            "`async with claim`, or retry later."
         )
 
 
@@ -564,14 +571,14 @@ class ClaimLost(HoldingError):
 
     def __str__(self) -> str:
         why = {
-            "lease": "its lease is lost, or no longer kept",
-            "unseated": "its key is gone",
-            "rebound": "its key was written by somebody else",
+            "lease": "its lease was lost or released",
+            "unseated": "its key was deleted",
+            "rebound": "another client overwrote its key",
         }.get(self.reason, self.reason)
-        what = f"with token {self.token} is lost" if self.token else "is lost before it had a place in the queue"
+        what = f"with token {self.token} was lost" if self.token else "was lost before joining the wait queue"
         return (
-            f"the claim on {self.claim!r} {what}: {why}; somebody else may hold it now: "
-            "leave what it covers as it is, and claim it anew"
+            f"Claim {self.claim!r} {what}: {why}. Another process may hold it now. Stop the work it protected, "
+            "then acquire it again."
         )
 
 
@@ -584,7 +591,7 @@ class NotHolding(HoldingError):
         self.token = token
 
     def __str__(self) -> str:
-        return f"the claim on {self.claim!r} with token {self.token} was given up: claim it anew"
+        return f"Claim {self.claim!r} with token {self.token} was already released. Acquire it again."
 
 
 # ---------------------------------------------------------------- views and membership
@@ -598,7 +605,7 @@ class HubAlreadyRunning(LeaseContractViolation):
         self.hub = hub
 
     def __str__(self) -> str:
-        return f"the watch hub {self.hub!r} runs already: it has one run at a time; make another hub, or share this one"
+        return f"Watch hub {self.hub!r} is already running. Call run() from one task only."
 
 
 class ViewClosed(LeaseContractViolation):
@@ -609,7 +616,7 @@ class ViewClosed(LeaseContractViolation):
         self.view = view
 
     def __str__(self) -> str:
-        return f"{self.view} has ended: use it inside its `async with` block"
+        return f"Cannot use {self.view} outside its `async with` block."
 
 
 class RecordDamaged(StoreError):
@@ -622,9 +629,7 @@ class RecordDamaged(StoreError):
         self.problem = problem
 
     def __str__(self) -> str:
-        return (
-            f"{self.store} has at {self.key!r} no record that can be read: {self.problem}; delete the key, or mend it"
-        )
+        return f"Record {self.key!r} in {self.store} is corrupt: {self.problem}. Delete or repair the key."
 
 
 class MembershipLost(HoldingError):
@@ -643,13 +648,13 @@ class MembershipLost(HoldingError):
 
     def __str__(self) -> str:
         why = {
-            "lease": "its lease is lost, or no longer kept",
-            "deleted": "its record is gone from the store",
-            "replaced": "its record was replaced by another",
+            "lease": "its lease was lost or released",
+            "deleted": "its record was deleted",
+            "replaced": "its record was replaced",
         }.get(self.reason, self.reason)
         return (
-            f"{self.name!r}, incarnation {self.incarnation}, is no member of {self.cluster!r} any more: {why}; "
-            "the others see that it left: end what it did as a member, and join anew"
+            f"Member {self.name!r} (incarnation {self.incarnation}) dropped out of cluster {self.cluster!r} "
+            f"because {why}."
         )
 
 
@@ -667,8 +672,8 @@ class IdsContended(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"the counter {self.key!r} in {self.store} was changed by others in each of {self.attempts} attempts: "
-            "no ids were given; try again, or reserve larger blocks"
+            f"Cannot reserve IDs from counter {self.key!r} in {self.store}: all {self.attempts} attempts "
+            "conflicted with other allocators. Retry, or use a larger block size."
         )
 
 
@@ -685,8 +690,8 @@ class IdsExhausted(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"the counter {self.key!r} in {self.store} stands at {self.highest} and has no room for {self.wanted} "
-            "more ids: use a counter of another name"
+            f"Counter {self.key!r} in {self.store} is at {self.highest} and cannot allocate {self.wanted} more "
+            "IDs. Use a different counter."
         )
 
 
@@ -702,8 +707,8 @@ class IdCounterDamaged(StoreError):
 
     def __str__(self) -> str:
         return (
-            f"{self.store} has at {self.key!r} no counter that can be read: {self.problem}; it was left as it is: "
-            "put a number there that is no lower than any id that was given"
+            f"Counter {self.key!r} in {self.store} is corrupt and was not modified: {self.problem}. Set it to at "
+            "least the highest ID ever allocated."
         )
 
 
@@ -721,8 +726,8 @@ class IdCounterBound(StoreError):
         bound = f"is bound to lease {self.bound}" if self.bound else "is permanent"
         given = f"lease {self.given}" if self.given else "no lease"
         return (
-            f"the counter {self.key!r} in {self.store} {bound}, and the allocator was given {given}: it was left as "
-            "it is; give all allocators of a counter the same lease"
+            f"Counter {self.key!r} in {self.store} {bound}, but this allocator uses {given}. The counter was not "
+            "modified. All its allocators must use the same lease."
         )
 
 
@@ -734,7 +739,7 @@ class IdsClosed(LeaseContractViolation):
         self.key = key
 
     def __str__(self) -> str:
-        return f"the allocator of {self.key!r} is closed and has given its ids back: make another one"
+        return f"The ID allocator for {self.key!r} is closed. Create a new one."
 
 
 class KeyNotInTable(LeaseContractViolation):
@@ -747,8 +752,11 @@ class KeyNotInTable(LeaseContractViolation):
 
     def __str__(self) -> str:
         if self.layouts:
-            return f"the key {self.key!r} has several layouts, {', '.join(map(repr, self.layouts))}: tell them apart"
-        return f"the key {self.key!r} is not in the key table: add its layout, its lease and its cleanup owner"
+            return (
+                f"Key {self.key!r} matches several layouts, which must not overlap: "
+                f"{', '.join(map(repr, self.layouts))}"
+            )
+        return f"Key {self.key!r} is not in the key table. Add a rule with its layout, lease and cleanup owner."
 
 
 # ---------------------------------------------------------------- payload stores
@@ -759,7 +767,8 @@ class PayloadsFull(StoreFull):
 
     def __str__(self) -> str:
         return (
-            f"{self.store} is out of space and refuses {self.operation}: have values consumed, or give it more memory"
+            f"{self.store} is out of space and rejected {self.operation}. Consume stored values or increase its "
+            "capacity."
         )
 
 
@@ -768,7 +777,8 @@ class StoreSilent(StoreUnavailable):
 
     def __str__(self) -> str:
         return (
-            f"{self.store} did not answer {self.operation}: {self.problem}; it may have been done, and can be repeated"
+            f"{self.store} did not confirm {self.operation}: {self.problem}. The request may have taken effect "
+            "and is safe to retry."
         )
 
 
@@ -776,4 +786,4 @@ class CoredisMissing(StoreError):
     """The package `coredis` is not installed, by which a Redis is asked."""
 
     def __str__(self) -> str:
-        return "there is no coredis, which a payload store on Redis needs: pip install coredis"
+        return "The Redis payload store requires coredis. Run `pip install coredis`."

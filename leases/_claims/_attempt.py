@@ -22,6 +22,7 @@ from leases._errors import (
 from leases._store._base import listed
 from leases._store._transaction import Compare, Delete, Get, List, Put
 from leases._store._values import KeyValue
+from lifecycle._util._backoff import backoff_delay
 
 from ._record import ClaimRecord
 from ._wait_queue import Behind, ClaimOrder, First, Gone, Standing, Unseen, key_of, places, prefix_of
@@ -174,8 +175,8 @@ class Attempt:
         if mark not in self._left:
             raise ClaimRefused(
                 self.name,
-                f"lease {self._lease.lease_id} is in its queue already, with token {item.create_revision}; "
-                "one lease has one place: wait for the other use to end, or use a lease of its own",
+                f"lease {self._lease.lease_id} is already in the wait queue with token {item.create_revision}; a "
+                "lease can queue only once, so wait for the other claim to end or use a separate lease",
             )
         await self._store.delete(self.key, created_at=item.create_revision)
         return None
@@ -200,7 +201,7 @@ class Attempt:
             self._stand(self._standing)
             self._log.warning(
                 "follow",
-                "the queue of the claim on %r cannot be followed, and a holder is not told if it is unseated: %s",
+                "Cannot watch the wait queue of claim %r, so the holder will not notice if it is unseated: %s",
                 self.name,
                 exc,
                 token=self.token,
@@ -272,8 +273,7 @@ class Attempt:
         return None if queue[0] is mine else queue[0]
 
     async def _pause(self, tries: int) -> None:
-        least, most = _PATIENCE
-        await trio.sleep(min(most, least * 2 ** min(tries, 10)) * self._random.uniform(0.5, 1.0))
+        await trio.sleep(backoff_delay(tries + 1, *_PATIENCE) * self._random.uniform(0.5, 1.0))
 
     # ---------------------------------------------------------------- holding
 
@@ -318,7 +318,7 @@ class Attempt:
         if (result.succeeded or self._full) and not self.token:
             self._open -= 1
         if self._open:
-            return "its creation was sent and not answered, and may take effect later"
+            return "the request to create it got no reply and may still take effect"
         if mark in self._left:
             self._left.remove(mark)
         return ""

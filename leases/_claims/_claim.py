@@ -74,9 +74,9 @@ class Claim:
     ) -> None:
         _check_name(name, store)
         if lease is not None and ttl is not None:
-            raise ClaimRefused(name, "it was given a lease and a TTL; a lease has its own")
+            raise ClaimRefused(name, "pass either `lease` or `ttl`, not both")
         if lease is not None and lease.backend != store.uid:
-            raise ClaimRefused(name, f"its lease is one of {lease.backend}, and its keys are in {store.uid}")
+            raise ClaimRefused(name, f"the lease belongs to {lease.backend}, but the claim is stored in {store.uid}")
         if ttl is not None:
             check_ttl(ttl, store.limits)
         self._store: CoordinationStore = store
@@ -113,7 +113,9 @@ class Claim:
 
     async def __aenter__(self) -> HeldClaim:
         if self._block is not None:
-            raise ClaimRefused(self._name, "this object is in its block already; `hold()` gives any number of blocks")
+            raise ClaimRefused(
+                self._name, "this Claim is already in use as a context manager; use `hold()` for concurrent blocks"
+            )
         self._block = self.hold()
         try:
             return await self._block.__aenter__()
@@ -202,7 +204,7 @@ class Claim:
         granted = self._lease is None
         problem = ""
         if not granted or attempt.reason != "lease":  # else the key went with the lease, or goes with it soon
-            problem = f"no answer within {LEAVE_WITHIN:g} s"
+            problem = f"no reply within {LEAVE_WITHIN:g} s"
             with trio.move_on_after(LEAVE_WITHIN, shield=True):
                 problem = await attempt.leave()
                 if granted and await self._revoked(lease):
@@ -213,7 +215,7 @@ class Claim:
                 attempt.leave_to(self._manager.leftovers)
             self._log.warning(
                 "leave",
-                "the key %r of a claim may be left in %s until its lease ends: %s",
+                "Could not delete claim key %r from %s; it may remain until its lease expires: %s",
                 attempt.key,
                 self._store.uid,
                 problem,
@@ -264,5 +266,5 @@ class Claim:
 
 def _check_name(name: object, store: CoordinationStore) -> None:
     if not isinstance(name, str) or not all(name.split("/")):
-        raise ClaimRefused(name, "a name is text, with nothing empty before, between or behind its slashes")
+        raise ClaimRefused(name, "the name must be a non-empty string without leading, trailing or doubled slashes")
     check_key(key_of(name, 0), store.limits)

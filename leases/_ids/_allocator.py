@@ -12,7 +12,9 @@ from leases._errors import ArgumentRefused, IdCounterBound, IdsClosed, IdsConten
 from leases._store._transaction import Get, Put
 from leases._store._validation import check_binding, check_key
 from leases._store._values import NO_LEASE, KeyValue
+from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._rate_limited_log import RateLimitedLog
+from lifecycle._util._validation import is_integer
 
 from ._block import IdBlocks, KeptIds
 from ._counter import LARGEST_ID, CounterPlace, counter_key
@@ -240,8 +242,7 @@ class IdAllocator:
         return True
 
     async def _pause(self, attempt: int) -> None:
-        least, most = _PAUSE
-        await trio.sleep(self._random.uniform(0.0, min(most, least * 2**attempt)))
+        await trio.sleep(self._random.uniform(0.0, backoff_delay(attempt + 1, *_PAUSE)))
 
     async def _keep(self, *, closing: bool = False) -> None:
         """Let the other processes of the machine know how far the blocks go, and when closing, what is left of them."""
@@ -253,8 +254,8 @@ class IdAllocator:
     def _warn(self, rewind: IdRewind) -> None:
         self._log.warning(
             rewind.reason,
-            "the counter %r in %s was rewound (%s): it was at %s, and ids up to %d were known to be reserved; "
-            "they go on above, and other processes may not know",
+            "Counter %r in %s was rewound (%s): found %s, but IDs up to %d were already reserved. This "
+            "allocator skips them; other processes may allocate duplicates.",
             self._place.key,
             self._place.store,
             rewind.reason,
@@ -267,5 +268,5 @@ class IdAllocator:
 
 
 def _check(what: str, number: object, least: int, most: int) -> None:
-    if not isinstance(number, int) or isinstance(number, bool) or not least <= number <= most:
-        raise ArgumentRefused(what, f"it must be a whole number from {least} to {most}, not {number!r}")
+    if not is_integer(number, least, most):
+        raise ArgumentRefused(what, f"must be an integer from {least} to {most} (got {number!r})")

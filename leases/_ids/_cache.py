@@ -112,5 +112,5 @@ class BlockCache:
                 break
             await trio.sleep(self._random.uniform(*_PAUSE))
         cause = type(self._problem).__name__
-        self._log.warning(cause, "kept ids are of no use: %s; ids come from the store", self._problem)
+        self._log.warning(cause, "Cannot use the ID cache, so IDs are reserved from the store: %s", self._problem)
         return None

@@ -76,7 +76,7 @@ def read_kept(layer: FileLayer, directory: Path, place: CounterPlace) -> KeptIds
     except EnvelopeMissing:
         return KeptIds()
     except msgspec.MsgspecError as error:
-        raise EnvelopeCorrupt(path, "its content is not that of kept ids") from error
+        raise EnvelopeCorrupt(path, "the content is not a valid ID cache") from error
     if CounterPlace(content.store, content.key, content.lease) != place:
         return KeptIds()
     return KeptIds(content.high, content.blocks)

@@ -64,9 +64,9 @@ class Counter:
         elif (found := _FORMAT.match(item.value)) is not None and int(found[1]) > COUNTER_FORMAT:
             raise NewerFormat(place.store, place.key, int(found[1]), COUNTER_FORMAT)
         else:
-            raise IdCounterDamaged(place.store, place.key, "its value is not the number of an id")
+            raise IdCounterDamaged(place.store, place.key, "its value is not a valid ID")
         if counter.last > LARGEST_ID:
-            raise IdCounterDamaged(place.store, place.key, f"its number is over {LARGEST_ID}")
+            raise IdCounterDamaged(place.store, place.key, f"its value exceeds {LARGEST_ID}")
         return counter
 
     def pack(self) -> bytes:
@@ -77,7 +77,7 @@ class Counter:
 def counter_key(name: object) -> str:
     """Where the counter of a name is. Raises ArgumentRefused if that cannot be a name."""
     if not isinstance(name, str) or not all(name.split("/")):
-        raise ArgumentRefused("name", "it must be text, with nothing empty before, between or behind its slashes")
+        raise ArgumentRefused("name", "must be a non-empty string without leading, trailing or doubled slashes")
     return f"ids/{name}"
 
 

@@ -48,7 +48,12 @@ class _Lease:
         try:
             await self.store.revoke(self.lease_id)
         except LeasesError as error:
-            _log.debug("lease %d of %s is left to its TTL: %s", self.lease_id, self.store.uid, error)
+            _log.debug(
+                "Could not revoke lease %d of %s; it will expire after its TTL: %s",
+                self.lease_id,
+                self.store.uid,
+                error,
+            )
         return True
 
 

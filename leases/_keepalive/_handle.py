@@ -130,7 +130,9 @@ class LeaseHandle:
         Raises LeaseLost, LeaseReleased, and ArgumentRefused for a handle that has a block already.
         """
         if self._block is not None:
-            raise ArgumentRefused("lease handle", "it has an `async with` block already; use holding() for another")
+            raise ArgumentRefused(
+                "lease handle", "already in use as a context manager; use holding() for additional blocks"
+            )
         block = Holding(self)
         block.__enter__()
         self._block = block
@@ -140,7 +142,7 @@ class LeaseHandle:
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> bool:
         block, self._block = self._block, None
-        assert block is not None, "it was entered"
+        assert block is not None, "__aexit__ was called without __aenter__"
         try:
             return block.__exit__(exc_type, exc, traceback)
         finally:

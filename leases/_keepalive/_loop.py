@@ -89,7 +89,7 @@ class Keepalive:
             raise
         now = self._clock()
         if answers is None and error is None:
-            error = StoreUnavailable(renewal.line.uid, "keep_alive", f"no answer within {renewal.limit:g} s")
+            error = StoreUnavailable(renewal.line.uid, "keep_alive", f"no reply within {renewal.limit:g} s")
         if error is not None:
             self._warn(renewal, error)
         registry.finished(renewal, answers or _NOTHING, error, sent_at, now)
@@ -97,5 +97,5 @@ class Keepalive:
 
     def _warn(self, renewal: Renewal, error: Exception) -> None:
         uid, kind, leases = renewal.line.uid, type(error).__name__, len(renewal.entries)
-        message = "a keepalive of %d leases of %s failed, and is tried again: %s"
+        message = "Failed to renew %d lease(s) of %s; retrying: %s"
         self._log.warning(f"{kind} {uid}", message, leases, uid, error, backend=uid, error=kind, leases=leases)

@@ -161,7 +161,7 @@ class LeaseManager:
         now = self._clock()
         if now >= sent_at + grant.ttl - self._registry.pace.margin(grant.ttl) or self._closed:
             self.leftovers.revoke(store, grant.id)
-            raise StoreUnavailable(store.uid, "grant", "the answer came when the lease was over; it is given back")
+            raise StoreUnavailable(store.uid, "grant", "the reply arrived too late to use the lease; revoking it")
         try:
             return self._added(grant.id, grant.ttl, store, label, sent_at, float(grant.ttl))
         except BaseException:
@@ -238,13 +238,13 @@ class LeaseManager:
             except (OutcomeUnknown, StoreFull, trio.Cancelled):
                 self.leftovers.revoke(store, lease_id)
                 raise
-        raise AssertionError("the last try returns or raises")
+        raise AssertionError("unreachable: the last attempt returns or raises")
 
     def _lost(self, entry: LeaseEntry, reason: LossReason) -> None:
         uid, lease_id, since = entry.line.uid, entry.lease_id, self._clock() - entry.sent_at
         self._log.warning(
             f"{reason} {uid}",
-            "lease %d of %s is lost (%s), %.1f s after its last renewal was sent",
+            "Lease %d of %s was lost (%s) %.1f s after its last renewal was sent",
             lease_id, uid, reason, since,
             backend=uid, lease_id=lease_id, reason=reason,
         )  # fmt: skip

@@ -17,15 +17,15 @@ if TYPE_CHECKING:
 _MANAGER: Final = {"manager": NAMES}
 
 METRICS: Final = (
-    Metric("tenure_leases_running", "gauge", "1 while leases are renewed.", _MANAGER),
-    Metric("tenure_leases_kept", "gauge", "Leases that are kept alive.", _MANAGER),
-    Metric("tenure_leases_handles", "gauge", "Handles that keep them.", _MANAGER),
-    Metric("tenure_leases_first_loss_seconds", "gauge", "Time until one is lost if none is renewed.", _MANAGER),
-    Metric("tenure_leases_renewals", "counter", "Renewals that succeeded.", _MANAGER),
-    Metric("tenure_leases_failed_renewals", "counter", "Renewals that did not.", _MANAGER),
-    Metric("tenure_leases_lost", "counter", "Leases that were lost.", _MANAGER),
-    Metric("tenure_leases_calls", "counter", "Calls to stores.", _MANAGER),
-    Metric("tenure_leases_calls_in_flight", "gauge", "Those that have no answer yet.", _MANAGER),
+    Metric("tenure_leases_running", "gauge", "1 if the lease manager is running, otherwise 0.", _MANAGER),
+    Metric("tenure_leases_kept", "gauge", "Leases being renewed.", _MANAGER),
+    Metric("tenure_leases_handles", "gauge", "Active lease handles.", _MANAGER),
+    Metric("tenure_leases_first_loss_seconds", "gauge", "Time until the earliest lease deadline.", _MANAGER),
+    Metric("tenure_leases_renewals", "counter", "Successful lease renewals.", _MANAGER),
+    Metric("tenure_leases_failed_renewals", "counter", "Failed lease renewals.", _MANAGER),
+    Metric("tenure_leases_lost", "counter", "Leases lost.", _MANAGER),
+    Metric("tenure_leases_calls", "counter", "Keepalive requests sent to stores.", _MANAGER),
+    Metric("tenure_leases_calls_in_flight", "gauge", "Keepalive requests in flight.", _MANAGER),
 )
 """Every metric there is. `manager` is its name."""
 

@@ -64,13 +64,13 @@ class Probes:
     async def probe(self, backend: LeaseBackend, lease_id: int, ttl: int) -> tuple[float, float]:
         """Renew a lease: when that was sent, and the TTL that was answered. Raises LeaseNotFound, StoreUnavailable
         after some tries, or what the store raises if another try is of no use."""
-        last: StoreError = StoreUnavailable(backend.uid, "keep_alive", "there was no time for a call")
+        last: StoreError = StoreUnavailable(backend.uid, "keep_alive", "timed out before the first attempt")
         limit = min(self._pace.limit(ttl), self.budget(ttl) / self._settings.probe_attempts)
         for attempt in range(1, self._settings.probe_attempts + 1):
             if attempt > 1:
                 await trio.sleep(self._pace.retry(attempt - 1, ttl))
             sent_at = self._clock()
-            last = StoreUnavailable(backend.uid, "keep_alive", f"lease {lease_id} was not answered in {limit:g} s")
+            last = StoreUnavailable(backend.uid, "keep_alive", f"no reply for lease {lease_id} within {limit:g} s")
             try:
                 with trio.move_on_after(limit):
                     answered = (await backend.keep_alive([lease_id])).get(lease_id)
@@ -82,5 +82,5 @@ class Probes:
                 raise
             except StoreError as error:
                 last = error
-        problem = f"lease {lease_id} could not be renewed in {self._settings.probe_attempts} tries"
+        problem = f"lease {lease_id} could not be renewed in {self._settings.probe_attempts} attempts"
         raise StoreUnavailable(backend.uid, "keep_alive", problem) from last

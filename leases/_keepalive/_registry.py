@@ -170,7 +170,7 @@ class Registry:
     ) -> None:
         """A call was answered, or failed with an error. It is no failure of the backend if only some were answered."""
         if error is None and not answers:
-            error = StoreUnavailable(renewal.line.uid, "keep_alive", "none of the leases was answered")
+            error = StoreUnavailable(renewal.line.uid, "keep_alive", "the reply contained none of the leases")
         if error is None:
             self._lines.answered(renewal, complete=self._answered(renewal, answers, sent_at, now))
         else:

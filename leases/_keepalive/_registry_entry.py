@@ -158,7 +158,7 @@ def call_safely(callback: Callable[[], None]) -> None:
     try:
         callback()
     except Exception:
-        _log.exception("a callback for a lost lease failed")
+        _log.exception("An on_lost callback for a lease raised an exception")
 
 
 @attrs.frozen(eq=False)

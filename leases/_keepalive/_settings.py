@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from math import isfinite
-
 import attrs
 
 from leases._errors import ArgumentRefused
+from lifecycle._util._validation import is_integer, is_number
 
 
 @attrs.frozen
@@ -57,18 +56,21 @@ class KeepaliveSettings:
         for field in attrs.fields(KeepaliveSettings):
             value: object = getattr(self, field.name)
             whole = isinstance(field.default, int)
-            if isinstance(value, bool) or not isinstance(value, int if whole else (int, float)) or not isfinite(value):
-                raise ArgumentRefused(f"keepalive setting {field.name}", f"{value!r} is no number that it can be")
+            if not is_number(value) or (whole and not is_integer(value)):
+                expected = "an integer" if whole else "a finite number"
+                raise ArgumentRefused(f"keepalive setting {field.name}", f"must be {expected} (got {value!r})")
             if value < (1 if whole else 0):
-                raise ArgumentRefused(f"keepalive setting {field.name}", f"{value!r} is too little")
+                raise ArgumentRefused(
+                    f"keepalive setting {field.name}", f"must be at least {int(whole)} (got {value!r})"
+                )
         for name in ("cadence", "call_timeout", "first_retry", "probe_within", "look_every"):
-            self._check(name, getattr(self, name) > 0, "it must be more than 0")
-        self._check("cadence", self.cadence <= 0.5, "it must be at most 0.5, so that one renewal may fail")
+            self._check(name, getattr(self, name) > 0, "must be greater than 0")
+        self._check("cadence", self.cadence <= 0.5, "must be at most 0.5 to tolerate one failed renewal")
         for name in ("jitter", "margin", "retry_jitter"):
-            self._check(name, getattr(self, name) <= 0.4, "it must be at most 0.4")
-        self._check("last_retry", self.last_retry >= self.first_retry, "it must be at least first_retry")
-        self._check("concurrency", self.concurrency > self.per_backend, "it must be more than per_backend")
+            self._check(name, getattr(self, name) <= 0.4, "must be at most 0.4")
+        self._check("last_retry", self.last_retry >= self.first_retry, "must be at least first_retry")
+        self._check("concurrency", self.concurrency > self.per_backend, "must be greater than per_backend")
 
     def _check(self, name: str, holds: bool, problem: str) -> None:
         if not holds:
-            raise ArgumentRefused(f"keepalive setting {name}", f"{getattr(self, name)!r} cannot be: {problem}")
+            raise ArgumentRefused(f"keepalive setting {name}", f"{problem} (got {getattr(self, name)!r})")

@@ -5,6 +5,8 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING
 
+from lifecycle._util._backoff import backoff_delay
+
 if TYPE_CHECKING:
     from random import Random
 
@@ -12,8 +14,6 @@ if TYPE_CHECKING:
 
 SOONEST = 0.05
 """Seconds between two tries, at least, however short a TTL is."""
-
-MOST_DOUBLINGS = 30
 
 
 class RenewalTiming:
@@ -49,5 +49,5 @@ class RenewalTiming:
         """The time until the next try, after so many failures in a row. It gets less again towards the loss."""
         settings = self._settings
         longest = max(SOONEST, min(settings.last_retry, ttl / 10, left / 3))
-        delay = min(settings.first_retry * 2.0 ** min(failures - 1, MOST_DOUBLINGS), longest)
+        delay = backoff_delay(failures, settings.first_retry, longest)
         return delay * (1 + settings.retry_jitter * (2 * self._random() - 1))

@@ -22,7 +22,7 @@ MEMBER_LIMIT: Final = 16 * 1024
 
 def _capabilities(given: Iterable[str]) -> frozenset[str]:
     if isinstance(given, str):
-        raise ArgumentRefused("capabilities", f"they are several texts, and {given!r} is one: put it in a set")
+        raise ArgumentRefused("capabilities", f"must be a collection of strings, such as [{given!r}]")
     return frozenset(given)
 
 
@@ -137,13 +137,13 @@ def unpack_member(store: str, cluster: str, item: KeyValue) -> Member:
             raise NewerFormat(store, item.key, found, MEMBER_FORMAT)
         record = msgspec.json.decode(item.value, type=Record)
     except msgspec.MsgspecError as error:
-        raise RecordDamaged(store, item.key, "it is not the JSON of a member's record") from error
+        raise RecordDamaged(store, item.key, "it is not a valid JSON member record") from error
     if item.key != f"members/{cluster}/{record.name}/{item.lease:016x}":
-        raise RecordDamaged(store, item.key, "the name and the lease in it are not those of its key")
+        raise RecordDamaged(store, item.key, "its name or lease does not match the key")
     try:
         info = MemberInfo(record.name, record.address, frozenset(record.capabilities), record.metadata)
     except ArgumentRefused as error:
-        raise RecordDamaged(store, item.key, f"its {error.argument} cannot be one") from error
+        raise RecordDamaged(store, item.key, f"invalid {error.argument}") from error
     return Member(cluster, info, item.create_revision, item.lease, item.key, item.mod_revision)
 
 
@@ -151,15 +151,15 @@ def check_name(what: str, name: str) -> None:
     """Raises ArgumentRefused if it cannot be a part of a key: text of at least one character, without a slash."""
     _check_text(what, name)
     if "/" in name:
-        raise ArgumentRefused(what, f"{name!r} has a slash in it, which parts keys")
+        raise ArgumentRefused(what, f"must not contain a slash (got {name!r})")
 
 
 def _check_text(what: str, text: str, *, empty: bool = False) -> None:
     if not isinstance(text, str):  # pyright: ignore[reportUnnecessaryIsInstance]  # what callers without types send
-        raise ArgumentRefused(what, f"it must be text, not {type(text).__name__}")
+        raise ArgumentRefused(what, f"must be a string, not {type(text).__name__}")
     if not text and not empty:
-        raise ArgumentRefused(what, "it must have at least one character")
+        raise ArgumentRefused(what, "must not be empty")
     try:
         text.encode()
     except UnicodeEncodeError as error:
-        raise ArgumentRefused(what, f"{text!r} cannot be written as UTF-8") from error
+        raise ArgumentRefused(what, f"{text!r} cannot be encoded as UTF-8") from error

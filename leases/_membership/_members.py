@@ -35,7 +35,7 @@ class Members(Mapping[str, Member]):
         self._roster = Roster(store, cluster)
         self._log = RateLimitedLog("tenure.leases.membership", cluster=cluster)
         self._queue: ChangeQueue[MemberEvent] = ChangeQueue(
-            size, f"the members of {cluster!r}", lambda: (view.revision, view.cluster)
+            size, f"the member list of {cluster!r}", lambda: (view.revision, view.cluster)
         )
         self._roster.replace(view.items)
         self._look()
@@ -110,7 +110,7 @@ class Members(Mapping[str, Member]):
 
     def _look(self) -> None:
         for error in self._roster.unreadable.values():
-            self._log.warning(type(error).__name__, "a record is set aside: %s", error, key=error.key)
+            self._log.warning(type(error).__name__, "Ignoring an unreadable member record: %s", error, key=error.key)
 
 
 @asynccontextmanager

@@ -22,6 +22,7 @@ from leases._errors import (
 )
 from leases._store._transaction import Compare, Put
 from leases._store._validation import clamp_ttl
+from lifecycle._util._backoff import backoff_delay
 
 from ._member import Member, MemberInfo, cluster_prefix, member_key, pack_member
 from ._publish import LEAVE_WITHIN, PAUSE, TRIES, publish
@@ -152,7 +153,7 @@ class Membership:
                 if tries == TRIES:
                     raise
             if failure is None:
-                await trio.sleep(PAUSE * 2**tries)
+                await trio.sleep(backoff_delay(tries + 1, PAUSE))
             elif await self._written(record, failure):
                 return self._member.revision
             self.check()
@@ -195,7 +196,7 @@ class Membership:
         self._ended = True
         if self._reason is not None:
             return
-        self._left_behind = f"no answer within {LEAVE_WITHIN:g} s"
+        self._left_behind = f"no reply within {LEAVE_WITHIN:g} s"
         try:
             await self._store.delete(self._member.key, created_at=self.incarnation)
             self._left_behind = None
@@ -211,7 +212,7 @@ class Membership:
         """Say so if the record was left behind."""
         if self._left_behind is not None:
             _log.warning(
-                "the record %r could not be deleted, and goes with its lease, within %d s: %s",
+                "Could not delete member record %r; it expires with its lease (TTL %d s): %s",
                 self._member.key,
                 self._handle.ttl,
                 self._left_behind,
@@ -301,7 +302,7 @@ async def join(
 
 def _check_lease(lease: LeaseHandle, store: CoordinationStore, ttl: int | None) -> None:
     if ttl is not None:
-        raise ArgumentRefused("ttl", "the lease that was given has one already: give the one or the other")
+        raise ArgumentRefused("ttl", "pass either `lease` or `ttl`, not both")
     if lease.backend != store.uid:
-        raise ArgumentRefused("lease", f"it is one of {lease.backend}, and the store is {store.uid}")
+        raise ArgumentRefused("lease", f"it belongs to {lease.backend}, not to {store.uid}")
     lease.check()

@@ -10,6 +10,7 @@ import trio
 
 from leases._errors import KeyExists, LeasesError, OutcomeUnknown, StoreError, StoreFull
 from leases._store._transaction import Compare, Delete
+from lifecycle._util._backoff import backoff_delay
 
 if TYPE_CHECKING:
     from leases._keepalive._cleanup import CleanupQueue
@@ -52,7 +53,7 @@ async def publish(
                 sent = before  # it had no effect
                 raise
             if taken is None:
-                await trio.sleep(PAUSE * 2**tries)
+                await trio.sleep(backoff_delay(tries + 1, PAUSE))
                 handle.check()
                 continue
             sent = before  # this one is not ours, unless one before it is
@@ -75,4 +76,9 @@ async def _withdraw(store: CoordinationStore, key: str, record: bytes) -> None:
     try:
         await store.transact([Compare.value_is(key, record)], [Delete(key)])
     except StoreError as error:
-        _log.warning("the record %r may be there, and goes with its lease: %s", key, error, extra={"key": key})
+        _log.warning(
+            "Could not roll back member record %r; it may remain until its lease expires: %s",
+            key,
+            error,
+            extra={"key": key},
+        )

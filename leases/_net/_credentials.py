@@ -29,7 +29,7 @@ class Credentials:
         else:
             password = os.environ.get(self.password_env or "", "")
         if not password:
-            raise ValueError("no password")
+            raise ValueError("the password is empty")
         return password
 
     @property

@@ -43,7 +43,7 @@ class Dialer:
             except OSError as error:
                 raise NotSent(f"cannot connect: {_connect_problem(error)}") from error
             return await self._secured(stream, endpoint) if endpoint.tls else stream
-        raise NotSent(f"no connection within {self.limit:g} s")
+        raise NotSent(f"connection timed out after {self.limit:g} s")
 
     async def _secured(self, stream: trio.SocketStream, endpoint: Endpoint) -> trio.abc.Stream:
         try:
@@ -102,17 +102,17 @@ def _refuse_password() -> str:
 def _loading_problem(files: TlsFiles, error: Exception) -> str:
     names = ", ".join(name for name in (files.ca, files.cert, files.key) if name is not None)
     if isinstance(error, _KeyIsEncrypted):
-        return f"the key {files.key or files.cert} is encrypted, and this client has no password for it"
+        return f"the private key {files.key or files.cert} is encrypted, which is not supported"
     if isinstance(error, ssl.SSLError):
-        return f"the files {names} are no certificates and key that fit together ({error.reason or 'no PEM'})"
+        return f"invalid or mismatched certificate and key in {names} ({error.reason or 'not PEM'})"
     return f"cannot read {names}: {getattr(error, 'strerror', None) or 'unknown error'}"
 
 
 def _handshake_problem(cause: BaseException | None) -> str:
     if isinstance(cause, ssl.SSLCertVerificationError):
-        return f"its certificate is not accepted here: {cause.verify_message}"
+        return f"the server's certificate failed verification: {cause.verify_message}"
     if isinstance(cause, ssl.SSLError) and not isinstance(cause, ssl.SSLEOFError):
         if "ALERT" in (cause.reason or ""):
-            return f"it refuses the TLS handshake ({cause.reason}): this client's certificate may be why"
-        return f"what answers is no TLS ({cause.reason})"
-    return "it ends the connection in the TLS handshake: it may speak no TLS"
+            return f"the server rejected the TLS handshake ({cause.reason}), possibly because of the client certificate"
+        return f"the server did not reply with TLS ({cause.reason})"
+    return "the server closed the connection during the TLS handshake and may not support TLS"

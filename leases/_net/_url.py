@@ -6,6 +6,8 @@ import re
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qsl, unquote
 
+from lifecycle._util._address import split_host_port
+
 from .._errors import StoreUrlInvalid
 from ._credentials import Credentials
 from ._endpoint import Endpoint, TlsFiles
@@ -14,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
 _COMMON_OPTIONS = ("ca", "cert", "key", "password-file", "password-env", "timeout")
-_HOST = re.compile(r"(?:\[(?P<v6>[0-9a-fA-F:.]+)\]|(?P<name>[^\[\]:@/?#\s,]+))(?::(?P<port>[0-9]{1,5}))?")
+_HOST = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|(?P<name>[^\[\]:@/?#\s,]+))(?::(?P<port>[0-9]{1,5}))?")
 _MAX_TIMEOUT = 3600.0
 
 
@@ -70,10 +72,10 @@ class StoreUrl:
             if match is None or not _is_host_name(match["name"] or ""):
                 shown = f" {host!r}" if host in self._redacted else ""  # Otherwise it may be part of a password.
                 raise self.invalid(f"invalid endpoint{shown}; expected 'host:port'")
-            port = int(match["port"] or default_port)
-            if not 1 <= port <= 65535:
-                raise self.invalid(f"port {port} is not between 1 and 65535")
-            endpoints.append(Endpoint((match["v6"] or match["name"]).lower(), port, tls))
+            name, port = split_host_port(host, default_port) or ("", 0)
+            if not port:
+                raise self.invalid(f"port {match['port']} is not between 1 and 65535")
+            endpoints.append(Endpoint(name.lower(), port, tls))
         return tuple(dict.fromkeys(endpoints))
 
     def tls_files(self) -> TlsFiles:

@@ -63,7 +63,7 @@ class StoreBase(ABC):
         `otherwise` is what to read in that case, in the same transaction; the error has the answers."""
         compares, otherwise = tuple(compares), tuple(otherwise)
         if otherwise and changes_something(otherwise):
-            raise TransactionRefused("what a commit does otherwise can only be Get and List; use `transact` to write")
+            raise TransactionRefused("`otherwise` in commit() accepts only Get and List; use `transact` to write")
         return succeeded(self.uid, compares, await self._transact("commit", compares, tuple(actions), otherwise))
 
     async def put(self, key: str, value: bytes, *, lease: int) -> int:
@@ -123,12 +123,12 @@ def changes_something(actions: Sequence[Action]) -> bool:
 def deleted(answer: Answer) -> int:
     """The answer of a `Delete` or a `DeletePrefix`: how many keys went."""
     if not isinstance(answer, int):
-        raise TypeError(f"a delete was answered by {type(answer).__name__}")
+        raise TypeError(f"Expected a count as the result of a delete, got {type(answer).__name__}")
     return answer
 
 
 def listed(answer: Answer) -> Page:
     """The answer of a `List`."""
     if not isinstance(answer, Page):
-        raise TypeError(f"a list was answered by {type(answer).__name__}")
+        raise TypeError(f"Expected a Page as the result of a list, got {type(answer).__name__}")
     return answer

@@ -31,7 +31,7 @@ def _check_layout(layout: str) -> None:
     parts = layout.split("/")
     readable = all(_PLACEHOLDER.fullmatch(part) or (part and not {"{", "}"} & {*part}) for part in parts)
     if not readable or parts.count(_LEASE) > 1:
-        raise ArgumentRefused("layout", f"{layout!r} is not made of words, {{placeholders}} and at most one {_LEASE}")
+        raise ArgumentRefused("layout", f"{layout!r} must consist of words, {{placeholders}} and at most one {_LEASE}")
 
 
 @attrs.frozen
@@ -81,10 +81,10 @@ class KeyTable:
         for layout in self.permanent:
             _check_layout(layout)
             if all(_shared(layout, rule.layout) is None for rule in self.rules):
-                raise ArgumentRefused("permanent", f"no rule has keys such as {layout!r}")
+                raise ArgumentRefused("permanent", f"no rule matches {layout!r}")
         for rule in self.rules:
             if not rule.leases and all(_shared(layout, rule.layout) is None for layout in self.permanent):
-                raise ArgumentRefused("permanent", f"{rule.layout!r} is bound to no lease, and is not on the list")
+                raise ArgumentRefused("permanent", f"must include {rule.layout!r}, which has no lease")
 
     def find(self, key: str) -> KeyRule:
         """The rule of a key. Raises KeyNotInTable."""
@@ -105,7 +105,7 @@ class KeyTable:
         """A line for people: what a key holds, what it is bound to, who deletes it, and what is lost if it is deleted.
         Raises KeyNotInTable."""
         rule = self.find(key)
-        leases = " or ".join((*rule.leases, *(["none (it stays)"] if self.may_stay(key) else [])))
+        leases = " or ".join((*rule.leases, *(["none (permanent)"] if self.may_stay(key) else [])))
         deleters = " or ".join(name for name in (rule.owner, rule.operator) if name) or "nobody"
         return f"{key}: {rule.holds}; lease: {leases}; deleted by: {deleters}; if it is deleted: {rule.loss}"
 
@@ -157,25 +157,25 @@ LEASE_KEYS: Final = KeyTable(
     rules=(
         KeyRule(
             "claims/{name...}/{lease}",
-            holds="a place in the queue for a claim, a mutex or an election, and the value that its holder shows",
+            holds="a wait queue entry for a claim, mutex or election, with its published value",
             leases=(OWN, GIVEN),
             owner="Claim",
             operator="Claim.unseat",
-            loss="the place, and the claim if it was the first: the next in the queue has it then",
+            loss="the contender loses its position; if it held the claim, the next waiter acquires it",
         ),
         KeyRule(
             "members/{cluster}/{name}/{lease}",
-            holds="what a member of a cluster tells of itself",
+            holds="a cluster member's name, address, capabilities and metadata",
             leases=(OWN, GIVEN),
             owner="Membership",
-            loss="the membership: others see the member leave, and its own block is cancelled",
+            loss="the member leaves the cluster and its `join` block is canceled",
         ),
         KeyRule(
             "ids/{name...}",
-            holds="the last id that is reserved",
+            holds="the highest reserved ID",
             leases=(GIVEN,),
             owner=None,
-            loss="which ids were given: they may be given again",
+            loss="IDs may be allocated twice",
         ),
     ),
     permanent=("ids/{name...}",),

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from leases._errors import ArgumentRefused, KeyRefused, TransactionRefused, TtlRefused, ValueRefused, ValueTooLarge
+from lifecycle._util._validation import is_integer
 
 from ._transaction import Compare, Delete, DeletePrefix, Get, List, Put
 from ._values import StoreLimits
@@ -28,7 +29,7 @@ def check_key(key: str, limits: StoreLimits = _DEFAULT) -> bytes:
     """The key as UTF-8. Raises KeyRefused if it is no text, is empty, is too long or cannot be written."""
     written = _written(key, limits)
     if not written:
-        raise KeyRefused(key, "it must have at least one character")
+        raise KeyRefused(key, "must not be empty")
     return written
 
 
@@ -36,7 +37,7 @@ def check_prefix(prefix: str, limits: StoreLimits = _DEFAULT, *, empty: bool = T
     """The prefix as UTF-8. Raises KeyRefused as `check_key` does; the empty one, all keys, if it is not allowed."""
     written = _written(prefix, limits)
     if not written and not empty:
-        raise KeyRefused(prefix, "this would be every key of the store; name a prefix")
+        raise KeyRefused(prefix, "an empty prefix would match every key in the store")
     return written
 
 
@@ -50,7 +51,7 @@ def check_value(key: str, value: bytes, limits: StoreLimits = _DEFAULT) -> None:
 
 def check_ttl(ttl: int, limits: StoreLimits = _DEFAULT) -> None:
     """Raises TtlRefused if it is no whole number of seconds within the limits; `True` is none."""
-    if not _is_whole(ttl) or not limits.min_ttl <= ttl <= limits.max_ttl:
+    if not is_integer(ttl) or not limits.min_ttl <= ttl <= limits.max_ttl:
         raise TtlRefused(ttl, limits.min_ttl, limits.max_ttl)
 
 
@@ -97,7 +98,7 @@ def check_transaction(
     """
     most = limits.max_operations
     if len(compares) > most or len(then) > most or len(otherwise) > most:
-        raise TransactionRefused(f"{_most_of(compares, then, otherwise)} are over the limit of {most}; split it up")
+        raise TransactionRefused(f"{_most_of(compares, then, otherwise)} exceed the limit of {most}")
     size = 0
     for compare in compares:
         size += _plain_compare(compare, limits) or _compare_size(compare, limits)
@@ -111,7 +112,7 @@ def check_transaction(
 
 
 def _most_of(*parts: Sequence[object]) -> str:
-    number, what = max(zip(map(len, parts), ("compares", "actions", "other actions"), strict=True))
+    number, what = max(zip(map(len, parts), ("compares", "actions", "`otherwise` actions"), strict=True))
     return f"{number} {what}"
 
 
@@ -125,23 +126,19 @@ def _largest(
 
 def _written(key: str, limits: StoreLimits) -> bytes:
     if not isinstance(key, str):  # pyright: ignore[reportUnnecessaryIsInstance]  # what callers without types send
-        raise KeyRefused(key, f"it must be text, not {type(key).__name__}")
+        raise KeyRefused(key, f"must be a string, not {type(key).__name__}")
     try:
         written = key.encode()
     except UnicodeEncodeError as error:
-        raise KeyRefused(key, "it cannot be written as UTF-8") from error
+        raise KeyRefused(key, "cannot be encoded as UTF-8") from error
     if len(written) > limits.max_key:
-        raise KeyRefused(key, f"its {len(written)} bytes are over the limit of {limits.max_key}")
+        raise KeyRefused(key, f"{len(written)} bytes exceeds the limit of {limits.max_key}")
     return written
 
 
-def _is_whole(number: object) -> bool:
-    return isinstance(number, int) and not isinstance(number, bool)
-
-
 def _check_number(what: str, number: int, least: int) -> None:
-    if not _is_whole(number):
-        raise ArgumentRefused(what, f"it must be a whole number, not {type(number).__name__}")
+    if not is_integer(number):
+        raise ArgumentRefused(what, f"must be an integer, not {type(number).__name__}")
     if not least <= number <= _LARGEST:
         raise ArgumentRefused(what, f"{number} is not between {least} and {_LARGEST}")
 
@@ -173,7 +170,7 @@ def _compare_size(compare: Compare, limits: StoreLimits) -> int:
         raise TransactionRefused(f"a compare must be a Compare, not {type(compare).__name__}")
     size = len(check_key(compare.key, limits))
     if compare.relation not in _RELATIONS:
-        raise TransactionRefused(f"a compare of {compare.key!r} has no relation {compare.relation!r}")
+        raise TransactionRefused(f"unknown relation {compare.relation!r} in the compare of {compare.key!r}")
     operand = compare.operand
     if compare.field == "value":
         if not isinstance(operand, bytes):
@@ -181,9 +178,9 @@ def _compare_size(compare: Compare, limits: StoreLimits) -> int:
         check_value(compare.key, operand, limits)
         return size + len(operand)
     if compare.field not in _NUMBERS:
-        raise TransactionRefused(f"a compare of {compare.key!r} has no field {compare.field!r}")
+        raise TransactionRefused(f"unknown field {compare.field!r} in the compare of {compare.key!r}")
     if isinstance(operand, bytes):
-        raise ArgumentRefused(compare.field, "it must be a whole number, not bytes")
+        raise ArgumentRefused(compare.field, "must be an integer, not bytes")
     _check_number(compare.field, operand, 0)
     return size
 

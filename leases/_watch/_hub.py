@@ -139,5 +139,7 @@ class WatchHub:
             del self._lines[line.prefix]
 
     def _waits(self, line: PrefixWatcher) -> None:
-        why = "the hub does not run" if self._nursery is None else "the store gives no list"
-        self._log.warning(f"waits: {why}", "a view of %r waits: %s", line.prefix, why, prefix=line.prefix)
+        why = "the watch hub is not running" if self._nursery is None else "the store is unreachable"
+        self._log.warning(
+            f"waits: {why}", "Cannot list keys under %r: %s. Still waiting.", line.prefix, why, prefix=line.prefix
+        )

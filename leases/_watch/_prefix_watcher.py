@@ -148,7 +148,7 @@ class PrefixWatcher:
                 self.refusal = error
                 self.first.set()
                 return
-            self._warn(error, "is refused by the store, and goes stale")
+            self._warn(error, "the store rejected the request")
             await trio.sleep(settings.refused_delay(rng))
         except StoreError as error:
             self.failure = error
@@ -156,7 +156,7 @@ class PrefixWatcher:
             self._failures += 1
             self._shared.counts.lost += 1
             if self._failures >= LOUD:
-                self._warn(error, f"cannot follow the store, after {self._failures} attempts")
+                self._warn(error, f"{self._failures} attempts failed")
             await trio.sleep(settings.delay(self._failures, rng))
         else:
             self._failures = self._lists = 0
@@ -169,7 +169,7 @@ class PrefixWatcher:
         await trio.sleep(self._shared.settings.delay(self._lists, self._shared.rng))
 
     def _warn(self, error: LeasesError, what: str) -> None:
-        cause, message = type(error).__name__, "the view of %r %s, and tries on: %s"
+        cause, message = type(error).__name__, "The view of %r is stale because %s; retrying: %s"
         self._shared.log.warning(cause, message, self.prefix, what, error, prefix=self.prefix)
 
     async def _follow(self) -> None:
@@ -281,7 +281,7 @@ class PrefixWatcher:
 
     def _confirm(self, now: float) -> None:
         if self.failure is not None and self._failures >= LOUD:
-            self._shared.log.info("the view of %r follows the store again", self.prefix, prefix=self.prefix)
+            self._shared.log.info("The view of %r is in sync with the store again", self.prefix, prefix=self.prefix)
         self._confirmed = now
         self._following = True
         self.failure = None
@@ -303,4 +303,4 @@ class PrefixWatcher:
 
     def _silent(self, operation: str) -> StoreUnavailable:
         limit = self._shared.settings.call_limit
-        return StoreUnavailable(self._shared.store.uid, operation, f"no answer within {limit:g} s")
+        return StoreUnavailable(self._shared.store.uid, operation, f"no reply within {limit:g} s")

@@ -2,27 +2,26 @@
 
 from __future__ import annotations
 
-import math
 from typing import TYPE_CHECKING
 
 import attrs
 
 from leases._errors import ArgumentRefused
+from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._validation import is_integer, is_number
 
 if TYPE_CHECKING:
     import random
 
-_MOST_DOUBLINGS = 60  # the delay has reached its most long before, and the power stays a float
-
 
 def _seconds(_: HubSettings, attribute: attrs.Attribute[float], value: object) -> None:
-    if isinstance(value, bool) or not isinstance(value, (int, float)) or math.isnan(value) or value <= 0:
-        raise ArgumentRefused(attribute.name, f"it must be a number of seconds above 0, not {value!r}")
+    if not is_number(value, allow_inf=True) or value <= 0:
+        raise ArgumentRefused(attribute.name, f"must be a positive number of seconds (got {value!r})")
 
 
 def _some(_: HubSettings, attribute: attrs.Attribute[int], value: object) -> None:
-    if isinstance(value, bool) or not isinstance(value, int) or value < 1:
-        raise ArgumentRefused(attribute.name, f"it must be a whole number, 1 or more, not {value!r}")
+    if not is_integer(value, 1):
+        raise ArgumentRefused(attribute.name, f"must be a positive integer (got {value!r})")
 
 
 @attrs.frozen(kw_only=True)
@@ -57,7 +56,7 @@ class HubSettings:
 
     def delay(self, failures: int, rng: random.Random) -> float:
         """How long to wait after so many failures in a row, counted from 1."""
-        base = min(self.retry_first * 2.0 ** min(failures - 1, _MOST_DOUBLINGS), self.retry_most)
+        base = backoff_delay(failures, self.retry_first, self.retry_most)
         return base * rng.uniform(0.5, 1.5)
 
     def refused_delay(self, rng: random.Random) -> float:

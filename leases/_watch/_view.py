@@ -158,7 +158,9 @@ class PrefixView:
             try:
                 listener(changes, resynced)
             except Exception:
-                _log.exception("a listener of the view of %r failed", self.prefix, extra={"prefix": self.prefix})
+                _log.exception(
+                    "A listener on the view of %r raised an exception", self.prefix, extra={"prefix": self.prefix}
+                )
         return fitted
 
     def close(self) -> None:

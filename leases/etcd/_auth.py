@@ -68,7 +68,7 @@ class Login:
         try:
             password = await self.credentials.read()
         except (OSError, ValueError) as error:
-            raise self._refused(f"its password cannot be read from {self.credentials.source}") from error
+            raise self._refused(f"cannot read the password from {self.credentials.source}") from error
         body = msgspec.json.encode({"name": self.credentials.user, "password": password})
         try:
             answer = await self._ask(body)
@@ -83,7 +83,7 @@ class Login:
         except msgspec.MsgspecError:
             token = ""  # the cause would hold parts of the answer
         if not token or not token.isascii() or not token.isprintable():
-            raise self._refused("it answered the login without a token")
+            raise self._refused("the login response contained no valid token")
         return token
 
     def _refused(self, problem: str) -> LoginRefused:

@@ -110,9 +110,9 @@ def _read(body: bytes) -> tuple[int | None, str]:
 
 def _stranger(status: int, store: str, operation: str, *, write: bool) -> LeasesError:
     """What answered is no gateway of an etcd: a proxy whose server is down, or another program."""
-    problem = f"HTTP status {status} without an error of etcd"
+    problem = f"HTTP status {status} without an etcd error body"
     if status < 500 and status != 429:
-        hint = "; an etcd before 3.4, or one without its JSON gateway, answers so" if status == 404 else ""
+        hint = "; the server may be an etcd before 3.4 or have its JSON gateway disabled" if status == 404 else ""
         return NotAStore(store, problem + hint)
     return OutcomeUnknown(store, operation, problem) if write else StoreUnavailable(store, operation, problem)
 

@@ -75,7 +75,7 @@ class Etcd3Py(Gateway):
         with trio.CancelScope(deadline=deadline) as waiting:
             await threads.acquire()
         if waiting.cancelled_caught:
-            raise NotSent("no thread was free in time")
+            raise NotSent("timed out waiting for a worker thread")
         try:
             return await super().call(endpoint, path, body, kind=kind, token=token, deadline=deadline)
         finally:
@@ -107,7 +107,7 @@ class Etcd3Py(Gateway):
                 await trio.aclose_forcefully(connection)
                 raise
             return connection
-        raise NotSent(f"no connection within {self._dialer.limit:g} s")
+        raise NotSent(f"connection timed out after {self._dialer.limit:g} s")
 
     async def _secure(self, connection: _Connection, endpoint: Endpoint) -> None:
         context = await self._dialer.context(endpoint)

@@ -142,16 +142,16 @@ class Session:
         """What an exception means for the call."""
         opening = self._wire.opening
         if not self.sent:
-            return NotSent("its path or token has characters that cannot be sent by HTTP")
+            return NotSent("the path or token contains characters that are invalid in HTTP")
         if not self._calls and (refusal := certificate_refusal(self._endpoint, error)) is not None:
             return refusal
         if not self._calls and not opening.startswith(_HTTP[: len(opening)]):
-            no_store = NotAStore(str(self._endpoint), "it does not answer in HTTP/1.1")
+            no_store = NotAStore(str(self._endpoint), "the server does not speak HTTP/1.1")
             return SentUnanswered(no_store.problem, error=no_store)
         if self._wire.ended or isinstance(error, OSError):
-            problem = f"the connection was closed {'in the middle of' if opening else 'before'} the answer"
+            problem = f"the connection was closed {'in the middle of' if opening else 'before'} the response"
         else:
-            problem = "the answer is no proper HTTP"
+            problem = "the response is not valid HTTP"
         return SentUnanswered(problem, reused=self._calls > 0 and not opening)
 
 

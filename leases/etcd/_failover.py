@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from lifecycle._util._backoff import backoff_delay
+
 if TYPE_CHECKING:
     import random
     from collections.abc import Sequence
@@ -34,7 +36,7 @@ class EndpointSelector:
     def __init__(self, endpoints: Sequence[Endpoint], rng: random.Random) -> None:
         self.endpoints: tuple[Endpoint, ...] = tuple(dict.fromkeys(endpoints))
         if not self.endpoints:
-            raise ValueError("a store has at least one endpoint")
+            raise ValueError("At least one endpoint is required")
         self._rng: random.Random = rng
         self._states: dict[Endpoint, _State] = {endpoint: _State() for endpoint in self.endpoints}
         self._preferred: int = 0
@@ -53,8 +55,8 @@ class EndpointSelector:
         state = self._states[endpoint]
         if now >= state.until:  # else it is another call that was under way
             state.failures += 1
-            whole = min(DOWN_LEAST * 2.0 ** min(state.failures - 1, 16), DOWN_MOST)
-            state.until = now + whole * self._rng.uniform(0.5, 1.0)
+            delay = backoff_delay(state.failures, DOWN_LEAST, DOWN_MOST)
+            state.until = now + delay * self._rng.uniform(0.5, 1.0)
         if endpoint == self.endpoints[self._preferred]:
             self._preferred = self.endpoints.index(self.order(now)[0])
 

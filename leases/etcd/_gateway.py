@@ -179,5 +179,5 @@ class Gateway:
 
 def _late(connection: Connection | None) -> NotSent | SentUnanswered:
     if connection is None or not connection.sent:
-        return NotSent("no connection in time")
-    return SentUnanswered("no answer in time")
+        return NotSent("timed out waiting for a connection")
+    return SentUnanswered("timed out waiting for a response")

@@ -51,7 +51,7 @@ def certificate_refusal(endpoint: Endpoint, error: BaseException | None) -> NotS
     """What the first call on a connection has met, if it is the server's refusal of this client's certificate."""
     if not isinstance(error, ssl.SSLError) or error.reason not in _REFUSING_ALERTS:
         return None
-    problem = "it does not accept this client's certificate"
+    problem = "the server rejected the client certificate"
     return NotSent(problem, CertificateRefused(str(endpoint), f"{problem} ({error.reason})"))
 
 
@@ -163,7 +163,7 @@ class HttpConnection(Connection):
             pieces = (request, h11.Data(data=body), h11.EndOfMessage())
             data = b"".join(self._h11.send(piece) or b"" for piece in pieces)
         except h11.LocalProtocolError as error:
-            raise NotSent("its path or token has characters that cannot be sent by HTTP") from error
+            raise NotSent("the path or token contains characters that are invalid in HTTP") from error
         self.sent = True
         try:
             await self._stream.send_all(data)
@@ -228,17 +228,17 @@ class HttpConnection(Connection):
 
     def _broken(self, error: Exception) -> CallFailed:
         refusal = None if self.calls else certificate_refusal(self._endpoint, error.__cause__)
-        return refusal or self._unanswered("the connection broke before the end of the answer")
+        return refusal or self._unanswered("the connection broke before the end of the response")
 
     def _garbled(self) -> SentUnanswered:
         """What came is no HTTP answer, or ended too early."""
         if not self.calls and not self._opening.startswith(_HTTP[: len(self._opening)]):
-            refusal = NotAStore(str(self._endpoint), "it does not answer in HTTP/1.1")
+            refusal = NotAStore(str(self._endpoint), "the server does not speak HTTP/1.1")
             return SentUnanswered(refusal.problem, error=refusal)
         if self._ended:
             where = "in the middle of" if self._opening else "before"
-            return self._unanswered(f"the connection was closed {where} the answer")
-        return self._unanswered("the answer is no proper HTTP")
+            return self._unanswered(f"the connection was closed {where} the response")
+        return self._unanswered("the response is not valid HTTP")
 
     def _unanswered(self, problem: str) -> SentUnanswered:
         return SentUnanswered(problem, reused=self.calls > 0 and not self._opening)

@@ -45,7 +45,7 @@ class JsonSplitter:
             else:
                 rest.clear()
         if len(rest) > self._limit:
-            raise TooLong(f"an object of over {self._limit} bytes")
+            raise TooLong(f"a JSON object exceeds {self._limit} bytes")
         return found
 
 
@@ -64,7 +64,7 @@ def _objects(line: bytes, *, whole: bool = True) -> list[bytes]:
     if not line:
         return []
     if not (line.startswith(b"{") and line.endswith(b"}")):
-        raise NotObjects("what came is no JSON object")
+        raise NotObjects("the response is not a JSON object")
     if whole and not _SEAM.search(line):
         return [line]
     found: list[bytes] = []
@@ -75,5 +75,5 @@ def _objects(line: bytes, *, whole: bool = True) -> list[bytes]:
             found.append(text[:end].encode())
             text = text[end:].lstrip()
     except (ValueError, RecursionError):
-        raise NotObjects("what came is no JSON object") from None
+        raise NotObjects("the response is not a JSON object") from None
     return found

@@ -76,7 +76,7 @@ async def keep_alive(calls: RpcClient, ids: Collection[int], *, quorum_key: byte
                 last = last if isinstance(last, StoreUnavailable) else error  # that gets better by waiting
             left = [lease for lease in left if lease not in kept]
     if ids and not kept:
-        raise last or StoreUnavailable(calls.store, _OPERATION, "no lease was answered in time")
+        raise last or StoreUnavailable(calls.store, _OPERATION, "timed out before any lease was renewed")
     return kept
 
 
@@ -109,7 +109,7 @@ class _Beat:
         await self._ask_all(ids)
         if not self._kept:
             raise self._error or StoreUnavailable(
-                self.calls.store, _OPERATION, "no lease was answered", (str(self.endpoint),)
+                self.calls.store, _OPERATION, "the response contained none of the leases", (str(self.endpoint),)
             )
         term = await self._prove()
         proved = {lease: kept.ttl for lease, kept in self._kept.items() if kept.header.raft_term == term}
@@ -149,16 +149,16 @@ class _Beat:
             for part in objects_of(answer):
                 message = _ANSWER.decode(part)
                 if message.error is not None:
-                    self._fail("it ended a stream of renewals with an error")
+                    self._fail("the server ended the keepalive stream with an error")
                 if message.result is not None:
                     lease = message.result.id
                     if lease not in asked or lease in kept:
-                        raise NotObjects("it answered for another lease than it was asked for")
+                        raise NotObjects("the response names an unexpected lease")
                     kept[lease] = message.result
         except (msgspec.MsgspecError, NotObjects):
             # What came over this connection cannot be trusted, nor can what will.
             await self.calls.reset(self.endpoint)
-            self._fail("it answered a renewal with what was not asked for")
+            self._fail("the keepalive response does not match the request")
             return
         self._kept.update(kept)
 
@@ -169,7 +169,7 @@ class _Beat:
         try:
             return _PROOF.decode(answer).header.raft_term
         except msgspec.MsgspecError:
-            problem = "its proof of a quorum could not be read"
+            problem = "invalid response to the quorum read"
             raise StoreUnavailable(self.calls.store, _OPERATION, problem, (str(self.endpoint),)) from None
 
     def _fail(self, problem: str) -> None:

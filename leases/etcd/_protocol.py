@@ -51,7 +51,7 @@ class AnswerTooLarge(SentUnanswered):
     """The answer is over the limit, in bytes. Asking again gives the same."""
 
     def __init__(self, limit: int) -> None:
-        super().__init__(f"the answer is over {limit} bytes")
+        super().__init__(f"the response exceeds {limit} bytes")
         self.limit = limit
 
 

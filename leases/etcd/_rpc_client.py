@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
+from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from .._errors import CertificateRefused, LoginRefused, NotAStore, OutcomeUnknown, ServerError, StoreUnavailable
@@ -176,7 +177,9 @@ class RpcClient:
         """An endpoint does not do what it should: leave it alone for a while."""
         self._rotation.failed(endpoint, trio.current_time())
         where = str(endpoint)
-        self._log.warning(where, "%s of %s failed: %s", where, self.store, problem, endpoint=where, problem=problem)
+        self._log.warning(
+            where, "Endpoint %s of %s failed: %s", where, self.store, problem, endpoint=where, problem=problem
+        )
 
     async def reset(self, endpoint: Endpoint) -> None:
         """Use none of the present connections to an endpoint again: an answer was not what was asked for."""
@@ -215,7 +218,7 @@ class RpcClient:
             answer = await self._sent(endpoint, call, deadline)
         except trio.Cancelled:
             if (now := trio.current_time()) >= deadline and now - started >= _SILENT:
-                self.failed(endpoint, "no answer until the caller's deadline")
+                self.failed(endpoint, "no response before the caller's deadline")
             raise
         except (NotSent, StoreUnavailable, OutcomeUnknown, NotAStore) as failure:
             self.failed(endpoint, failure.problem)
@@ -287,7 +290,7 @@ class RpcClient:
     async def _token(self, login: Login, deadline: float) -> str | None:
         with trio.CancelScope(deadline=deadline):
             return await login.token()
-        raise StoreUnavailable(self.store, "the login", "no answer in time")
+        raise StoreUnavailable(self.store, "the login", "timed out waiting for a response")
 
     async def _authenticate(self, body: bytes) -> bytes:
         deadline = self._deadline(self.settings.timeout)
@@ -307,8 +310,8 @@ class RpcClient:
         return now + min(most, max(deadline - now, 0.0) / 2)
 
     async def _pause(self, number: int, deadline: float) -> None:
-        whole = self.settings.pause * 2.0 ** (number - 1) * self._rng.uniform(0.5, 1.5)
-        await trio.sleep_until(min(trio.current_time() + whole, deadline))
+        delay = backoff_delay(number, self.settings.pause) * self._rng.uniform(0.5, 1.5)
+        await trio.sleep_until(min(trio.current_time() + delay, deadline))
 
     def _error(self, answer: HttpAnswer, operation: str, *, write: bool) -> LeasesError:
         return error_of(answer.status, answer.body, store=self.store, operation=operation, user=self.user, write=write)

@@ -153,7 +153,7 @@ class EtcdStore(StoreBase):
                         raise
                 else:
                     return replace(self._names.page(found, at), count=count)
-        raise StoreUnavailable(self.uid, operation, "no answer in time")
+        raise StoreUnavailable(self.uid, operation, "timed out waiting for a response")
 
     async def _transact(
         self,
@@ -342,9 +342,9 @@ class EtcdStore(StoreBase):
         try:
             found = msgspec.json.decode(answer, type=expected, strict=False)
         except msgspec.MsgspecError:
-            raise NotAStore(self.uid, f"its answer to {operation} is not that of an etcd") from None
+            raise NotAStore(self.uid, f"the response to {operation} is not a valid etcd response") from None
         if (
             isinstance(found, (RangeResponse, TxnResponse)) and not found.header.cluster_id
         ):  # other programs answer in JSON too
-            raise NotAStore(self.uid, f"its answer to {operation} is not that of an etcd")
+            raise NotAStore(self.uid, f"the response to {operation} is not a valid etcd response")
         return found

@@ -134,14 +134,14 @@ async def _open_at(
     try:
         header = _READ.decode(answer).header
     except msgspec.MsgspecError:
-        raise NotAStore(str(endpoint), "its answers are not those of an etcd") from None
+        raise NotAStore(str(endpoint), "the response is not a valid etcd response") from None
     if clusters.changed(watched.key, header.cluster_id) or header.revision < watched.after:
         raise RevisionNotReached(calls.store, watched.after)
     request = {"key": watched.key, "range_end": watched.end, "start_revision": watched.after + 1}
     body = msgspec.json.encode({"create_request": request})
     chunks = await stack.enter_async_context(calls.stream(endpoint, _WATCH, body, operation=operation))
     watch = EtcdWatch(chunks, calls, watched, operation)
-    problem = "it did not begin the watch in time"
+    problem = "timed out waiting for the watch to start"
     with trio.move_on_after(calls.settings.attempt):
         try:
             await watch.begun()
@@ -190,7 +190,7 @@ class EtcdWatch:
             try:
                 data = await self._chunks.receive()
                 if not data:
-                    raise self._lost("the server ended it")
+                    raise self._lost("the server closed the stream")
                 self._waiting.extend(self._objects.feed(data))
             except SentUnanswered as failure:
                 raise self._lost(failure.problem) from failure
@@ -201,7 +201,7 @@ class EtcdWatch:
         try:
             message = _MESSAGE.decode(self._waiting.popleft())
         except msgspec.MsgspecError:
-            raise self._lost("a message could not be read") from None
+            raise self._lost("received an invalid watch message") from None
         if message.error is not None:
             raise self._refused(message.error.grpc_code or message.error.code, message.error.message)
         result = message.result or _Result()
@@ -237,7 +237,9 @@ class EtcdWatch:
         error = error_of(
             403, body, store=self._calls.store, operation=self._operation, user=self._calls.user, write=False
         )
-        return error if isinstance(error, PermissionRefused) else self._lost(f"the server ended it (code {code})")
+        return (
+            error if isinstance(error, PermissionRefused) else self._lost(f"the server closed the stream (code {code})")
+        )
 
     def _lost(self, problem: str) -> WatchLost:
         return WatchLost(self._calls.store, self._watched.shown, problem)

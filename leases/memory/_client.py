@@ -258,7 +258,7 @@ class MemoryClient(StoreBase):
 
     def lose_watches(self) -> None:
         """End the watches of this client, as if their connections broke: they raise WatchLost."""
-        self._link.lose_watches("the connection ended")
+        self._link.lose_watches("the connection was closed")
 
     @property
     def _engine(self) -> Engine:

@@ -121,7 +121,7 @@ class MemoryFaults:
         ArgumentRefused if the operation cannot have this fault."""
         _check(operation, kind, (delay, delay))
         if error is not None and kind != "error":
-            raise ArgumentRefused("fault", f"{kind!r} raises what it must; only 'error' takes one")
+            raise ArgumentRefused("fault", f"`error` is only valid for the fault kind 'error' (got {kind!r})")
         self._flush()
         planted = self._planted.setdefault(operation, deque())
         planted.extend([Fault(kind, delay, error)] * times)
@@ -202,16 +202,14 @@ class MemoryFaults:
 def check_span(what: str, seconds: float) -> None:
     """Raises ArgumentRefused if it is no length of time."""
     if not seconds >= 0.0:
-        raise ArgumentRefused(what, f"{seconds} is no number of seconds")
+        raise ArgumentRefused(what, f"must be at least 0 seconds (got {seconds})")
 
 
 def _check(operation: Operation, kind: FaultKind, delay: tuple[float, float]) -> None:
     if operation not in _KINDS:
-        raise ArgumentRefused("operation", f"a store has no {operation!r}")
+        raise ArgumentRefused("operation", f"{operation!r} is not a store operation")
     if kind not in _KINDS[operation]:
-        raise ArgumentRefused(
-            "fault", f"{operation!r} can meet {', '.join(sorted(_KINDS[operation]))}, and not {kind!r}"
-        )
+        raise ArgumentRefused("fault", f"{operation!r} supports {', '.join(sorted(_KINDS[operation]))} (got {kind!r})")
     least, most = delay
     if not 0.0 <= least <= most < float("inf"):
-        raise ArgumentRefused("delay", f"{least} to {most} is no span of seconds")
+        raise ArgumentRefused("delay", f"must be a finite, non-negative, ascending range (got {least} to {most})")

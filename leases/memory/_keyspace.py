@@ -31,7 +31,7 @@ class Retention:
 
     def __attrs_post_init__(self) -> None:
         if self.revisions < 1 or self.size < 0:
-            raise ArgumentRefused("retention", "at least one revision is kept, and no less than 0 bytes of the past")
+            raise ArgumentRefused("retention", "`revisions` must be at least 1 and `size` at least 0")
 
 
 class Keyspace:

@@ -90,7 +90,7 @@ class SimulatedNetwork:
         else:
             await trio.lowlevel.checkpoint()
             if fault.kind == "lost_watch":
-                self.lose_watches("the connection ended")
+                self.lose_watches("the connection was closed")
             elif fault.kind == "partition":
                 self.partition(lasting=fault.delay)
             else:
@@ -115,7 +115,7 @@ class SimulatedNetwork:
         self._cuts += 1
         if self._healed.is_set():
             self._healed = trio.Event()
-        self.lose_watches("the client is cut off from the store")
+        self.lose_watches("the client is partitioned from the store")
 
     def heal(self) -> None:
         """End a partition."""
@@ -144,7 +144,7 @@ class SimulatedNetwork:
             with trio.move_on_at(patience):
                 await self._healed.wait()
             if self._cut_off():
-                raise self._unavailable(call, "the client is cut off from the store")
+                raise self._unavailable(call, "the client is partitioned from the store")
         self.check_open()
         now = self.server.now()
         if not self.server.running:
@@ -167,7 +167,7 @@ class SimulatedNetwork:
                 return (call.shortened or call.effect)(await self._arrive(call))
             case _:
                 result = call.effect(await self._arrive(call))  # first, so that a watch is lost that it opens
-                self.lose_watches("the connection ended")
+                self.lose_watches("the connection was closed")
                 return result
         return call.effect(await self._arrive(call))
 
@@ -183,13 +183,13 @@ class SimulatedNetwork:
                 self.server.later(fault.delay, call.effect)
             case _:
                 await trio.sleep(fault.delay)
-        raise self._unanswered(call, "the answer was lost")
+        raise self._unanswered(call, "the reply was lost")
 
     async def _reply_late(self, call: Call[_Result], delay: float, now: float) -> _Result:
         breaks, answer = self._breaks(), attempt(call.effect, now)
         await trio.sleep(delay)
         if self._breaks() != breaks:
-            raise self._unanswered(call, "the connection ended before the answer")
+            raise self._unanswered(call, "the connection was closed before the reply")
         return answer()
 
     def _cut_off(self) -> bool:

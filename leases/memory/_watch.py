@@ -38,21 +38,21 @@ class MemoryWatch:
 
     async def __aenter__(self) -> MemoryWatch:
         if self._cursor is not None:
-            raise ArgumentRefused("watch", "its block was entered before; open another")
+            raise ArgumentRefused("watch", "it can be entered only once; open a new one")
         await self._link.call(Call("watch", self._open))
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self.lose("its block was left")
+        self.lose("its `async with` block has exited")
 
     async def receive(self) -> Batch:
         """The next changes. Raises WatchLost if the stream ended, Compacted if changes after the last received one
         can no longer be had. A checkpoint; cancellation loses nothing if it is called again. One task at a time:
         another gets trio.BusyResourceError."""
         if self._receiving:
-            raise trio.BusyResourceError("another task receives from this watch")
+            raise trio.BusyResourceError("Another task is already receiving from this watch")
         self._receiving = True
         try:
             await self._link.hinder_receive()
@@ -105,7 +105,7 @@ class MemoryWatch:
         if self._mistake is not None:
             raise self._mistake
         if self._cursor is None or self._problem is not None:
-            raise WatchLost(self._server.uid, self._prefix, self._problem or "its block was not entered")
+            raise WatchLost(self._server.uid, self._prefix, self._problem or "its `async with` block was not entered")
         return self._cursor.read()
 
     def _wake(self) -> None:

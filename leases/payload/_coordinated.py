@@ -30,11 +30,11 @@ PAYLOAD_KEYS: Final = KeyTable(
     rules=(
         KeyRule(
             "payloads/{lease}/{name...}",
-            holds="a value of a payload store",
+            holds="a payload",
             leases=(GIVEN,),
             owner=None,
             operator="CoordinatedPayloads.delete",
-            loss="the value: who was to get it finds nothing",
+            loss="readers find the payload missing",
         ),
     ),
 )

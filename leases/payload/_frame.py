@@ -29,7 +29,7 @@ class Unreadable(ValueError):
 def read_sizes(written: bytes) -> tuple[int, ...]:
     """Sizes with commas between them. Raises Unreadable."""
     if not _SIZES.fullmatch(written):
-        raise Unreadable("it does not say how large its parts are")
+        raise Unreadable("its list of part sizes is invalid")
     return tuple(map(int, written.split(b","))) if written else ()
 
 
@@ -54,6 +54,6 @@ def unframed(value: bytes) -> Parts:
 def check_format(version: bytes) -> None:
     """Raises Unreadable if it is another format than this version writes."""
     if not version.isdigit() or len(version) > 9:
-        raise Unreadable("it is not written by a payload store")
+        raise Unreadable("it was not written by a payload store")
     if int(version) != FORMAT:
-        raise Unreadable("it has another format", int(version))
+        raise Unreadable("its format is not supported", int(version))

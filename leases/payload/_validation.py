@@ -29,7 +29,7 @@ def check_name(name: str, limits: StoreLimits) -> None:
 def check_names(names: Collection[str], limits: StoreLimits) -> None:
     """The same for several. Raises ArgumentRefused for one text, whose characters would be taken for names."""
     if isinstance(names, str):
-        raise ArgumentRefused("collection of names", f"it must have names in it, and is the text {names[:80]!r} itself")
+        raise ArgumentRefused("collection of names", f"got the single string {names[:80]!r}; wrap it in a list")
     for name in names:
         check_name(name, limits)
 
@@ -48,7 +48,7 @@ def size_of(name: str, parts: Parts, limits: StoreLimits) -> int:
     """The size of a value in bytes. Raises ArgumentRefused if it is no tuple, ValueRefused if a part of it is no
     buffer, ValueTooLarge."""
     if not isinstance(parts, tuple):  # pyright: ignore[reportUnnecessaryIsInstance]  # what callers without types send
-        raise ArgumentRefused(f"value of {name!r}", f"it must be a tuple of buffers, not {type(parts).__name__}")
+        raise ArgumentRefused(f"value of {name!r}", f"must be a tuple of buffers, not {type(parts).__name__}")
     size = 0
     for part in parts:
         if isinstance(part, (bytes, bytearray)):

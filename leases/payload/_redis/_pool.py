@@ -219,7 +219,7 @@ class ConnectionPool:
         if endpoint.tls and wire.silent and trio.current_time() < wire.deadline:
             refusal = self._dial.refusal(endpoint, wire.failure)
             if wire.failure is None:
-                problem = "it ends the connection before the login: this client's certificate may be why"
+                problem = "the server closed the connection before login and may have rejected the client certificate"
                 raise CertificateRefused(str(endpoint), problem) from error
             raise refusal from error
 
@@ -231,7 +231,7 @@ class ConnectionPool:
         try:
             return await credentials.read()
         except (OSError, ValueError) as error:
-            problem = f"its password cannot be read from {credentials.source}"
+            problem = f"cannot read the password from {credentials.source}"
             raise LoginRefused(self.url.uid, credentials.user, problem) from error
 
 

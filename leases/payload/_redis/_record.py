@@ -63,7 +63,7 @@ class Record:
         place, _, sizes = rest.rpartition(b" ")
         found = _PLACE.fullmatch(place)
         if found is None:
-            raise Unreadable("it does not say where its content is")
+            raise Unreadable("its chunk descriptor is invalid")
         return cls(found["mark"].decode(), int(found["pieces"]), read_sizes(sizes))
 
     def fields(self, name: bytes) -> list[bytes]:
