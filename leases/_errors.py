@@ -1,6 +1,8 @@
-"""The errors of this package. Texts say what happened, to which object, and what to do; never what a value or a secret
-is. `LeasesError` is the root; `LeaseContractViolation` is the caller's mistake, `StoreError` the state of a store, and
-`HoldingError` the end of something that was held."""
+"""The exceptions of `leases`. Messages never include stored values or secrets.
+
+All derive from `LeasesError`. `LeaseContractViolation` reports API misuse, `StoreError` a failed store request, and
+`HoldingError` a lease, claim or membership that is not held.
+"""
 
 from __future__ import annotations
 
@@ -11,26 +13,26 @@ if TYPE_CHECKING:
 
 
 class LeasesError(Exception):
-    """Root of all errors that this package raises."""
+    """Base class of all errors in this package."""
 
 
 class LeaseContractViolation(LeasesError, ValueError):
-    """The caller asked for what cannot be: repeating the call does not help."""
+    """Base class for invalid arguments and API misuse. Retrying does not help."""
 
 
 class StoreError(LeasesError):
-    """A store refused a call, or could not be asked."""
+    """Base class for requests that a store rejected or did not answer."""
 
 
 class HoldingError(LeasesError):
-    """What was held is held no longer, or never was."""
+    """Base class for a lease, claim or membership that is not held."""
 
 
-# ---------------------------------------------------------------- the caller's mistakes
+# API misuse
 
 
 class TtlRefused(LeaseContractViolation):
-    """A TTL is no whole number of seconds within the store's limits. `ttl` is what was asked for, in seconds."""
+    """The requested `ttl` is not an integer from `least` to `most` seconds."""
 
     def __init__(self, ttl: object, least: int, most: int) -> None:
         super().__init__(ttl, least, most)
@@ -43,7 +45,7 @@ class TtlRefused(LeaseContractViolation):
 
 
 class TtlMismatch(LeaseContractViolation):
-    """A lease is registered already, with another TTL: one of the two is wrong about it."""
+    """The lease is already registered with a different TTL."""
 
     def __init__(self, backend: str, lease_id: int, registered: int, given: int) -> None:
         super().__init__(backend, lease_id, registered, given)
@@ -60,7 +62,7 @@ class TtlMismatch(LeaseContractViolation):
 
 
 class KeyRefused(LeaseContractViolation):
-    """A key or a prefix is empty, too long, or cannot be written as UTF-8."""
+    """A key or prefix is empty, too long, or not encodable as UTF-8."""
 
     def __init__(self, key: object, problem: str) -> None:
         super().__init__(key, problem)
@@ -73,7 +75,7 @@ class KeyRefused(LeaseContractViolation):
 
 
 class ValueTooLarge(LeaseContractViolation):
-    """A value, or the transaction that it is part of, is over the store's limit. Sizes in bytes."""
+    """A value or transaction exceeds the store's limit. `size` and `limit` are in bytes."""
 
     def __init__(self, key: str, size: int, limit: int) -> None:
         super().__init__(key, size, limit)
@@ -101,7 +103,7 @@ class ValueRefused(LeaseContractViolation, TypeError):
 
 
 class ArgumentRefused(LeaseContractViolation):
-    """A lease id, a revision or a limit cannot be one. `argument` names it."""
+    """An argument or setting is invalid. `argument` names it, and `problem` gives the reason."""
 
     def __init__(self, argument: str, problem: str) -> None:
         super().__init__(argument, problem)
@@ -124,7 +126,7 @@ class TransactionRefused(LeaseContractViolation):
 
 
 class StoreUrlInvalid(LeaseContractViolation):
-    """The URL of a store was refused. `url` is without its password; `problem` is a sentence."""
+    """A store URL is invalid. `url` has secrets removed, and `problem` gives the reason."""
 
     def __init__(self, url: str, problem: str) -> None:
         super().__init__(url, problem)
@@ -147,7 +149,7 @@ class StoreClosed(LeaseContractViolation):
 
 
 class ManagerNotRunning(LeaseContractViolation):
-    """A lease was to be registered with a manager that keeps nothing alive, since its `run` is not running."""
+    """A lease was granted or registered while `LeaseManager.run` was not running."""
 
     def __init__(self, manager: str) -> None:
         super().__init__(manager)
@@ -158,7 +160,7 @@ class ManagerNotRunning(LeaseContractViolation):
 
 
 class ManagerAlreadyRunning(LeaseContractViolation):
-    """`run` of a lease manager was called while it runs."""
+    """`LeaseManager.run` was called while already running."""
 
     def __init__(self, manager: str) -> None:
         super().__init__(manager)
@@ -180,7 +182,7 @@ class ManagerClosed(LeaseContractViolation):
 
 
 class HandlesExhausted(LeasesError):
-    """A lease manager has as many handles as it may have. `limit` is the setting `max_handles`."""
+    """A lease manager has reached `limit`, its `max_handles` setting."""
 
     def __init__(self, manager: str, limit: int) -> None:
         super().__init__(manager, limit)
@@ -194,11 +196,11 @@ class HandlesExhausted(LeasesError):
         )
 
 
-# ---------------------------------------------------------------- answers and failures of a store
+# Store errors
 
 
 class LeaseNotFound(StoreError):
-    """The store knows no such lease: it expired, was revoked, or never was."""
+    """The lease expired, was revoked or never existed."""
 
     def __init__(self, store: str, lease_id: int) -> None:
         super().__init__(store, lease_id)
@@ -210,7 +212,7 @@ class LeaseNotFound(StoreError):
 
 
 class LeaseExists(StoreError):
-    """A lease was to be granted under an id that is taken."""
+    """The requested lease ID is already in use."""
 
     def __init__(self, store: str, lease_id: int) -> None:
         super().__init__(store, lease_id)
@@ -222,7 +224,7 @@ class LeaseExists(StoreError):
 
 
 class KeyExists(StoreError):
-    """A key was to be created and is there. `item` is not given: read the key to see who has it."""
+    """The key passed to `create` already exists."""
 
     def __init__(self, store: str, key: str) -> None:
         super().__init__(store, key)
@@ -234,8 +236,10 @@ class KeyExists(StoreError):
 
 
 class CompareFailed(StoreError):
-    """A guarded write found the store other than it was to be. `keys` are those that were compared, and `answers` those
-    of the reads that the write had named for this case: they show the store as the compares saw it."""
+    """A transaction's conditions did not hold, so nothing was written.
+
+    `keys` are the compared keys. `answers` are the results of the `otherwise` reads, taken at the same revision.
+    """
 
     def __init__(self, store: str, keys: tuple[str, ...], revision: int, answers: tuple[Answer, ...] = ()) -> None:
         super().__init__(store, keys, revision, answers)
@@ -253,7 +257,7 @@ class CompareFailed(StoreError):
 
 
 class Compacted(StoreError):
-    """The revisions asked for have been compacted away. `oldest` is the first that can still be read, 0 if unknown."""
+    """The requested revision was compacted. `oldest` is the oldest readable revision, or 0 if unknown."""
 
     def __init__(self, store: str, revision: int, oldest: int) -> None:
         super().__init__(store, revision, oldest)
@@ -266,7 +270,7 @@ class Compacted(StoreError):
 
 
 class RevisionNotReached(StoreError):
-    """A revision was asked for that the store has not reached: it was restored from a backup or started empty."""
+    """The requested revision is in the future, usually because the store was restored from a backup or wiped."""
 
     def __init__(self, store: str, revision: int) -> None:
         super().__init__(store, revision)
@@ -278,9 +282,9 @@ class RevisionNotReached(StoreError):
 
 
 class StoreUnavailable(StoreError):
-    """The store could not be reached or is not able to answer, and the call had no effect.
+    """The store is unreachable or cannot serve requests. The call had no effect.
 
-    `operation` is the call, `endpoints` those that were tried; the cause, if any, is the last failure.
+    `operation` names the call and `endpoints` lists the servers tried. `__cause__` is the last failure, if any.
     """
 
     def __init__(self, store: str, operation: str, problem: str, endpoints: tuple[str, ...] = ()) -> None:
@@ -299,7 +303,7 @@ class StoreUnavailable(StoreError):
 
 
 class OutcomeUnknown(StoreError):
-    """A write was sent and its answer did not come: it was done, was not, or is done later. Read before deciding."""
+    """A write got no reply. It may have been applied or may be applied later, so read before retrying."""
 
     def __init__(self, store: str, operation: str, problem: str) -> None:
         super().__init__(store, operation, problem)
@@ -315,8 +319,10 @@ class OutcomeUnknown(StoreError):
 
 
 class StoreFull(StoreError):
-    """The store takes no more data until an operator makes room. Reads, keepalives and deletes go on. The write that
-    met the limit is refused too, and may have been done all the same."""
+    """The store is out of space.
+
+    Reads, renewals and deletes still work. The write that hit the quota may have been applied despite this error.
+    """
 
     def __init__(self, store: str, operation: str) -> None:
         super().__init__(store, operation)
@@ -331,7 +337,7 @@ class StoreFull(StoreError):
 
 
 class StoreBusy(StoreError):
-    """The store turns calls away because it has too many, and the call had no effect."""
+    """The store is overloaded and rejected the call, which had no effect."""
 
     def __init__(self, store: str, operation: str) -> None:
         super().__init__(store, operation)
@@ -345,7 +351,7 @@ class StoreBusy(StoreError):
 
 
 class LoginRefused(StoreError):
-    """The store does not take the user and password, or needs some. `user` is None if none was given."""
+    """Authentication failed or is required. `user` is None if no credentials were given."""
 
     def __init__(self, store: str, user: str | None, problem: str) -> None:
         super().__init__(store, user, problem)
@@ -359,7 +365,7 @@ class LoginRefused(StoreError):
 
 
 class PermissionRefused(StoreError):
-    """The user may not do this. `operation` names the call and its key or prefix."""
+    """The user lacks permission. `operation` names the call and its key or prefix."""
 
     def __init__(self, store: str, user: str | None, operation: str) -> None:
         super().__init__(store, user, operation)
@@ -376,7 +382,7 @@ class PermissionRefused(StoreError):
 
 
 class CertificateRefused(StoreError):
-    """No TLS connection: a certificate was refused by this side or by the other, or the other side speaks no TLS."""
+    """The TLS handshake failed: either side rejected a certificate, or the server does not support TLS."""
 
     def __init__(self, endpoint: str, problem: str) -> None:
         super().__init__(endpoint, problem)
@@ -391,8 +397,7 @@ class CertificateRefused(StoreError):
 
 
 class NotAStore(StoreError):
-    """What answers at the address is no store that this client can talk to: another program, or a version without the
-    JSON gateway."""
+    """The server is not a supported store, for example another program or an etcd without its JSON gateway."""
 
     def __init__(self, endpoint: str, problem: str) -> None:
         super().__init__(endpoint, problem)
@@ -404,7 +409,7 @@ class NotAStore(StoreError):
 
 
 class Etcd3PyMissing(StoreError):
-    """The package `etcd3-py` is not installed, or another one that is imported as `etcd3` has taken its place."""
+    """`etcd3-py` is not installed, or another package provides the `etcd3` module."""
 
     def __str__(self) -> str:
         return (
@@ -414,8 +419,10 @@ class Etcd3PyMissing(StoreError):
 
 
 class ServerError(StoreError):
-    """The store answered with an error that has no class of its own. `code` is etcd's gRPC code. It is None for Redis,
-    and for an etcd response that exceeds this client's size limit."""
+    """A server error with no more specific class.
+
+    `code` is etcd's gRPC code. It is None for Redis, and for an etcd response that exceeds this client's size limit.
+    """
 
     def __init__(self, store: str, operation: str, code: int | None, message: str) -> None:
         super().__init__(store, operation, code, message)
@@ -430,7 +437,7 @@ class ServerError(StoreError):
 
 
 class WatchLost(StoreError):
-    """A stream of changes ended. It is opened again from the last revision that was received."""
+    """A watch stream ended. Reopen it after the last revision received."""
 
     def __init__(self, store: str, prefix: str, problem: str) -> None:
         super().__init__(store, prefix, problem)
@@ -445,14 +452,14 @@ class WatchLost(StoreError):
         )
 
 
-# ---------------------------------------------------------------- what is held
+# Leases
 
 
 class LeaseLost(HoldingError):
-    """A lease is gone, or may be: the store said so, or could not be asked until the local deadline.
+    """A lease is, or may be, no longer valid.
 
-    `reason` is *gone* (the store has no such lease), *expired* (no renewal succeeded until TTL less the margin), or
-    *unkept* (the manager that kept it alive has ended).
+    `reason` is *gone* (the store has no such lease), *expired* (no renewal succeeded before the local deadline) or
+    *unkept* (the lease manager was closed).
     """
 
     def __init__(self, backend: str, lease_id: int, label: str, reason: str) -> None:
@@ -476,7 +483,7 @@ class LeaseLost(HoldingError):
 
 
 class LeaseReleased(HoldingError):
-    """A handle was used after its release: it contributes nothing any more."""
+    """A lease handle was used after it was released."""
 
     def __init__(self, backend: str, lease_id: int, label: str) -> None:
         super().__init__(backend, lease_id, label)
@@ -489,11 +496,11 @@ class LeaseReleased(HoldingError):
         return f"The handle of lease {self.lease_id}{name} of {self.backend} was released. Register the lease again."
 
 
-# ---------------------------------------------------------------- claims, mutexes, elections
+# Claims, mutexes and elections
 
 
 class ClaimRefused(LeaseContractViolation):
-    """A claim cannot be made so: its name, its lease, or a use at the same time by the same object."""
+    """A claim has an invalid name or lease, or the same object was entered twice."""
 
     def __init__(self, claim: object, problem: str) -> None:
         super().__init__(claim, problem)
@@ -505,7 +512,7 @@ class ClaimRefused(LeaseContractViolation):
 
 
 class MutexReentered(LeaseContractViolation):
-    """A task that holds a mutex, or waits for it, asked for it again: it would wait for itself for ever."""
+    """A task tried to acquire a mutex that it already holds or awaits, which would deadlock."""
 
     def __init__(self, mutex: str) -> None:
         super().__init__(mutex)
@@ -519,8 +526,7 @@ class MutexReentered(LeaseContractViolation):
 
 
 class NewerFormat(StoreError):
-    """A stored record has a format that this version cannot read. Nothing was changed. `found` is its number, `known`
-    the newest that can be read."""
+    """A stored record has format `found`, but this version reads only up to `known`. Nothing was changed."""
 
     def __init__(self, store: str, key: str, found: int, known: int) -> None:
         super().__init__(store, key, found, known)
@@ -537,9 +543,9 @@ class NewerFormat(StoreError):
 
 
 class ClaimTaken(HoldingError):
-    """Somebody else holds a claim that was asked for without waiting; nobody is left waiting in its queue.
+    """`try_hold` found the claim held. The caller is not left in the queue.
 
-    `token` is the holder's, `lease_id` what its key is bound to, and `value` what it has published.
+    `token`, `lease_id` and `value` describe the current holder.
     """
 
     def __init__(self, claim: str, token: int, lease_id: int, value: bytes = b"") -> None:
@@ -557,10 +563,10 @@ class ClaimTaken(HoldingError):
 
 
 class ClaimLost(HoldingError):
-    """A claim is held no longer, or a place in its queue is lost. `token` is 0 if there was none yet.
+    """A claim, or a position in its queue, was lost. `token` is 0 if none had been assigned.
 
-    `reason` is *lease* (its lease is lost: the cause says why), *unseated* (its key is gone: somebody deleted it, or
-    the store ended its lease early, or lost data), or *rebound* (somebody wrote its key under another lease).
+    `reason` is *lease* (its lease was lost; see `__cause__`), *unseated* (the key was deleted, the lease ended early,
+    or the store lost data) or *rebound* (another client rewrote the key with a different lease).
     """
 
     def __init__(self, claim: str, token: int, reason: str) -> None:
@@ -583,7 +589,7 @@ class ClaimLost(HoldingError):
 
 
 class NotHolding(HoldingError):
-    """A claim was used after it was given up: its block has ended, or it was released or resigned."""
+    """A claim was used after `release`, `resign` or the end of its block."""
 
     def __init__(self, claim: str, token: int) -> None:
         super().__init__(claim, token)
@@ -594,11 +600,11 @@ class NotHolding(HoldingError):
         return f"Claim {self.claim!r} with token {self.token} was already released. Acquire it again."
 
 
-# ---------------------------------------------------------------- views and membership
+# Views and membership
 
 
 class HubAlreadyRunning(LeaseContractViolation):
-    """The `run` of a watch hub was called while it runs."""
+    """`WatchHub.run` was called while already running."""
 
     def __init__(self, hub: str) -> None:
         super().__init__(hub)
@@ -609,7 +615,7 @@ class HubAlreadyRunning(LeaseContractViolation):
 
 
 class ViewClosed(LeaseContractViolation):
-    """A view was used after its block was left. `view` says which."""
+    """A view was used after its block exited. `view` describes it."""
 
     def __init__(self, view: str) -> None:
         super().__init__(view)
@@ -620,7 +626,7 @@ class ViewClosed(LeaseContractViolation):
 
 
 class RecordDamaged(StoreError):
-    """What a key holds is not a record of the kind that belongs there. `problem` says why, without what is stored."""
+    """A stored record is corrupt. `problem` describes the defect without revealing the value."""
 
     def __init__(self, store: str, key: str, problem: str) -> None:
         super().__init__(store, key, problem)
@@ -633,10 +639,11 @@ class RecordDamaged(StoreError):
 
 
 class MembershipLost(HoldingError):
-    """A process is no member any more. `name` is the member's, `incarnation` that of its record.
+    """The member with this `name` and `incarnation` is no longer in the cluster.
 
-    `reason` is *lease* (its lease is lost or released: the cause says why), *deleted* (somebody deleted its record,
-    or the store lost data), or *replaced* (somebody deleted it and wrote another in its place).
+    `reason` is *lease* (its lease was lost or released; see `__cause__`), *deleted* (its record was deleted, or the
+    store lost data) or *replaced* (its record was deleted and recreated). Other members see it leave. Stop the work
+    that depends on the membership, then join again.
     """
 
     def __init__(self, cluster: str, name: str, incarnation: int, reason: str) -> None:
@@ -658,11 +665,11 @@ class MembershipLost(HoldingError):
         )
 
 
-# ---------------------------------------------------------------- ids, and the key table
+# ID allocation and the key table
 
 
 class IdsContended(StoreError):
-    """No ids were reserved, since others changed the counter each time. `attempts` is how often it was tried."""
+    """No IDs were reserved because all `attempts` conflicted with other allocators."""
 
     def __init__(self, store: str, key: str, attempts: int) -> None:
         super().__init__(store, key, attempts)
@@ -678,8 +685,7 @@ class IdsContended(StoreError):
 
 
 class IdsExhausted(StoreError):
-    """A counter has no room for so many more ids. `highest` is the last that is taken, `wanted` how many were asked
-    for."""
+    """A counter at `highest` cannot allocate `wanted` more IDs without overflowing."""
 
     def __init__(self, store: str, key: str, highest: int, wanted: int) -> None:
         super().__init__(store, key, highest, wanted)
@@ -696,8 +702,7 @@ class IdsExhausted(StoreError):
 
 
 class IdCounterDamaged(StoreError):
-    """What the key of a counter holds is no counter. It was left as it is. `problem` says why, without what is
-    stored."""
+    """An ID counter is corrupt and was not modified. `problem` describes the defect without revealing the value."""
 
     def __init__(self, store: str, key: str, problem: str) -> None:
         super().__init__(store, key, problem)
@@ -713,7 +718,10 @@ class IdCounterDamaged(StoreError):
 
 
 class IdCounterBound(StoreError):
-    """A counter is bound to another lease than the allocator was given; 0 is none. It was left as it is."""
+    """An ID counter's lease (`bound`) differs from the allocator's (`given`).
+
+    0 means no lease. The counter was not modified.
+    """
 
     def __init__(self, store: str, key: str, bound: int, given: int) -> None:
         super().__init__(store, key, bound, given)
@@ -743,7 +751,7 @@ class IdsClosed(LeaseContractViolation):
 
 
 class KeyNotInTable(LeaseContractViolation):
-    """A key has no rule in a key table, or more than one. `layouts` are the layouts that it has."""
+    """A key matches no rule of a key table, or several. `layouts` lists the matches."""
 
     def __init__(self, key: str, layouts: tuple[str, ...]) -> None:
         super().__init__(key, layouts)
@@ -759,11 +767,11 @@ class KeyNotInTable(LeaseContractViolation):
         return f"Key {self.key!r} is not in the key table. Add a rule with its layout, lease and cleanup owner."
 
 
-# ---------------------------------------------------------------- payload stores
+# Payload stores
 
 
 class PayloadsFull(StoreFull):
-    """A payload store has no room for more values. Nothing that is stored was pushed out."""
+    """A payload store is out of space. No stored value was evicted."""
 
     def __str__(self) -> str:
         return (
@@ -773,7 +781,7 @@ class PayloadsFull(StoreFull):
 
 
 class StoreSilent(StoreUnavailable):
-    """A payload store was asked and did not answer. What was asked may have been done; to ask again does no harm."""
+    """A payload store did not confirm a request. It may have taken effect and is safe to retry."""
 
     def __str__(self) -> str:
         return (
@@ -783,7 +791,7 @@ class StoreSilent(StoreUnavailable):
 
 
 class CoredisMissing(StoreError):
-    """The package `coredis` is not installed, by which a Redis is asked."""
+    """The Redis client library `coredis` is not installed."""
 
     def __str__(self) -> str:
         return "The Redis payload store requires coredis. Run `pip install coredis`."

@@ -1,4 +1,4 @@
-"""The whole of it in one block: a store, its lease manager and its watch hub, running."""
+"""The `Leases` facade and `open_leases`."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ if TYPE_CHECKING:
 
 
 class Leases:
-    """What `open_leases` gives: everything of this package on one store, without naming its parts each time.
+    """A facade for leases, locks, elections, membership and IDs on one store. Usually created by `open_leases`.
 
-    The parts are there for those who compose them: `store`, `manager` (keeps leases alive), `hub` (watches). Those that
-    are not given are made, and have to be run like others.
+    `store`, `manager` and `hub` expose the components. If you construct it directly, omitted components are created,
+    and you must run the manager and the hub.
     """
 
     def __init__(
@@ -47,41 +47,41 @@ class Leases:
         self.hub: WatchHub = WatchHub(store) if hub is None else hub
 
     async def grant(self, ttl: int, *, label: str = "") -> LeaseHandle:
-        """A new lease of so many seconds, kept alive while its handle is held; see `LeaseManager.grant`."""
+        """Create a lease of `ttl` seconds and return its handle; see `LeaseManager.grant`."""
         return await self.manager.grant(self.store, ttl, label=label)
 
     async def register(self, lease_id: int, ttl: int, *, probe: bool = True, label: str = "") -> LeaseHandle:
-        """Contribute to a lease that somebody granted; see `LeaseManager.register`."""
+        """Return a handle that keeps an existing lease alive; see `LeaseManager.register`."""
         return await self.manager.register(lease_id, ttl, self.store, probe=probe, label=label)
 
     def claim(
         self, name: str, *, ttl: int | None = None, lease: LeaseHandle | None = None, value: bytes = b""
     ) -> Claim:
-        """An exclusive, fenced claim on a name; see `Claim`."""
+        """Create a distributed lock with a fencing token; see `Claim`."""
         return Claim(self.store, self.manager, self.hub, name, ttl=ttl, lease=lease, value=value)
 
     def mutex(self, name: str, *, ttl: int | None = None) -> Mutex:
-        """A lock across processes; see `Mutex`."""
+        """Create a distributed lock that tasks can share; see `Mutex`."""
         return Mutex(self.store, self.manager, self.hub, name, ttl=ttl)
 
     def election(self, name: str, *, ttl: int | None = None) -> Election:
-        """The election of a leader; see `Election`."""
+        """Create a leader election; see `Election`."""
         return Election(self.store, self.manager, self.hub, name, ttl=ttl)
 
     def ids(
         self, name: str, *, lease: int = NO_LEASE, block: int = 32, start: int = 1, cache: BlockCache | None = None
     ) -> IdAllocator:
-        """Numbers that are given once; see `IdAllocator`."""
+        """Create an allocator of unique IDs; see `IdAllocator`."""
         return IdAllocator(self.store, name, lease=lease, block=block, start=start, cache=cache)
 
     def join(
         self, info: MemberInfo, *, cluster: str = "default", ttl: int | None = None, lease: LeaseHandle | None = None
     ) -> AbstractAsyncContextManager[Membership]:
-        """Be a member of a cluster for the length of a block; see `join`."""
+        """Join a cluster for the duration of an `async with` block; see `join`."""
         return join(self.store, self.manager, self.hub, cluster, info, ttl=ttl, lease=lease)
 
     def members(self, cluster: str = "default") -> AbstractAsyncContextManager[Members]:
-        """The members of a cluster, live, for the length of a block; see `members`."""
+        """Open a live view of a cluster's members; see `members`."""
         return members(self.hub, cluster)
 
 
@@ -93,11 +93,11 @@ async def open_leases(
     keepalive: KeepaliveSettings | None = None,
     name: str = "leases",
 ) -> AsyncGenerator[Leases, None]:
-    """Open a store (see `open_store`) and keep its leases and watches running for the length of a block.
+    """Open a store (see `open_store`) and run a lease manager and a watch hub until the block exits.
 
-    The block leaves with what its body raised. When it ends, nothing is kept alive any more: handles that are still
-    held are lost, with reason *unkept*, and what they covered goes by its TTL. In a tree of actors the same parts are
-    run by `actors.keepalive`.
+    `keepalive` and `name` configure the manager. Exceptions from the body propagate unchanged. On exit, remaining
+    handles are lost with reason *unkept*, and their keys expire after the TTL. To run the components under a supervisor
+    instead, use `actors.keepalive`.
     """
     async with open_store(where, limits=limits) as store:
         manager = LeaseManager(name=name) if keepalive is None else LeaseManager(settings=keepalive, name=name)
@@ -106,4 +106,4 @@ async def open_leases(
             async with running(manager.run, hub.run):
                 yield Leases(store, manager, hub)
         finally:
-            manager.close()  # not before: a `run` that had no turn yet would refuse to begin
+            manager.close()  # Close last: a `run` that has not started yet would raise ManagerClosed.

@@ -1,4 +1,4 @@
-"""One attempt at a claim: its key in the store, its place in the queue, and the end of both."""
+"""The store operations of one contender: join the wait queue, wait, publish and leave."""
 
 from __future__ import annotations
 
@@ -41,17 +41,18 @@ if TYPE_CHECKING:
     from ._wait_queue import LossReason, Place
 
 LEAVE_WITHIN = 1.0
-"""How long, in seconds, the end of a claim may take for its one pass over its key and its lease."""
+"""Timeout in seconds for deleting a claim's key and revoking its lease."""
 
 _PATIENCE = (0.05, 1.0)
-"""The first and the longest pause, in seconds, before a call is tried again that was not answered."""
+"""Initial and maximum retry delay, in seconds."""
 
 
 class Attempt:
-    """One contender. Its block runs `enter`, then `turn` beside `follow`, and at the end, whatever happened, `leave`.
+    """One attempt to acquire and hold a claim.
 
-    `scope` is cancelled as soon as the place is lost; the first `reason` stays. Set `leaving` when it is given up: then
-    nothing is lost any more.
+    The caller runs `enter`, then `wait_until_first` concurrently with `follow`, and always finishes with `leave`.
+    `scope` is canceled when the queue entry is lost. Setting `leaving` marks a deliberate release, after which no loss
+    is reported.
     """
 
     def __init__(
@@ -79,8 +80,8 @@ class Attempt:
         self._record: ClaimRecord = ClaimRecord.new(value)
         self._left: deque[bytes] = left
         self._log: RateLimitedLog = log
-        self._open: int = 0  # creations that were sent, and may take effect yet
-        self._full: bool = False  # the last of them was refused by a full store: it is there, or never will be
+        self._open: int = 0  # Create requests that may still take effect.
+        self._full: bool = False  # The last create raised StoreFull: it either took effect already or never will.
         self._prefix: str = prefix_of(name)
         self._written: int = 0
         self._writing: trio.Lock = trio.Lock()
@@ -90,17 +91,17 @@ class Attempt:
         self._failure: Exception | None = None
         self._random: Random = Random(self._record.mark)
 
-    # ---------------------------------------------------------------- loss
+    # Loss detection
 
     def lose(self, reason: LossReason, cause: Exception | None = None) -> None:
-        """The place is lost, or may be. Of several reasons the first counts."""
+        """Mark the claim as lost and cancel its scope. Only the first reason is recorded."""
         if self.reason is None and not self.leaving:
             self.reason, self._cause = reason, cause
             self.lost.set()
             self.scope.cancel()
 
     def look_at_lease(self) -> None:
-        """Lose the place if the lease is lost, by the clocks of this moment."""
+        """Mark the claim as lost if its lease is lost or past its deadline."""
         if self.reason is None and not self.leaving:
             try:
                 self._lease.check()
@@ -108,7 +109,7 @@ class Attempt:
                 self.lose("lease", exc)
 
     def check(self) -> None:
-        """Raise ClaimLost if the place is lost, or the lease by the clocks of this moment; NotHolding after the end."""
+        """Raise ClaimLost if the claim or its lease is lost, or NotHolding after a release."""
         self.look_at_lease()
         if self.reason is not None:
             raise ClaimLost(self.name, self.token, self.reason) from self._cause
@@ -116,14 +117,17 @@ class Attempt:
             raise NotHolding(self.name, self.token)
 
     def remaining(self) -> float:
-        """The seconds until the lease is lost, or 0."""
+        """Return the seconds until the lease deadline, or 0 if the claim is no longer held."""
         return 0.0 if self.leaving or self.reason is not None else self._lease.remaining()
 
-    # ---------------------------------------------------------------- the place in the queue
+    # Joining the queue
 
     async def enter(self) -> bool:
-        """Write the key; whether that alone made it the first. An unknown outcome is read back, by trying again: the
-        key of an earlier try is known by its mark. Raises ClaimLost, ClaimRefused, and what the store raises."""
+        """Create the contender's key and return whether the queue was empty.
+
+        An unknown outcome is retried: the nonce identifies a key that an earlier request created. Raises ClaimLost,
+        ClaimRefused or a store error.
+        """
         tries = 0
         while True:
             self.check()
@@ -152,7 +156,7 @@ class Attempt:
             )
         except OutcomeUnknown:
             raise
-        except StoreFull:  # the write that met the limit may have been done, and is not done later
+        except StoreFull:  # The write that hit the quota may have been applied.
             self._full = True
             raise
         except LeasesError:
@@ -185,10 +189,10 @@ class Attempt:
         self.token, self._written = token, written
         self._order = ClaimOrder(self._prefix, self.key, self._lease.lease_id, token)
 
-    # ---------------------------------------------------------------- waiting
+    # Waiting
 
     async def follow(self) -> None:
-        """Follow the queue, for `turn`, and to notice that the key is gone. Runs until it is cancelled, or that."""
+        """Watch the queue and track this contender's position until its key is gone."""
         try:
             async with self._hub.view(self._prefix) as view:
                 while True:
@@ -209,7 +213,7 @@ class Attempt:
             )
 
     async def _stirred(self, view: PrefixView) -> None:
-        """Wait until another look is worth it. Of all who wait in this process, a change wakes only those concerned."""
+        """Wait for a change that affects this contender. Filtering in the listener avoids a thundering herd."""
         stirred = trio.Event()
 
         def changed(_changes: object, _resynced: object) -> None:
@@ -230,8 +234,11 @@ class Attempt:
             self.lose(standing.reason)
 
     async def turn(self) -> None:
-        """Wait until nobody is before me, and the store has confirmed it. Costs the store one call at the turn, and the
-        one who is next one call a TTL, in case a change was never told. Raises ClaimLost, and what the store raises."""
+        """Wait until the store confirms that this contender is first.
+
+        Confirmation takes one call. The next contender in line also polls once per TTL, in case the watch missed an
+        event. Raises ClaimLost or a store error.
+        """
         tries = 0
         while True:
             self.check()
@@ -257,8 +264,7 @@ class Attempt:
             return False
 
     async def confirm(self) -> Place | None:
-        """Ask the store, at the moment of the answer: who holds, or None if it is me. Raises ClaimLost, and what the
-        store raises."""
+        """Read the queue and return the holder, or None if it is this contender. Raises ClaimLost or a store error."""
         result = await self._store.transact(
             [Compare.created_at(self.key, self.token)], [List(self._prefix, keys_only=True)]
         )
@@ -275,11 +281,13 @@ class Attempt:
     async def _pause(self, tries: int) -> None:
         await trio.sleep(backoff_delay(tries + 1, *_PATIENCE) * self._random.uniform(0.5, 1.0))
 
-    # ---------------------------------------------------------------- holding
+    # Holding the claim
 
     async def write(self, value: bytes) -> None:
-        """Put another value under the key, as long as it is mine. Raises ClaimLost, OutcomeUnknown, and what the store
-        raises. After an unknown outcome the next write begins by reading back."""
+        """Replace the published value if this contender still owns the key.
+
+        Raises ClaimLost or a store error. The revision guard keeps a delayed earlier write from overwriting this one.
+        """
         async with self._writing:
             self.check()
             record = ClaimRecord(self._record.mark, value)
@@ -300,10 +308,10 @@ class Attempt:
                 assert isinstance(item, KeyValue)
                 self._written = item.mod_revision
 
-    # ---------------------------------------------------------------- the end
+    # Cleanup
 
     async def leave(self) -> str:
-        """Delete the key, if it is mine: one call, not repeated. Why one may be there after that, or nothing."""
+        """Try once to delete this contender's key. Return why it may remain, or an empty string on success."""
         if not self.token and not self._open:
             return ""
         mark = self._record.mark
@@ -324,7 +332,7 @@ class Attempt:
         return ""
 
     def leave_to(self, leftovers: CleanupQueue) -> None:
-        """After a `leave` that has failed: let the key be deleted when it can be, and when it comes."""
+        """Schedule background deletion after a failed `leave`, including for a key that appears late."""
         if self.token:
             leftovers.delete(self._store, Compare.created_at(self.key, self.token))
         if self._open:

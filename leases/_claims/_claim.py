@@ -1,4 +1,4 @@
-"""Claims: exclusive, bound to a lease, waited for in order, and fenced by a token."""
+"""A fair distributed lock that is bound to a lease and provides a fencing token."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ if TYPE_CHECKING:
     from leases._watch._hub import WatchHub
 
 CLAIM_TTL = 15
-"""Seconds: the TTL of a claim that is given neither a TTL nor a lease; or the store's least, if that is more."""
+"""Default TTL of a claim in seconds, clamped to the store's limits."""
 
 
 @attrs.frozen
 class ClaimHolder:
-    """Who holds a claim: its fencing token, the lease its key is bound to, and the value that it has published."""
+    """The holder of a claim: its fencing token, lease ID and published value."""
 
     token: int
     lease_id: int
@@ -41,24 +41,28 @@ class ClaimHolder:
 
 
 class Claim:
-    """The wish to be the only holder of a name. `async with claim as held` waits for its turn and holds it.
+    """A distributed lock. `async with claim as held` acquires it and yields a `HeldClaim`.
 
-    Each block queues under a lease of its own, of `ttl` seconds, which ends with it; or under the lease of the handle
-    `lease`, which lives on: the claim contributes to it while it lasts, and the handle stays the caller's. `value` is
-    shown to others by `holder`. `manager` and `hub` must run. A claim, a mutex and an election of one name are the same
-    claim. A name may have slashes inside.
+    Waiters are served first in, first out, and share one watch per process. The block is entered once the store
+    confirms that no contender is ahead and the lease is still valid.
 
-    A waiter is served in the order of arrival, by one watch; a call to the store is made only by the one whose turn it
-    is. The block is entered when the store has confirmed that nobody is before it, and the lease still stands.
+    If the claim is lost, the block is canceled and raises ClaimLost. This happens before another contender can acquire
+    it, unless the key is deleted (see `unseat`), the store ends the lease early, or this process is paused. To cover
+    those cases, fence writes with `HeldClaim.compare` and call `HeldClaim.check` before other side effects.
 
-    When the claim is lost, the body of the block is cancelled, and ClaimLost leaves the block. That is before anybody
-    else can have it, except when somebody deletes the key (`unseat`), when the store ends the lease early, or when this
-    process was stopped: then `HeldClaim.compare` fences what it writes, and `HeldClaim.check` says so when it goes on.
+    Leaving the block, or being canceled while waiting, deletes the key. This cleanup is shielded and takes at most one
+    second. If it fails, a warning names the key, which expires with its lease.
 
-    The end of the block deletes the key in one pass of at most a second, which is not cancelled. A failure is logged as
-    one warning that names the key; it goes with its lease. Cancelled while it waits, a contender leaves the queue so.
+    Args:
+        store: The store that holds the wait queue.
+        manager: A running lease manager.
+        hub: A running watch hub on `store`.
+        name: The lock's name, which may contain slashes. Claims, mutexes and elections share one namespace.
+        ttl: TTL in seconds (default 15) of the lease that is granted for each block and revoked after it.
+        lease: An existing lease to use instead. The claim keeps it alive while held; the caller still owns the handle.
+        value: Data that other clients can read with `holder`.
 
-    Raises ClaimRefused, TtlRefused, ValueTooLarge and KeyRefused for what cannot be.
+    Raises ClaimRefused, TtlRefused, ValueTooLarge or KeyRefused for invalid arguments.
     """
 
     def __init__(
@@ -95,13 +99,12 @@ class Claim:
 
     @property
     def name(self) -> str:
-        """What is claimed."""
+        """The name of the claim."""
         return self._name
 
     @property
     def value(self) -> bytes:
-        """What blocks that begin later show to others. Raises ValueTooLarge if it is set to what the store would not
-        take."""
+        """The value that future acquisitions publish. Setting it raises ValueTooLarge above the store's limit."""
         return self._value
 
     @value.setter
@@ -109,7 +112,7 @@ class Claim:
         check_value(key_of(self._name, 0), value, self._store.limits)
         self._value = value
 
-    # ---------------------------------------------------------------- holding
+    # Holding the claim
 
     async def __aenter__(self) -> HeldClaim:
         if self._block is not None:
@@ -128,14 +131,17 @@ class Claim:
     ) -> bool | None:
         block, self._block = self._block, None
         assert block is not None
-        return await block.__aexit__(kind, error, trace)  # noqa: ASYNC102 (the body's end; see _leave)
+        return await block.__aexit__(kind, error, trace)  # noqa: ASYNC102  # The cleanup is shielded.
 
     def hold(self) -> AbstractAsyncContextManager[HeldClaim]:
-        """The block of `async with claim`, as often as is wanted: each is a contender of its own."""
+        """Return a context manager that acquires the claim. Each call is an independent contender."""
         return self._contend(wait=True)
 
     def try_hold(self) -> AbstractAsyncContextManager[HeldClaim]:
-        """The same without waiting: raises ClaimTaken, which says who holds it, and leaves nothing in the queue."""
+        """Acquire the claim like `hold`, but without waiting.
+
+        If it is held, entering raises ClaimTaken and leaves nothing in the queue.
+        """
         return self._contend(wait=False)
 
     @asynccontextmanager
@@ -161,19 +167,19 @@ class Claim:
                         yield held
                         if not attempt.leaving:
                             attempt.check()
-                except BaseException as exc:  # noqa: ASYNC103 (raised below, without the nursery's wrapping)
+                except BaseException as exc:  # noqa: ASYNC103  # Re-raised below, to avoid an ExceptionGroup.
                     failure = exc
-                nursery.cancel_scope.shield = True  # only the follower is left, and it ends at once
+                nursery.cancel_scope.shield = True  # Only the watcher is left, and it exits immediately.
                 nursery.cancel_scope.cancel()
             if failure is None and attempt.reason is not None:
-                attempt.check()  # raises what the scope has swallowed
+                attempt.check()  # Turn the absorbed cancellation into ClaimLost.
         finally:
-            await give_up()  # noqa: ASYNC102 (shielded, and short)
+            await give_up()  # noqa: ASYNC102  # Shielded, with a timeout.
         if failure is not None:
             raise failure
 
     async def _contribute(self) -> LeaseHandle:
-        """A handle of the claim's own, so that the lease is kept for as long as the claim is held."""
+        """Return a separate lease handle, so that the lease is renewed while the claim is held."""
         label, given = f"claim {self._name}", self._lease
         if given is None:
             return await self._manager.grant(self._store, self._ttl, label=label)
@@ -197,13 +203,13 @@ class Claim:
         attempt.check()
 
     async def _leave(self, attempt: Attempt, lease: LeaseHandle) -> None:
-        """One pass over what is mine: the key, and the lease if it was granted for the claim."""
+        """Try once to delete the key, and revoke the lease if it was granted for this claim."""
         if attempt.leaving:
             return
         attempt.leaving = True
         granted = self._lease is None
         problem = ""
-        if not granted or attempt.reason != "lease":  # else the key went with the lease, or goes with it soon
+        if not granted or attempt.reason != "lease":  # Otherwise the key expires with the lost lease.
             problem = f"no reply within {LEAVE_WITHIN:g} s"
             with trio.move_on_after(LEAVE_WITHIN, shield=True):
                 problem = await attempt.leave()
@@ -211,7 +217,7 @@ class Claim:
                     problem = ""
         lease.release()
         if problem:
-            if not granted:  # its lease may be kept for ever, and nobody else could have the claim
+            if not granted:  # The caller may renew the lease forever, which would block all other contenders.
                 attempt.leave_to(self._manager.leftovers)
             self._log.warning(
                 "leave",
@@ -225,7 +231,7 @@ class Claim:
             )
 
     async def _revoked(self, lease: LeaseHandle) -> bool:
-        lease.release()  # or its next renewal would find it gone, and say that it was lost
+        lease.release()  # Release first, or the next renewal would report a loss.
         try:
             await self._store.revoke(lease.lease_id)
         except LeaseNotFound:
@@ -234,28 +240,28 @@ class Claim:
             return False
         return True
 
-    # ---------------------------------------------------------------- for others
+    # Inspection and administration
 
     async def holder(self) -> ClaimHolder | None:
-        """Who holds the claim now, or None. Queues for nothing. Raises what the store raises, and NewerFormat."""
+        """Return the current holder, or None, without queueing. Raises NewerFormat or another store error."""
         while True:
             page = await self._store.range(prefix_of(self._name), keys_only=True)
             queue = places(prefix_of(self._name), page.items)
             if not queue:
                 return None
             item = await self._store.get(queue[0].key)
-            if item is not None and item.create_revision == queue[0].token:  # else it went in between: ask again
+            if item is not None and item.create_revision == queue[0].token:  # Otherwise the holder changed.
                 record = ClaimRecord.of(self._store.uid, item)
                 return ClaimHolder(item.create_revision, item.lease, record.value)
 
     async def unseat(self, token: int) -> bool:
-        """End the holding, or the waiting, of whoever has this token: for an operator, and for those who know that the
-        holder makes no progress. The next in the queue gets a higher token. Whether it was there.
+        """Evict the holder or waiter with this token, and return whether it existed.
 
-        The holder's fenced writes are refused from that moment. The holder itself learns of it a little later, when its
-        watch tells it: until then, what it does unfenced overlaps with what the next one does.
+        Use this to break a lock whose holder is stuck. The next holder has a higher token, and the old holder's fenced
+        writes fail immediately. Its unfenced work can overlap with the new holder's until its watch reports the
+        eviction.
 
-        Raises what the store raises. After OutcomeUnknown it may be called again: it can only hit this one holder.
+        Raises store errors. Retrying after OutcomeUnknown is safe, because the token matches only one contender.
         """
         page = await self._store.range(prefix_of(self._name), keys_only=True)
         for place in places(prefix_of(self._name), page.items):

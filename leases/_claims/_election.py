@@ -1,4 +1,4 @@
-"""The election of a leader."""
+"""Leader election."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class Leader:
-    """Who leads: the value that it has proclaimed, and its fencing token."""
+    """A leader's published value and fencing token."""
 
     value: bytes = attrs.field(repr=False)
     token: int
 
 
 class Leadership:
-    """An office, held for the length of a block. Made by `Election.campaign`."""
+    """A leader's handle, valid inside the `Election.campaign` block."""
 
     def __init__(self, held: HeldClaim) -> None:
         self._held: HeldClaim = held
@@ -54,27 +54,27 @@ class Leadership:
         return self._held.lost
 
     def check(self) -> None:
-        """Raise ClaimLost or NotHolding if this process leads no more; see `HeldClaim.check`. No checkpoint."""
+        """Raise ClaimLost or NotHolding if no longer the leader; see `HeldClaim.check`. Not a checkpoint."""
         self._held.check()
 
     def compare(self) -> Compare:
-        """What a transaction compares, to be refused once the leadership is lost; see `HeldClaim.compare`."""
+        """Return a transaction condition that fails once leadership is lost; see `HeldClaim.compare`."""
         return self._held.compare()
 
     async def proclaim(self, value: bytes) -> None:
-        """Let all see another value; refused once the leadership is lost. Raises as `HeldClaim.publish` does."""
+        """Publish a new value while still the leader. See `HeldClaim.publish` for errors and cancellation."""
         await self._held.publish(value)
 
     async def resign(self) -> None:
-        """Give the leadership up before the block ends, which goes on; see `HeldClaim.release`."""
+        """Step down without leaving the block; see `HeldClaim.release`."""
         await self._held.release()
 
 
 class Leaders:
-    """Who leads, as it changes. Made by `Election.observe`; for one reader.
+    """An async iterator of leader changes, for one reader. Created by `Election.observe`.
 
-    It shows what the store has told, which is a little late, and while the store cannot be reached, late without bound:
-    `stale_since` says so. The token tells an old leader from a new one.
+    It lags slightly behind the store, and indefinitely while the store is unreachable; see `stale_since`. Compare
+    tokens to distinguish an old leader from a new one.
     """
 
     def __init__(self, view: PrefixView, prefix: str, store: str) -> None:
@@ -86,7 +86,7 @@ class Leaders:
 
     @property
     def current(self) -> Leader | None:
-        """Who leads, by what is known now; None if nobody does. Raises NewerFormat."""
+        """The last known leader, or None if there is none. Raises NewerFormat."""
         queue = places(self._prefix, self._view.items.values())
         if not queue:
             return None
@@ -95,26 +95,28 @@ class Leaders:
 
     @property
     def stale_since(self) -> float | None:
-        """None while the store is followed; else the time (of Trio's clock) at which it was heard last."""
+        """The Trio time of the store's last confirmation, or None while in sync."""
         return self._view.stale_since
 
     def __aiter__(self) -> Leaders:
         return self
 
     async def __anext__(self) -> Leader | None:
-        """The current leader at first, and then each time another: another leader, another value, or None. A slow
-        reader gets the latest, and not all. A checkpoint; cancellation loses nothing. Never ends."""
+        """Return the current leader on the first call, then wait for the leader or its value to change.
+
+        None means that there is no leader. A slow reader gets only the latest state, and iteration never ends. This is
+        a checkpoint, and cancellation loses nothing.
+        """
         await self._view.until(lambda _: not self._begun or self.current != self._given)
         self._given, self._begun = self.current, True
         return self._given
 
 
 class Election:
-    """Candidates for one office: at most one leads at a time, by the store's word, and each has a higher token than the
-    one before.
+    """A leader election. The store admits one leader at a time, each with a higher token than the last.
 
-    `async with election.campaign(value) as leadership` waits until this process leads. An election is a claim with a
-    value: all that `Claim` says of order, loss and the end of a block holds here.
+    `async with election.campaign(value) as leadership` waits until this process is the leader. See `Claim` for the
+    arguments, ordering, loss and cleanup.
     """
 
     def __init__(
@@ -136,10 +138,10 @@ class Election:
 
     @asynccontextmanager
     async def campaign(self, value: bytes, *, lease: LeaseHandle | None = None) -> AsyncGenerator[Leadership, None]:
-        """Stand for the office, and lead for the length of a block. `value`, an address perhaps, is seen by all while
-        this process leads. The candidacy is bound to a lease of its own, or to `lease`; see `Claim`.
+        """Wait to become the leader, and lead until the block exits.
 
-        Raises what a block of `Claim` raises: ClaimLost above all.
+        `value`, such as an address, is published while this process leads. The candidacy uses `lease`, or a new lease
+        by default. Raises ClaimLost if leadership is lost; see `Claim` for the other errors.
         """
         ttl = self._ttl if lease is None else None
         claim = Claim(self._store, self._manager, self._hub, self.name, ttl=ttl, lease=lease, value=value)
@@ -147,18 +149,17 @@ class Election:
             yield Leadership(held)
 
     async def leader(self) -> Leader | None:
-        """Who leads at the moment of the answer, or None. Raises what the store raises, and NewerFormat."""
+        """Read the current leader, or None, from the store. Raises NewerFormat or another store error."""
         holder = await self._claim.holder()
         return None if holder is None else Leader(holder.value, holder.token)
 
     @asynccontextmanager
     async def observe(self) -> AsyncGenerator[Leaders, None]:
-        """Follow who leads: `async with election.observe() as leaders`, `async for leader in leaders`. Entered when the
-        store has been read once; see `WatchHub.view` for what it raises."""
+        """Yield a `Leaders` iterator after an initial read of the store. See `WatchHub.view` for errors."""
         prefix = prefix_of(self.name)
         async with self._hub.view(prefix) as view:
             yield Leaders(view, prefix, self._store.uid)
 
     async def unseat(self, token: int) -> bool:
-        """End the leadership of whoever has this token; see `Claim.unseat`."""
+        """Evict the leader or candidate with this token; see `Claim.unseat`."""
         return await self._claim.unseat(token)

@@ -1,4 +1,4 @@
-"""A claim that is held."""
+"""The handle of an acquired claim."""
 
 from __future__ import annotations
 
@@ -15,11 +15,10 @@ if TYPE_CHECKING:
 
 
 class HeldClaim:
-    """A claim, held for the length of a block. Made by `Claim`.
+    """An acquired distributed lock, valid inside the `Claim` block.
 
-    What it covers must be safe even if this process sleeps through its loss: put `compare()` into every transaction on
-    the store, send `token` along with every effect elsewhere whose receiver can refuse older tokens, and call `check()`
-    before effects that nobody can refuse.
+    A paused process can lose the lock without noticing. Include `compare()` in every store transaction, send `token` to
+    services that can reject stale tokens, and call `check()` before side effects that cannot be fenced.
     """
 
     def __init__(self, attempt: Attempt, give_up: Callable[[], Awaitable[None]]) -> None:
@@ -36,53 +35,60 @@ class HeldClaim:
 
     @property
     def key(self) -> str:
-        """The key in the store that stands for this holder."""
+        """This holder's key in the store."""
         return self._attempt.key
 
     @property
     def token(self) -> int:
-        """The fencing token: the revision at which the key was created. Every later holder has a higher one, as long
-        as the store keeps its data."""
+        """The fencing token: the key's creation revision.
+
+        Later holders have higher tokens unless the store loses data.
+        """
         return self._attempt.token
 
     @property
     def lost(self) -> trio.Event:
-        """Set when the claim is lost, or may be. The body of the block is cancelled then. After a pause of the whole
-        process it may be set late: see `check`."""
+        """An event that is set, and the block canceled, when the claim is or may be lost.
+
+        It can be late if the process was paused; see `check`.
+        """
         return self._attempt.lost
 
     def check(self) -> None:
-        """Raise ClaimLost if the claim is lost, or if its lease is by the clocks of this moment: also where the process
-        was stopped, or the machine suspended, and nothing could be announced. NotHolding after it was given up.
+        """Raise ClaimLost if the claim is lost, or NotHolding if it was released.
 
-        No checkpoint. It says nothing of the next moment.
+        This reads the clock, so it also detects a lease that expired while the process was paused or the machine
+        suspended. The claim can still be lost right after the check. Not a checkpoint.
         """
         self._attempt.check()
 
     def remaining(self) -> float:
-        """The seconds until the claim is lost if its lease is not renewed; 0 if it is lost, or was given up.
+        """Return the seconds until the claim expires without a renewal, or 0 if it is lost or released.
 
-        For what can only look at a clock, such as another thread: until then nobody else has it, if it is not unseated.
+        Use this to give a deadline to code such as a worker thread. No other contender can acquire the claim before
+        then, unless this one is unseated.
         """
         return self._attempt.remaining()
 
     def compare(self) -> Compare:
-        """What a transaction compares, so that it is refused once the claim is lost. It needs no `check`, and no clock:
-        the store decides, even if the transaction arrives late."""
+        """Return a transaction condition that fails once the claim is lost.
+
+        The store evaluates it, so it is safe regardless of clocks and delays.
+        """
         return Compare.created_at(self.key, self.token)
 
     async def publish(self, value: bytes) -> None:
-        """Put another value under the claim's key, for all to see.
+        """Replace the value that other clients see.
 
-        Raises ClaimLost, NotHolding, ValueTooLarge, StoreUnavailable (nothing has changed) and OutcomeUnknown (publish
-        again: the later call wins, whenever the earlier one takes effect). Cancelled, it may have taken effect.
+        Raises ClaimLost, NotHolding, ValueTooLarge, StoreUnavailable (no effect) or OutcomeUnknown. Retrying is safe:
+        the later call always wins. A canceled call may have taken effect.
         """
         await self._attempt.write(value)
 
     async def release(self) -> None:
-        """Give the claim up before its block ends; the block goes on and covers nothing. May be repeated.
+        """Release the claim early. The rest of the block runs without the lock.
 
-        Like the end of the block, it takes a second at most, is not cancelled, and raises nothing: what it cannot
-        delete is named in a warning, and goes with its lease. A checkpoint.
+        This is idempotent, shielded from cancellation, and takes at most one second. It raises nothing: a key that
+        cannot be deleted is logged and expires with its lease.
         """
         await self._give_up()

@@ -1,4 +1,4 @@
-"""A lock across processes."""
+"""A reusable distributed mutex."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
 
 
 class Mutex:
-    """Mutual exclusion by a claim: `async with mutex as guard`, in any task, again and again.
+    """A distributed lock that many tasks can share: `async with mutex as guard`.
 
-    Tasks of this process and others are served in the order of arrival; each holds it under a lease of its own, of
-    `ttl` seconds. `guard` is a HeldClaim: a lock that expires protects only what `guard.compare()` or `guard.token`
-    fences. Losing it cancels the body, and ClaimLost leaves the block.
+    Tasks in all processes are served first in, first out, each with its own lease of `ttl` seconds. `guard` is a
+    `HeldClaim`. Because the lock can expire, it only protects operations fenced by `guard.compare()` or `guard.token`.
+    Losing it cancels the block and raises ClaimLost.
 
-    It is not reentrant: a task that has it and asks again gets MutexReentered. A task that has it and waits for another
-    task that waits for it is not noticed.
+    The mutex is not reentrant: acquiring it twice in one task raises MutexReentered. Deadlocks between tasks are not
+    detected.
     """
 
     def __init__(
@@ -61,4 +61,4 @@ class Mutex:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
         block = self._blocks.pop(trio.lowlevel.current_task())
-        return await block.__aexit__(kind, error, trace)  # noqa: ASYNC102 (the end of the claim's block)
+        return await block.__aexit__(kind, error, trace)  # noqa: ASYNC102  # The cleanup is shielded.

@@ -1,4 +1,4 @@
-"""What the key of a claim holds: a mark by which its writer knows it again, and the holder's own value."""
+"""The stored format of a claim: a header line with a nonce, followed by the published value."""
 
 from __future__ import annotations
 
@@ -14,28 +14,30 @@ if TYPE_CHECKING:
     from leases._store._values import KeyValue
 
 FORMAT = 1
-"""The format of the record that this version writes, and the newest that it reads."""
+"""The format version that is written, and the newest that can be read."""
 
 _HEAD = re.compile(rb"claim/([0-9]{1,9}) ([0-9a-f]{16})\n")
 
 
 @attrs.frozen
 class ClaimRecord:
-    """`mark` is random, one for each attempt: after a reply was lost, it tells the key that I wrote from one that
-    another process wrote under the same lease. It is a line of text, so that a tool that lists keys can show it."""
+    """The value of a claim key.
+
+    `nonce` is random for each attempt. After a lost reply, it distinguishes this contender's write from that of another
+    process on the same lease. The header is text so that store tools can display it.
+    """
 
     mark: bytes
     value: bytes = attrs.field(repr=False)
 
     @classmethod
     def new(cls, value: bytes) -> ClaimRecord:
-        """A record with a mark of its own."""
+        """Create a record with a new nonce."""
         return cls(secrets.token_hex(8).encode(), value)
 
     @classmethod
     def of(cls, store: str, item: KeyValue) -> ClaimRecord:
-        """What a key holds. What is no record, since it was written by hand perhaps, is a value without a mark. Raises
-        NewerFormat."""
+        """Parse a stored record. Data without a header is a value with no nonce. Raises NewerFormat."""
         head = _HEAD.match(item.value)
         if head is None:
             return cls(b"", item.value)
@@ -44,5 +46,5 @@ class ClaimRecord:
         return cls(head[2], item.value[head.end() :])
 
     def pack(self) -> bytes:
-        """As it is stored."""
+        """Serialize to the stored format."""
         return b"claim/%d %b\n%b" % (FORMAT, self.mark, self.value)

@@ -1,8 +1,7 @@
-"""The queue of a claim, without I/O: whose turn it is by what a prefix holds, and what to wait for until it is mine.
+"""Sans-I/O ordering of a claim's wait queue.
 
-Everybody who wants a claim writes one key, `claims/{name}/{lease}`. The revision at which it was created is its place
-in the queue and its fencing token. The lowest holds. Since a key that comes later is created at a higher revision,
-nobody gets in before those who are there: who was first once stays it until its key goes.
+Each contender writes `claims/{name}/{lease}`. The key's creation revision is both its position and its fencing token,
+and the lowest holds the claim. Revisions only increase, so the first contender stays first until its key is deleted.
 """
 
 from __future__ import annotations
@@ -20,23 +19,22 @@ if TYPE_CHECKING:
 _LEASE = re.compile(r"[0-9a-f]{16}")
 
 LossReason = Literal["lease", "unseated", "rebound"]
-"""Why a place is lost: *lease* (the lease is lost, or may be), *unseated* (the key was deleted), *rebound* (somebody
-has written it and bound it to another lease, or to none)."""
+"""Why a queue entry was lost; see `ClaimLost`."""
 
 
 def prefix_of(name: str) -> str:
-    """What the keys of all contenders begin with."""
+    """Return the key prefix shared by a claim's contenders."""
     return f"claims/{name}/"
 
 
 def key_of(name: str, lease: int) -> str:
-    """The key of the contender with this lease."""
+    """Return the key of the contender with this lease."""
     return f"claims/{name}/{lease:016x}"
 
 
 @attrs.frozen
 class Place:
-    """A place in the queue: `token` is the revision that the key was created at, `lease` what it is bound to now."""
+    """A contender's key, its creation revision (`token`) and its current lease."""
 
     key: str
     token: int
@@ -44,7 +42,7 @@ class Place:
 
 
 def places(prefix: str, items: Iterable[KeyValue]) -> list[Place]:
-    """Who queues, the holder first. Keys that are no place are passed over: those of a claim whose name goes on."""
+    """Return the contenders, holder first. Keys of nested claims, such as `a/b` under `a`, are skipped."""
     found = [
         Place(item.key, item.create_revision, item.lease)
         for item in items
@@ -56,12 +54,12 @@ def places(prefix: str, items: Iterable[KeyValue]) -> list[Place]:
 
 @attrs.frozen
 class First:
-    """Nobody is before me."""
+    """Position: at the head of the queue."""
 
 
 @attrs.frozen
 class Behind:
-    """`ahead` contenders are before me; the last of them is `predecessor`, and until it goes nothing changes for me."""
+    """Position: behind `ahead` contenders, of which `predecessor` is the nearest."""
 
     ahead: int
     predecessor: Place
@@ -69,23 +67,22 @@ class Behind:
 
 @attrs.frozen
 class Unseen:
-    """What is seen is older than my key."""
+    """Position: unknown, because the view predates this contender's key."""
 
 
 @attrs.frozen
 class Gone:
-    """My key is there no more, or not as I wrote it."""
+    """Position: none, because the key was deleted or rebound."""
 
     reason: LossReason
 
 
 Standing = First | Behind | Unseen | Gone
-"""Where a contender stands."""
+"""A contender's position in the wait queue, according to a view that may lag behind the store."""
 
 
 class ClaimOrder:
-    """One contender's view of its queue. It is shown what the prefix holds at some revision, again and again; what it
-    is shown may be old, but never goes back, unless the store itself has."""
+    """A contender's position in the wait queue, according to a view that may lag behind the store."""
 
     def __init__(self, prefix: str, key: str, lease: int, token: int) -> None:
         self._prefix: str = prefix
@@ -96,13 +93,12 @@ class ClaimOrder:
         self.last: Standing = Unseen()
 
     def look(self, items: Mapping[str, KeyValue], revision: int) -> Standing:
-        """Where I stand. Takes time in proportion to the queue: ask when `stirred` says so."""
+        """Recompute and return the position. This is O(n), so call it only if `is_affected` is true."""
         self.last = self._own(items, revision) or self._among(items)
         return self.last
 
     def stirred(self, items: Mapping[str, KeyValue], revision: int) -> bool:
-        """Whether `look` would answer otherwise than the last time in what matters: takes the same time however long
-        the queue is, so that a thousand who wait in one process may all ask at each change."""
+        """Return whether the position needs recomputing. This is O(1), so every waiter can call it on each change."""
         own = self._own(items, revision)
         last = self.last
         if own is not None or not isinstance(last, Behind):
@@ -121,7 +117,7 @@ class ClaimOrder:
 
     def _among(self, items: Mapping[str, KeyValue]) -> First | Behind:
         ahead, last, start = 0, None, len(self._prefix)
-        for item in items.values():  # not sorted: a thousand who wait in one process may all look at the whole queue
+        for item in items.values():  # Avoid sorting: every local waiter may scan the queue.
             if item.create_revision < self.token and _LEASE.fullmatch(item.key, start) is not None:
                 ahead += 1
                 if last is None or last.create_revision < item.create_revision:

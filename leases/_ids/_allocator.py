@@ -1,4 +1,4 @@
-"""Ids that are given once: a counter in a store, reserved in blocks."""
+"""An allocator that reserves blocks of unique IDs from a counter in the store."""
 
 from __future__ import annotations
 
@@ -29,25 +29,33 @@ if TYPE_CHECKING:
     from ._cache import BlockCache
 
 MOST_IDS: Final = 65_536
-"""The most ids that are reserved, or taken, at once."""
+"""Maximum IDs per reservation or `take` call."""
 
 ATTEMPTS: Final = 32
-"""How often a reservation is tried while others change the counter."""
+"""Maximum attempts for a reservation that conflicts with other allocators."""
 
 READ_BACKS: Final = 4
-"""How often a reservation whose reply was lost is read back before the outcome is unknown for the caller too."""
+"""Retries after a lost reply before OutcomeUnknown is raised."""
 
 CLOSE_WITHIN: Final = 2.0
-"""Seconds that giving back the rest may take."""
+"""Timeout in seconds for saving unused IDs on close."""
 
 _PAUSE: Final = (0.005, 0.5)
 
 
 @attrs.frozen
 class IdsSnapshot:
-    """An allocator at a moment: how many ids it has `given`, the `last` of them, and how many are `left` to be given
-    without asking the store; the highest id that is known to be reserved by anybody; how often others were faster
-    (`conflicts`); ids that were given up (`dropped`); and how often the counter was found `rewound`."""
+    """Statistics of an `IdAllocator`.
+
+    Attributes:
+        given: The number of IDs allocated.
+        last: The most recent ID.
+        left: The number of IDs available without a store call.
+        high: The highest ID known to be reserved by any allocator.
+        conflicts: The number of failed compare-and-set attempts.
+        dropped: The number of reserved IDs that were discarded.
+        rewound: The number of times the counter was found rewound.
+    """
 
     given: int
     last: int | None
@@ -59,30 +67,30 @@ class IdsSnapshot:
 
 
 class IdAllocator:
-    """Numbers that nobody else is given: `await allocator.next()`.
+    """A source of unique integer IDs: `await allocator.next()`.
 
-    All allocators of one `name` in one store, in this process and in others, share the counter `ids/{name}`. Each
-    reserves `block` ids at a time by compare-and-set and gives them without asking again; `block=1` asks for each. Ids
-    are from `start` (0 or more) to 2**63 - 1. One allocator gives them in ascending order, also to concurrent tasks,
-    in the order of their calls; those of several allocators interleave by blocks. There are holes: ids of a process
-    that ended, of a reservation whose reply never came, and what was left when more were asked for at once, are given
-    to nobody.
+    All allocators with the same `name` share the counter `ids/{name}`. One allocator returns ascending IDs in call
+    order; different allocators interleave by block. Gaps occur when a process exits, a reply is lost, or `take` needs
+    more IDs than remain in the block. A canceled call consumes no IDs.
 
-    **No id is given twice**, as long as the counter is there. With `NO_LEASE` it is permanent. Bound to a lease, it is
-    gone when the lease ends. Its allocators give what they have left until they ask the store again, and from then on
-    raise LeaseNotFound, or IdCounterBound if there is a new counter by then; those of another lease begin at `start`.
-    So whatever the ids name must end with the same lease, or be of another name then. All allocators of a counter must
-    be given the same lease.
+    **No ID is allocated twice** while the counter exists. A leased counter is deleted with its lease. Its allocators
+    then finish their current block and raise LeaseNotFound, or IdCounterBound if the counter was recreated. Allocators
+    with a new lease begin at `start`, so the objects that the IDs identify must not outlive the lease.
 
-    **A store that was restored from a backup**, or emptied, has forgotten reservations. The allocator finds that out
-    when it reserves next (`rewind` says how), gives up what it had left, goes on above the highest id that it knows,
-    and logs one warning. Who does not know of the lost ids cannot avoid them: before such a store is used again, put a
-    number at the counter's key that is high enough (its digits are enough).
+    **Restoring the store from a backup**, or wiping it, loses reservations. An allocator detects this at its next
+    reservation (see `rewind`), discards its block, skips all IDs that it knows of, and logs a warning. A new allocator
+    cannot know them, so write a high enough decimal number to the counter's key before reusing the store.
 
-    With `cache`, what is left at the end of `async with allocator` (or at `aclose`) is kept for the next process on the
-    machine; and the highest id is, so that the processes of the machine know it after a restart.
+    Args:
+        store: The store that holds the counter.
+        name: The counter's name.
+        lease: The counter's lease ID, the same for all its allocators. With `NO_LEASE`, the counter is permanent.
+        block: The number of IDs per reservation. With 1, every ID takes a store call.
+        start: The lowest ID, at least 0. The highest is 2**63 - 1.
+        cache: Saves the highest known ID, and on close any unused IDs, for later processes on this machine.
+        seed: Random seed for retry jitter.
 
-    A cancelled call takes nothing, and costs others nothing. Raises ArgumentRefused, KeyRefused.
+    Raises ArgumentRefused or KeyRefused for invalid arguments.
     """
 
     def __init__(
@@ -112,7 +120,7 @@ class IdAllocator:
         self._asking: trio.CancelScope = trio.CancelScope()
         self._wanted: int = 0
         self._conflicts: int = 0
-        self._spent: tuple[IdBlock, ...] | None = None  # what the cache is to forget; None: it knows all that we know
+        self._spent: tuple[IdBlock, ...] | None = None  # Blocks to remove from the cache; None if it is up to date.
         self._closed: bool = False
         self._log: RateLimitedLog = RateLimitedLog("tenure.leases.ids")
 
@@ -127,40 +135,41 @@ class IdAllocator:
 
     @property
     def key(self) -> str:
-        """Where the counter is in the store."""
+        """The counter's key in the store."""
         return self._place.key
 
     @property
     def rewind(self) -> IdRewind | None:
-        """How the counter was last found behind what was known of it, or None."""
+        """The most recently detected counter rewind, or None."""
         return self._blocks.rewind
 
     def snapshot(self) -> IdsSnapshot:
-        """Figures of this allocator."""
+        """Return this allocator's statistics."""
         blocks = self._blocks
         last, high = (None if number < 0 else number for number in (blocks.last, blocks.high))
         return IdsSnapshot(blocks.given, last, blocks.left, high, self._conflicts, blocks.dropped, blocks.rewinds)
 
-    # ---------------------------------------------------------------- ids
+    # Allocation
 
     async def next(self) -> int:
-        """The next id, greater than all that this object has given. Raises as `take` does."""
+        """Return an ID greater than all earlier ones from this allocator. See `take` for errors."""
         return (await self.take(1))[0]
 
     async def take(self, count: int) -> tuple[int, ...]:
-        """So many ids at once (1 to 65,536), in a row.
+        """Return `count` consecutive IDs (1 to 65,536).
 
-        A checkpoint. Calls are served in order; one at a time asks the store, for all that wait. Raises IdsContended,
-        IdsExhausted, IdCounterDamaged, IdCounterBound, NewerFormat, IdsClosed, ArgumentRefused; LeaseNotFound if the
-        lease has ended; OutcomeUnknown if the reservation was not answered and could not be read back: the next call
-        finds out whether it was made; and what the store raises.
+        This is a checkpoint. Calls are served in order, and one reservation covers all waiting calls.
+
+        Raises IdsContended, IdsExhausted, IdCounterDamaged, IdCounterBound, NewerFormat, IdsClosed, ArgumentRefused,
+        LeaseNotFound or another store error. After OutcomeUnknown, the next call finds out whether the reservation
+        succeeded.
         """
         _check("number of ids", count, 1, MOST_IDS)
         self._wanted += count
         try:
             async with self._turn:
                 if not self._closed:
-                    with trio.CancelScope() as self._asking:  # aclose cancels it
+                    with trio.CancelScope() as self._asking:  # Canceled by aclose().
                         return await self._take(count)
                 raise IdsClosed(self._place.key)
         finally:
@@ -176,9 +185,10 @@ class IdAllocator:
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Give no more ids, and leave the rest in the cache, if there is one. Calls that wait raise IdsClosed. The
-        store is not asked. May be repeated. A checkpoint; done within two seconds also if it is cancelled, or without
-        the cache."""
+        """Close the allocator and save unused IDs to the cache, if any. Waiting calls raise IdsClosed.
+
+        This is an idempotent checkpoint and makes no store call. Saving is shielded and is abandoned after two seconds.
+        """
         self._closed = True
         self._asking.cancel()
         with trio.CancelScope(shield=True, deadline=trio.current_time() + CLOSE_WITHIN):
@@ -186,22 +196,21 @@ class IdAllocator:
                 await self._keep(closing=True)
         await trio.lowlevel.checkpoint_if_cancelled()
 
-    # ---------------------------------------------------------------- reserving
+    # Reservation
 
     async def _take(self, count: int) -> tuple[int, ...]:
         while True:
-            await self._keep()  # before an id of a new block is given
+            await self._keep()  # Persist the high-water mark before using a new block.
             ids = self._blocks.take(count)
             if ids is not None:
                 return ids
             await self._refill(count)
 
     async def _refill(self, need: int) -> None:
-        """Come by a block, or raise. What is left open by an exception or a cancellation is gone on with by the next
-        call."""
+        """Reserve a block. After an error or cancellation, the next call resumes the pending reservation."""
         conflicts = unknown = 0
         while True:
-            if self._cache is not None:  # each time: whoever was faster has told there how far the counter is
+            if self._cache is not None:  # Reread each time: the winner of a conflict has updated the cache.
                 self._blocks.learn(await self._cache.read(self._place))
             reservation = self._blocks.reserve(min(max(self._block, self._wanted), MOST_IDS), need)
             try:
@@ -217,12 +226,12 @@ class IdAllocator:
             self._conflicts += 1
             if conflicts >= ATTEMPTS:
                 raise IdsContended(self._place.store, self._place.key, conflicts)
-            if conflicts > 1:  # the first time it was perhaps never read
+            if conflicts > 1:  # The first conflict may only mean that the counter had not been read yet.
                 await self._pause(conflicts)
         self._spent = self._blocks.spent()
 
     async def _make(self, reservation: Reservation) -> bool:
-        """Whether it was made, now or by an earlier attempt."""
+        """Send the reservation, and return whether this or an earlier attempt succeeded."""
         key, lease = self._place.key, self._place.lease
         put = Put(key, reservation.counter.pack(), lease=lease)
         try:
@@ -231,10 +240,10 @@ class IdAllocator:
                 self._blocks.granted()
             else:
                 (item,) = result.answers
-                assert item is None or isinstance(item, KeyValue)  # what a get is answered by
+                assert item is None or isinstance(item, KeyValue)  # The result of the Get.
                 if not self._blocks.refused(item):
                     return False
-        except IdCounterBound:  # the counter that we knew has ended with its lease, and this one begins again
+        except IdCounterBound:  # The counter expired and was recreated, so our block is invalid.
             self._blocks.drop()
             raise
         if reservation.rewind is not None:
@@ -245,7 +254,7 @@ class IdAllocator:
         await trio.sleep(self._random.uniform(0.0, backoff_delay(attempt + 1, *_PAUSE)))
 
     async def _keep(self, *, closing: bool = False) -> None:
-        """Let the other processes of the machine know how far the blocks go, and when closing, what is left of them."""
+        """Save the high-water mark to the cache, and the unused IDs too if `closing`."""
         kept = self._blocks.rest() if closing else KeptIds(self._blocks.high)
         if self._cache is not None and (self._spent is not None or kept.blocks):
             await self._cache.keep(self._place, kept, self._spent or ())

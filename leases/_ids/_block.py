@@ -1,4 +1,4 @@
-"""Blocks of ids: what one allocator may give, and what it knows of its counter. No I/O."""
+"""Sans-I/O state of an ID allocator: its current block and its knowledge of the counter."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ if TYPE_CHECKING:
     from ._counter import CounterPlace
 
 RewindReason = Literal["gone", "lower", "forgotten"]
-"""By what a rewound counter was found out; see `IdRewind`."""
+"""The way a counter rewind was detected; see `IdRewind`."""
 
 
 @attrs.frozen
 class IdBlock:
-    """Reserved ids, `first` to `last`. They are of whoever has left `mark` in the counter."""
+    """The IDs from `first` to `last`, owned by the allocator that wrote the nonce `mark` to the counter."""
 
     first: int
     last: int
@@ -31,8 +31,10 @@ class IdBlock:
 
 @attrs.frozen
 class KeptIds:
-    """What was kept of a counter outside of the store: the highest id that was known to be reserved, or -1, and blocks
-    that were given back, ascending. The number is believed, and the blocks are not: the counter is asked for them."""
+    """Cached counter state: the highest reserved ID (-1 if unknown) and unused blocks in ascending order.
+
+    `high` is trusted, but a block must be reclaimed from the counter before use.
+    """
 
     high: int = -1
     blocks: tuple[IdBlock, ...] = ()
@@ -40,12 +42,11 @@ class KeptIds:
 
 @attrs.frozen
 class IdRewind:
-    """A counter was found behind what is known of it: its store was restored from a backup, began anew, or is another.
+    """Evidence that a counter went backward because its store was restored, wiped or replaced.
 
-    `reason` is *gone* (there was no counter), *lower* (it stood lower than known), or *forgotten* (it did not know of
-    the last reservation that was made; setting it by hand does that too). `known` is the highest id that was known to
-    be reserved, and `found` where the counter stood, or None. In each case the ids that were left are given up, and
-    ids go on above both.
+    `reason` is *gone* (the counter was missing), *lower* (it was below a known ID) or *forgotten* (it lacked the last
+    reservation, as after a manual edit). `known` is the highest ID known to be reserved, and `found` is the counter's
+    value or None. The allocator discards its block and continues above both.
     """
 
     reason: RewindReason
@@ -55,9 +56,11 @@ class IdRewind:
 
 @attrs.frozen
 class Reservation:
-    """A write to the counter, `counter`, that makes `block` ours, if what is there is as `compare` says. It may be sent
-    any number of times: at most one has an effect, and the block's mark in the counter tells whether one had. `rewind`
-    is what was wrong with the counter if it succeeds."""
+    """A conditional write of `counter` that reserves `block` if `compare` holds.
+
+    It is safe to resend: at most one copy succeeds, and the block's nonce in the counter shows whether one did.
+    `rewind` is reported if the write succeeds.
+    """
 
     block: IdBlock
     counter: Counter
@@ -66,11 +69,10 @@ class Reservation:
 
 
 class IdBlocks:
-    """The ids that one allocator may give, and all that it knows of its counter.
+    """The state machine of one allocator.
 
-    `reserve` says what to write if the counter is still as it was seen last, and `granted` or `refused` how that went.
-    Until one of them is called the reservation is open: nobody knows whether it was made. What is reserved lies above
-    all ids that were given before. Numbers of which nothing is known are -1.
+    `reserve` proposes a write based on the last counter value seen. Its outcome is unknown until `granted` or `refused`
+    is called. A new block always lies above every ID already returned. Unknown numbers are -1.
     """
 
     def __init__(self, place: CounterPlace, start: int) -> None:
@@ -83,19 +85,19 @@ class IdBlocks:
         self._place = place
         self._start = start
         self._left = range(0)
-        self._mark: str = ""  # of the last reservation that was made, if it is known
+        self._mark: str = ""  # Nonce of the last successful reservation, if known.
         self._kept: tuple[IdBlock, ...] = ()
-        self._counter = Counter(-1)  # as it was seen last, and the value that it was read from: None if there was none
+        self._counter = Counter(-1)  # Last seen; `_value` is its raw form, or None if the key was missing.
         self._value: bytes | None = None
         self._open: Reservation | None = None
 
     @property
     def left(self) -> int:
-        """How many ids can be taken."""
+        """The number of IDs available."""
         return len(self._left)
 
     def take(self, count: int) -> tuple[int, ...] | None:
-        """The next ids, ascending; None, and nothing is taken, if so many are not there."""
+        """Take `count` ascending IDs, or return None if too few remain."""
         if self.left < count:
             return None
         ids, self._left = tuple(self._left[:count]), self._left[count:]
@@ -104,48 +106,49 @@ class IdBlocks:
         return ids
 
     def rest(self) -> KeptIds:
-        """Take away what is left: what is to be kept of the counter."""
+        """Remove the unused IDs and return them for caching."""
         left, self._left = self._left, range(0)
         return KeptIds(self.high, (IdBlock(left[0], left[-1], self._mark),) if left else ())
 
     def drop(self) -> None:
-        """Give up what is left: others may be given the same."""
+        """Discard the unused IDs, which another allocator may also hold."""
         self.dropped += self.left
         self._left = range(0)
 
     def learn(self, kept: KeptIds) -> None:
-        """What others have kept of the counter."""
+        """Merge state read from the cache."""
         self._kept = kept.blocks
         if kept.high > self.high:
             self.high = kept.high
-            if self._open is not None:  # if it can still be made, then only where others' reservations are forgotten
+            if self._open is not None:  # It could now only succeed on a store that has lost reservations.
                 self._open, self._mark = None, ""
 
     def spent(self) -> tuple[IdBlock, ...]:
-        """The blocks among those that nobody can claim any more, as far as the counter was seen."""
+        """Return the cached blocks that can no longer be reclaimed."""
         return tuple(block for block in self._kept if block.mark not in self._marks)
 
-    # ---------------------------------------------------------------- what the counter is asked for
+    # Requests
 
     def reserve(self, size: int, need: int) -> Reservation:
-        """The next write to the counter: the open one; or one for a block that was kept, if it has as many ids as are
-        needed and the counter knows it; or one for `size` ids above all that is known, or as many as there are, but not
-        fewer than `need`. Raises IdsExhausted."""
+        """Return the next counter write. Raises IdsExhausted.
+
+        In order of preference: the pending write, one that reclaims a valid cached block of at least `need` IDs, or one
+        for a new block of up to `size` and at least `need` IDs.
+        """
         if self._open is None:
             self._open = self._claim(need) or self._new(size, need)
         return self._open
 
     @property
     def _marks(self) -> tuple[str, ...]:
-        """Those of the counter, as it was seen last. One that is behind what is known proves nothing: it may know a
-        reservation whose ids somebody else was given later."""
+        """The counter's nonces. Empty if it was rewound, because their blocks may have been handed out since."""
         return self._counter.marks if self._counter.last >= self.high else ()
 
     def _claim(self, need: int) -> Reservation | None:
         above = self._left[-1] if self._left else max(self.last, self._start - 1)
         for block in self._kept:
             if block.mark in self._marks and above < block.first <= block.last - need + 1:
-                # With another mark: nobody who has a copy of what was kept can claim it again.
+                # Replace the nonce so that a copy of the cache cannot reclaim the block again.
                 return self._write(attrs.evolve(block, mark=new_mark()), instead=block.mark)
         return None
 
@@ -156,7 +159,7 @@ class IdBlocks:
         return self._write(IdBlock(above + 1, min(above + size, LARGEST_ID), new_mark()), instead=self._mark)
 
     def _write(self, block: IdBlock, *, instead: str) -> Reservation:
-        # One mark comes and at most one goes, so a counter that has fewer than it may have has never pushed one out.
+        # Each write adds one nonce and removes at most one, so a counter below the limit has never evicted any.
         marks = (block.mark, *(mark for mark in self._marks if mark != instead))
         counter = Counter(max(self.high, block.last), marks[:MOST_MARKS])
         key, value = self._place.key, self._value
@@ -164,7 +167,7 @@ class IdBlocks:
         return Reservation(block, counter, compare, self._look_for_rewind())
 
     def _look_for_rewind(self) -> IdRewind | None:
-        """What is wrong with the counter, if it is still as it was seen."""
+        """Return the rewind that the last counter value seen implies, if any."""
         found, marks = self._counter.last, self._counter.marks
         if self._value is None:
             return IdRewind("gone", self.high, None) if self.high >= 0 else None
@@ -174,18 +177,20 @@ class IdBlocks:
             return IdRewind("forgotten", self.high, found)
         return None
 
-    # ---------------------------------------------------------------- what the counter answers
+    # Replies
 
     def granted(self) -> None:
-        """The open reservation was made."""
+        """Record that the pending reservation succeeded."""
         made = self._open
         assert made is not None
         self._counter, self._value = made.counter, made.counter.pack()
         self._have(made)
 
     def refused(self, item: KeyValue | None) -> bool:
-        """The counter was found so, and not as the open reservation demands. Whether that was made all the same, by an
-        attempt whose reply was lost. Raises IdCounterBound, IdCounterDamaged and NewerFormat; it is open still then."""
+        """Handle a failed compare, and return whether an earlier attempt with a lost reply succeeded.
+
+        Raises IdCounterBound, IdCounterDamaged or NewerFormat, leaving the reservation pending.
+        """
         asked = self._open
         assert asked is not None
         self._counter = Counter(-1) if item is None else Counter.of(self._place, item)
@@ -202,7 +207,7 @@ class IdBlocks:
     def _have(self, made: Reservation) -> None:
         self._open = None
         first = made.block.first
-        if self._left and self._left[-1] + 1 == first:  # nobody else was faster: the new ids follow what is left
+        if self._left and self._left[-1] + 1 == first:  # The blocks are contiguous, so merge them.
             first = self._left[0]
         else:
             self.drop()

@@ -1,4 +1,4 @@
-"""Ids that outlive their process: a directory that the processes of one machine share."""
+"""A file cache of unused IDs, shared by the processes on one machine."""
 
 from __future__ import annotations
 
@@ -26,20 +26,19 @@ _PAUSE = (0.002, 0.02)
 
 
 class BlockCache:
-    """A directory in which id allocators leave the ids that they have not given, for those that come after them.
+    """A directory where ID allocators save unused IDs for later processes.
 
-    It is for one store, and for the processes of one machine: they share it, also at the same time, by a lock that each
-    takes for a moment to write. Stores that differ only in their prefix need a directory each. It is made if it is not
-    there, and holds a small file for each counter. One object serves any number of allocators of its process.
+    Use one directory per store and key prefix. It is created on demand and holds one small file per counter. Any number
+    of allocators and local processes can share it; writers take a short file lock.
 
-    No block in it is believed: its ids are given again only after the counter in the store has handed them over by
-    compare-and-set. So a file may be old, copied, damaged, or of another store, and no id is given twice. The highest
-    id that it knows of is believed: after the store was restored from a backup, ids go on above it.
+    A cached block is used only after it is reclaimed from the store by compare-and-set, so a stale, copied or corrupt
+    file never causes duplicate IDs. The cached high-water mark is trusted: after the store is restored from a backup,
+    allocation continues above it.
 
-    It is no more than a help: what cannot be locked within `patience` seconds, read or written is a warning, at most
-    one per cause in half a minute, and is `problem`; ids come from the store then. A file that is damaged is renamed to
-    end in `.damaged`; one of a later format is left as it is. Files are durable, and replaced in one step; they are
-    touched in worker threads, two at a time.
+    The cache is best effort. If it cannot be read, written, or locked within `patience` seconds, it sets `problem` and
+    logs a warning (once per cause every 30 seconds), and IDs come from the store. A corrupt file is renamed to
+    `*.damaged`; one in a newer format is left alone. Files are replaced atomically and durably, in up to two worker
+    threads.
     """
 
     def __init__(self, directory: str | Path, *, layer: FileLayer | None = None, patience: float = 1.0) -> None:
@@ -57,38 +56,40 @@ class BlockCache:
 
     @property
     def directory(self) -> Path:
-        """Where the files are."""
+        """The cache directory."""
         return self._directory
 
     @property
     def problem(self) -> Exception | None:
-        """Why the last use came to nothing, or None: DirectoryInUse, PersistFailed, EnvelopeCorrupt,
-        EnvelopeUnreadable, FormatTooNew (all of `lifecycle`), or OSError."""
+        """The error from the last cache access, or None.
+
+        It is an OSError or, from `lifecycle`, DirectoryInUse, PersistFailed, EnvelopeCorrupt, EnvelopeUnreadable or
+        FormatTooNew.
+        """
         return self._problem
 
     def path(self, store: str, key: str) -> Path:
-        """The file of the counter at `key` in the store with the uid `store`."""
+        """Return the cache file for the counter `key` in the store whose UID is `store`."""
         from ._cache_file import cache_path
 
         return cache_path(self._directory, store, key)
 
-    # ---------------------------------------------------------------- for the allocator
+    # Called by the allocator
 
     async def read(self, place: CounterPlace) -> KeptIds:
-        """What is kept of a counter; nothing, if that cannot be read. A checkpoint."""
+        """Return a counter's cached state, which is empty if it cannot be read. This is a checkpoint."""
         from ._cache_file import read_kept
 
         return await self._use(lambda layer: read_kept(layer, self._directory, place)) or KeptIds()
 
     async def keep(self, place: CounterPlace, kept: KeptIds, spent: Collection[IdBlock] = ()) -> None:
-        """Keep this besides what is there, without the blocks that are spent, if that can be done. A checkpoint;
-        cancelled, it has done nothing."""
+        """Try to merge `kept` into the cache and remove the `spent` blocks. A canceled call has no effect."""
         from lifecycle import sweep_temporaries
 
         from ._cache_file import write_kept
 
         def write(layer: FileLayer) -> None:
-            if not self._swept:  # what writers left that died
+            if not self._swept:  # Remove temporary files left by crashed writers.
                 self._swept = True
                 sweep_temporaries(layer, self._directory)
             write_kept(layer, self._directory, place, kept, spent)

@@ -1,7 +1,4 @@
-"""The file in which the ids of one counter are kept between processes: how it is read and replaced.
-
-Blocking. Loaded when the first such file is used, with the libraries that it needs.
-"""
+"""Blocking I/O for ID cache files. Imported on first use to keep startup fast."""
 
 from __future__ import annotations
 
@@ -33,14 +30,14 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.leases.ids")
 
 CACHE_FORMAT: Final = 1
-"""The format of the files that this version writes, and the newest that it reads."""
+"""The format version that is written, and the newest that can be read."""
 
 MOST_BLOCKS: Final = 64
-"""How many blocks a file keeps. Of more the lowest are forgotten: their ids are never given."""
+"""Maximum blocks per file. Beyond this the lowest are dropped, and their IDs are never used."""
 
 
 class _Head(msgspec.Struct):
-    """What every format has."""
+    """The field common to all format versions."""
 
     format: Annotated[int, msgspec.Meta(ge=1)]
 
@@ -57,15 +54,17 @@ class _Content(msgspec.Struct):
 
 
 def cache_path(directory: Path, store: str, key: str) -> Path:
-    """The file of a counter. Its name is a digest, since uids and keys may be long and hold anything."""
+    """Return a counter's cache file. The name is a hash because UIDs and keys may not be valid file names."""
     digest = hashlib.blake2b(f"{store}\n{key}".encode(), digest_size=16).hexdigest()
     return directory / f"{digest}.ids"
 
 
 def read_kept(layer: FileLayer, directory: Path, place: CounterPlace) -> KeptIds:
-    """What is kept of a counter. Nothing, if the file is not there or is of another one, such as an earlier one of the
-    same name whose lease has ended. Fields that this version does not know are passed over. Raises EnvelopeCorrupt,
-    EnvelopeUnreadable and FormatTooNew."""
+    """Read a counter's cached state, ignoring unknown fields.
+
+    The state is empty if the file is missing or belongs to another counter, such as one with an earlier lease. Raises
+    EnvelopeCorrupt, EnvelopeUnreadable or FormatTooNew.
+    """
     path = cache_path(directory, place.store, place.key)
     try:
         _, data = read_envelope(layer, path)
@@ -83,7 +82,7 @@ def read_kept(layer: FileLayer, directory: Path, place: CounterPlace) -> KeptIds
 
 
 def _quarantine_path(layer: FileLayer, path: Path) -> Path:
-    """An unused name for a damaged file, so that an earlier one is not overwritten. Requires the directory lock."""
+    """Return an unused name for a corrupt file. The caller must hold the directory lock."""
     target, number = path.with_name(f"{path.name}.damaged"), 1
     while layer.status(target) is not None:
         number += 1
@@ -94,11 +93,10 @@ def _quarantine_path(layer: FileLayer, path: Path) -> Path:
 def write_kept(
     layer: FileLayer, directory: Path, place: CounterPlace, kept: KeptIds, spent: Collection[IdBlock] = ()
 ) -> None:
-    """Keep this besides what is there, without the blocks that are spent; the highest id is never lowered. It is
-    durable when this returns. A damaged file is renamed to end in `.damaged`.
+    """Durably merge `kept` into the cache file and remove the `spent` blocks, under the directory lock.
 
-    Holds the lock of the directory meanwhile. Raises DirectoryInUse if somebody else has it, PersistFailed,
-    EnvelopeUnreadable, OSError, and FormatTooNew for a later format, which changes nothing.
+    The high-water mark never decreases. A corrupt file is renamed to `*.damaged`. Raises DirectoryInUse, PersistFailed,
+    EnvelopeUnreadable, OSError, or FormatTooNew (which leaves the file unchanged).
     """
     with lock_directory(layer, directory):
         path = cache_path(directory, place.store, place.key)

@@ -1,11 +1,10 @@
-"""What the key of a counter holds: the last id that is reserved, and the marks of reservations.
+"""The stored format of an ID counter.
 
     ids/1 64 9f3a0c1d2e3f4a5b 00d1c2b3a4958677
 
-The format, the last id, and the marks, newest first. A mark is random and of one reservation. While it is there the
-reservation is one that the store knows of: that is how a reservation is known again whose reply was lost, and how a
-block that was kept in a file is proved. Since each write brings a new one, no two values are alike. Bare digits are a
-counter too: that is how an operator sets one.
+The fields are the format version, the highest reserved ID, and one nonce per reservation, newest first. A nonce proves
+that the store knows the reservation, which resolves lost replies and validates cached blocks. Every write adds one, so
+no value repeats. A bare decimal number is also valid, so that operators can set a counter.
 """
 
 from __future__ import annotations
@@ -22,13 +21,12 @@ if TYPE_CHECKING:
     from leases._store._values import KeyValue
 
 COUNTER_FORMAT: Final = 1
-"""The format of the counters that this version writes, and the newest that it reads."""
+"""The format version that is written, and the newest that can be read."""
 
 LARGEST_ID: Final = 2**63 - 1
-"""The last id that there can be."""
 
 MOST_MARKS: Final = 32
-"""Of how many reservations a counter keeps the marks. Whoever finds its own pushed out gives up what it has left."""
+"""Maximum nonces per counter. An allocator whose nonce was evicted discards its unused IDs."""
 
 _VALUE: Final = re.compile(rb"ids/1 (0|[1-9][0-9]{0,18})((?: [0-9a-f]{16}){0,64})")
 _BARE: Final = re.compile(rb"([0-9]{1,19})\s*")
@@ -37,7 +35,7 @@ _FORMAT: Final = re.compile(rb"ids/([1-9][0-9]{0,8}) ")
 
 @attrs.frozen
 class CounterPlace:
-    """Where a counter is: the uid of its store, its key, and the lease that it is bound to."""
+    """A counter's store UID, key and lease."""
 
     store: str
     key: str
@@ -46,14 +44,14 @@ class CounterPlace:
 
 @attrs.frozen
 class Counter:
-    """The counter stands at `last`: all ids up to it are reserved, or are not to be given."""
+    """A counter value. No ID up to `last` is available for a new block."""
 
     last: int
     marks: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, place: CounterPlace, item: KeyValue) -> Counter:
-        """Raises IdCounterBound, IdCounterDamaged, which does not show the value, and NewerFormat."""
+        """Parse a stored counter. Raises IdCounterBound, IdCounterDamaged or NewerFormat."""
         if item.lease != place.lease:
             raise IdCounterBound(place.store, place.key, item.lease, place.lease)
         found = _VALUE.fullmatch(item.value)
@@ -70,17 +68,17 @@ class Counter:
         return counter
 
     def pack(self) -> bytes:
-        """As it is stored."""
+        """Serialize to the stored format."""
         return b"ids/%d %d" % (COUNTER_FORMAT, self.last) + b"".join(b" " + mark.encode() for mark in self.marks)
 
 
 def counter_key(name: object) -> str:
-    """Where the counter of a name is. Raises ArgumentRefused if that cannot be a name."""
+    """Return the key of the counter `name`. Raises ArgumentRefused if the name is invalid."""
     if not isinstance(name, str) or not all(name.split("/")):
         raise ArgumentRefused("name", "must be a non-empty string without leading, trailing or doubled slashes")
     return f"ids/{name}"
 
 
 def new_mark() -> str:
-    """One that no other reservation has, in this process or in any other."""
+    """Return a random nonce for a reservation."""
     return secrets.token_hex(8)

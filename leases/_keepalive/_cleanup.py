@@ -1,4 +1,4 @@
-"""What calls that failed or were cancelled may have left in a store: it is taken back, beside those who left it."""
+"""Background cleanup of leases and keys left behind by failed or canceled calls."""
 
 from __future__ import annotations
 
@@ -19,27 +19,27 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.leases.leftovers")
 
 MOST_PENDING = 1024
-"""Leftovers that wait. Of more, the oldest are left to the TTL."""
+"""Maximum queued cleanups. Beyond this the oldest are dropped and left to expire."""
 
 EVERY = 1.0
-"""Seconds between two tries."""
+"""Seconds between attempts."""
 
 LIMIT = 3.0
-"""Seconds that one may take."""
+"""Timeout for one attempt, in seconds."""
 
 LATE = 30.0
-"""Seconds within which a key appears whose creation was sent and not answered, if it ever does."""
+"""Seconds during which an unanswered create request may still take effect."""
 
 
 class _Leftover(Protocol):
     async def take_back(self) -> bool:
-        """Whether there is nothing more to do. Raises what the store raises."""
+        """Attempt the cleanup and return whether it is finished."""
         ...
 
 
 @attrs.frozen
 class _Lease:
-    """A lease that nobody has a handle of. One try is enough: nobody renews it, so it ends by its TTL."""
+    """A lease without a handle. One attempt is enough, because it expires anyway."""
 
     store: LeaseStore
     lease_id: int
@@ -59,8 +59,10 @@ class _Lease:
 
 @attrs.frozen
 class _Key:
-    """A key under a lease that is kept for something else. As long as it is there it stands for somebody who has left:
-    nobody else could have the claim, or everybody would see the member. So there is no last try."""
+    """An abandoned key on a lease that is still renewed.
+
+    It would block a claim or show a departed member forever, so deletion is retried indefinitely.
+    """
 
     store: CoordinationStore
     mine: Compare
@@ -78,27 +80,26 @@ class _Key:
 
 @final
 class CleanupQueue:
-    """One for each lease manager, whose `run` runs it."""
+    """A queue of pending cleanups, run by its lease manager."""
 
     __slots__ = ("_lot", "_pending", "marks")
 
     def __init__(self) -> None:
         self.marks: deque[bytes] = deque(maxlen=MOST_PENDING)
-        """Of claims that were left: who meets one of them in its own place may delete it."""
+        """Nonces of abandoned claim keys. A contender that finds one at its own key may delete it."""
         self._lot = trio.lowlevel.ParkingLot()
         self._pending: deque[_Leftover] = deque(maxlen=MOST_PENDING)
 
     def revoke(self, store: LeaseStore, lease_id: int) -> None:
-        """End a lease that was granted, or may have been."""
+        """Schedule revocation of a lease that may have been granted."""
         self._put(_Lease(store, lease_id))
 
     def delete(self, store: CoordinationStore, mine: Compare, *, late: bool = False) -> None:
-        """Delete the key of `mine` while that holds of it, as soon as the store can be asked. `late`: it may be created
-        only after that."""
+        """Schedule deletion of `mine.key` on the condition `mine`. With `late`, the key may not exist yet."""
         self._put(_Key(store, mine, trio.current_time() + LATE if late else 0.0))
 
     async def run(self) -> None:
-        """Never returns. What is not done when it is cancelled is done by the next run."""
+        """Process cleanups until canceled. Unfinished ones stay queued for the next run."""
         while True:
             for _ in range(len(self._pending)):
                 leftover, done = self._pending.popleft(), False

@@ -1,4 +1,4 @@
-"""The handle of a lease: what its holder has, and what keeps it alive."""
+"""Lease handles and the cancel scopes tied to them."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ if TYPE_CHECKING:
 
 @final
 class LeaseHandle:
-    """One local contribution to keeping a lease alive. `LeaseManager` makes it.
+    """A reference that keeps a lease alive. Created by `LeaseManager`.
 
-    The lease is renewed while anybody holds a handle of it. A handle ends by `release`, by the end of its `async with`
-    block, or by being collected as garbage, in any thread: each ends the contribution and does nothing else; no lease
-    is revoked, no key deleted, the rest goes by the TTL. So keep the handle: knowing the id keeps nothing alive.
+    A lease is renewed while at least one handle exists; knowing its ID is not enough. A handle is released by
+    `release`, by leaving its `async with` block, or by garbage collection. Releasing never revokes the lease or deletes
+    keys: they expire after the TTL.
 
-    The lease is lost when the store says that it is gone, when no renewal succeeded until `deadline`, or when the
-    manager was closed. That is announced once: `lost` fires, blocks are cancelled, callbacks are called. While the
-    process runs this is before the store gives the lease up. A process that was stopped (SIGSTOP), or a machine that
-    was suspended, cannot be told in time: call `check()` after each wait, before an effect that leaves the process.
+    The lease is lost if the store reports it missing, no renewal succeeds before `deadline`, or the manager is closed.
+    Then `lost` is set, blocks are canceled and callbacks run, exactly once. In a running process this happens before
+    the store expires the lease. A paused process (SIGSTOP, system suspend) finds out late, so call `check()` between
+    any wait and an external side effect.
 
-    Everything but `release` belongs to the thread of the Trio program.
+    Only `release` is thread-safe.
     """
 
     __slots__ = ("__weakref__", "_block", "_clock", "_contribution", "_registry", "_release")
@@ -61,7 +61,7 @@ class LeaseHandle:
 
     @property
     def lease_id(self) -> int:
-        """The id of the lease, as the backend names it."""
+        """The lease's ID in its backend."""
         return self._contribution.entry.lease_id
 
     @property
@@ -71,22 +71,25 @@ class LeaseHandle:
 
     @property
     def backend(self) -> str:
-        """The uid of the backend."""
+        """The UID of the backend."""
         return self._contribution.entry.line.uid
 
     @property
     def label(self) -> str:
-        """What the holder called it, for people."""
+        """The holder's label, shown in errors and snapshots."""
         return self._contribution.label
 
     @property
     def deadline(self) -> float:
-        """When the lease is lost, on Trio's clock, if it is not renewed before: the time at which the last successful
-        renewal was sent, plus TTL, less the margin. Of a handle that has ended: when that would have been."""
+        """The Trio time at which the lease is lost unless renewed.
+
+        It is the send time of the last successful renewal, plus the TTL, minus the margin. It remains readable after a
+        release or loss.
+        """
         return self._clock.on_trio(self._contribution.entry.deadline)
 
     def remaining(self) -> float:
-        """The seconds until `deadline`; 0 if the lease is lost, or the handle released."""
+        """Return the seconds until `deadline`, or 0 if the lease is lost or the handle released."""
         contribution = self._contribution
         if contribution.reason is not None or contribution.released:
             return 0.0
@@ -94,40 +97,42 @@ class LeaseHandle:
 
     @property
     def lost(self) -> LossEvent:
-        """The event of the loss. It never fires for a handle that was released before."""
+        """An event that is set when the lease is lost. It is never set if the handle was released first."""
         return LossEvent(self)
 
     @property
     def reason(self) -> LossReason | None:
-        """Why it is lost: *gone*, *expired* or *unkept*, see `LeaseLost`; None if it is not."""
+        """The reason for the loss (*gone*, *expired* or *unkept*; see `LeaseLost`), or None."""
         return self._contribution.reason
 
     def check(self) -> None:
-        """Raise LeaseLost if the lease is lost, or LeaseReleased. Sync, no call to the backend.
+        """Raise LeaseLost or LeaseReleased if the lease is no longer held.
 
-        It looks at the clock itself, also at the time that the machine was suspended: a loss that was not announced yet
-        is announced by it.
+        This does no I/O. It reads the clock, including time spent suspended, and reports any overdue loss to all
+        holders.
         """
         error = self._ended()
         if error is not None:
             raise error
 
     def release(self) -> None:
-        """End the contribution: no renewal is begun for it any more, and blocks that it covers end with LeaseReleased.
+        """Stop renewing the lease for this handle. Its open blocks are canceled and raise LeaseReleased.
 
-        Sync, no I/O, idempotent, and safe in any thread and in a finalizer. Never revokes or deletes anything.
+        This is idempotent, does no I/O, and is safe in any thread or finalizer. It never revokes or deletes anything.
         """
         self._release()
 
     def holding(self) -> Holding:
-        """A block that is cancelled when the lease is lost; it does not release the handle. There may be several at a
-        time, in any tasks; see `Holding`."""
+        """Return a context manager that is canceled when the lease is lost; see `Holding`.
+
+        It does not release the handle, and any number can be open in different tasks.
+        """
         return Holding(self)
 
     async def __aenter__(self) -> Self:
-        """A block that holds the lease: as `holding()`, and the handle is released at its end. No checkpoint.
+        """Enter a block like `holding()` that also releases the handle on exit. Not a checkpoint.
 
-        Raises LeaseLost, LeaseReleased, and ArgumentRefused for a handle that has a block already.
+        Raises LeaseLost, LeaseReleased, or ArgumentRefused if the handle is already entered.
         """
         if self._block is not None:
             raise ArgumentRefused(
@@ -149,11 +154,10 @@ class LeaseHandle:
             self._release()
 
     def on_lost(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Call `callback` once when the lease is lost, after blocks were cancelled; at once if it is lost already.
+        """Register `callback` for the loss of the lease, and return an idempotent function that unregisters it.
 
-        Returns what takes it back, which may be called any number of times. The callback is called in the thread of the
-        Trio program, must not block, and its failure is logged. A callback that refers to the handle keeps it from
-        being collected.
+        It runs once in the Trio thread, after blocks are canceled, or immediately if the lease is already lost. It must
+        not block, and its exceptions are logged. A callback that references the handle prevents its garbage collection.
         """
         contribution = self._contribution
         if contribution.reason is not None:
@@ -184,7 +188,7 @@ class LeaseHandle:
 
 @final
 class LossEvent:
-    """The event of a loss, to be waited for as a `trio.Event`. It keeps its handle from being collected."""
+    """A read-only event, like `trio.Event`, for the loss of a lease. It keeps its handle alive."""
 
     __slots__ = ("_handle",)
 
@@ -192,11 +196,11 @@ class LossEvent:
         self._handle = handle
 
     def is_set(self) -> bool:
-        """Whether the loss was announced."""
+        """Return whether the loss has been reported."""
         return self._handle.reason is not None
 
     async def wait(self) -> None:
-        """Return when the loss is announced. A checkpoint; cancelling ends only the wait."""
+        """Wait until the lease is lost. This is a checkpoint; cancellation does not affect the lease."""
         event = trio.Event()
         take_back = self._handle.on_lost(event.set)
         try:
@@ -207,12 +211,12 @@ class LossEvent:
 
 @final
 class Holding:
-    """A block under a lease, made by `LeaseHandle.holding`. A sync context manager, to be entered once.
+    """A single-use synchronous context manager tied to a lease. Created by `LeaseHandle.holding`.
 
-    Entering raises LeaseLost or LeaseReleased if there is nothing to hold. When the lease is lost the block's body is
-    cancelled, and the block leaves with LeaseLost: also if the body came to its end after the loss, so that nobody
-    takes it for done. An exception of the body leaves as it is, with the loss as its context; a cancellation from
-    outside passes through. If the handle is released meanwhile, the same happens with LeaseReleased.
+    If the lease is lost, the body is canceled and the block raises LeaseLost, even if the body then finishes normally.
+    Releasing the handle does the same with LeaseReleased. Entering raises these errors if the lease is not held.
+
+    An exception from the body propagates with the loss as its context. Outside cancellation passes through.
     """
 
     __slots__ = ("_handle", "_scope")
@@ -244,7 +248,7 @@ class Holding:
 
 
 def _explain(left: BaseException, handle: LeaseHandle) -> None:
-    """Let an exception that leaves a block say that the lease was lost, at the end of its chain of contexts."""
+    """Append the lease's loss, if any, to an exception's `__context__` chain."""
     if isinstance(left, (trio.Cancelled, LeaseLost, LeaseReleased)):
         return
     error = handle._ended()  # pyright: ignore[reportPrivateUsage]

@@ -1,4 +1,4 @@
-"""The keepalive loop: makes the calls that the registry asks for, and announces losses by the clock."""
+"""The task that sends renewals and detects expired leases."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _NOTHING: Mapping[int, float] = {}
 
 @final
 class LeaseClock:
-    """Trio's clock, and the time that the machine was suspended: what the registry calls the time."""
+    """The registry's clock: Trio time plus the time that the machine was suspended."""
 
     __slots__ = ("suspended",)
 
@@ -33,13 +33,13 @@ class LeaseClock:
         return trio.current_time() + self.suspended()
 
     def on_trio(self, time: float) -> float:
-        """When that is on Trio's clock, if the machine is not suspended before."""
+        """Convert to Trio time, assuming no further suspension."""
         return time - self.suspended()
 
 
 @final
 class Keepalive:
-    """One task looks at the clock; each call is a task beside it, so a call that hangs delays no announcement."""
+    """The renewal loop. Each request has its own task, so a hung request cannot delay loss detection."""
 
     __slots__ = ("_clock", "_log", "_look_every", "_lot", "_registry")
 
@@ -51,11 +51,11 @@ class Keepalive:
         self._lot = trio.lowlevel.ParkingLot()
 
     def wake(self) -> None:
-        """Something has changed: look again."""
+        """Make the loop recompute its schedule."""
         self._lot.unpark_all()
 
     async def run(self) -> None:
-        """Never returns. Ended by cancellation, which ends the calls in flight; may be run again."""
+        """Run until canceled, which also cancels requests in flight. The loop can be restarted."""
         registry = self._registry
         registry.resumed(self._clock())
         async with trio.open_nursery() as nursery:
@@ -67,7 +67,7 @@ class Keepalive:
                     await self._lot.park()
 
     def _until(self) -> float:
-        """When to look again. What was missed while the machine slept is seen a little after it wakes."""
+        """Return the next wake-up time, capped so that a system suspend is detected promptly."""
         now = self._clock()
         soonest = self._registry.next_time(now)
         if soonest == inf:

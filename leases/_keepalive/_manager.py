@@ -1,4 +1,4 @@
-"""The lease manager: keeps leases alive while somebody in this process holds them."""
+"""The lease manager, which renews leases while this process holds handles to them."""
 
 from __future__ import annotations
 
@@ -43,19 +43,21 @@ MOST_ID_TRIES = 3
 
 @final
 class LeaseManager:
-    """Keeps leases alive while `run` runs: each exactly as long as there is a handle of it.
+    """A service that renews each lease for as long as a handle to it exists.
 
-    A lease is one entry, by the uid of its backend and its id, however many handles it has, and so it is renewed once
-    each third of its TTL. All leases of one backend that are due share a call. One manager may serve any number of
-    backends; one that hangs or fails delays no lease of another, while `KeepaliveSettings.concurrency` leaves room.
+    A lease is identified by its backend's UID and its ID, and is renewed every third of its TTL regardless of the
+    number of handles. Leases that are due on the same backend share a request. A slow or failing backend does not delay
+    the others, within `KeepaliveSettings.concurrency`.
 
-    `run` may be cancelled, or fail, and be run again, as a supervised actor is: then it goes on with what is
-    registered, and announces at once what was lost in between. While it does not run nothing is renewed, and losses are
-    announced only by `handle.check()`. Whoever ends it for good calls `close()`.
+    `run` can be restarted after a failure or cancellation. It resumes renewals and reports any losses immediately.
+    While it is not running, only `handle.check()` detects a loss. Call `close()` to shut down permanently. Use the
+    manager only from the Trio thread; handles may be dropped in any thread.
 
-    All of it is for one thread, that of the Trio program; handles may be dropped anywhere. `seed` makes the jitter and
-    the ids of granted leases repeatable. `suspended` tells the seconds for which the machine was suspended, which
-    Trio's clock does not count and the store does.
+    Args:
+        settings: Renewal timing and limits.
+        name: The name in logs, errors and metrics.
+        seed: Random seed for jitter and lease IDs.
+        suspended: Returns the seconds that the machine has been suspended, which Trio's clock omits.
     """
 
     def __init__(
@@ -77,7 +79,7 @@ class LeaseManager:
         self._probes = Probes(self.settings, self._registry.pace, self._clock)
         self._keepalive = Keepalive(self._registry, self._clock, self._log, look_every=self.settings.look_every)
         self.leftovers: CleanupQueue = CleanupQueue()
-        """What is to be taken back, also of the claims and members that use this manager."""
+        """Pending cleanups, including those of claims and memberships that use this manager."""
         self._started = trio.Event()
         self._closed = False
 
@@ -87,13 +89,13 @@ class LeaseManager:
 
     @property
     def running(self) -> bool:
-        """Whether `run` runs, and so leases are renewed."""
+        """Whether `run` is active."""
         return self._started.is_set()
 
     async def run(self) -> None:
-        """Renew leases and announce losses. Runs until it is cancelled, which ends calls in flight at once.
+        """Renew leases and report losses until canceled. Cancellation also cancels requests in flight.
 
-        Raises ManagerAlreadyRunning, and ManagerClosed after `close`.
+        Raises ManagerAlreadyRunning or ManagerClosed.
         """
         if self._closed:
             raise ManagerClosed(self.name)
@@ -109,8 +111,10 @@ class LeaseManager:
             self._started = trio.Event()
 
     def close(self) -> None:
-        """The end, for those who will not run it again: the leases of all handles are lost, with reason *unkept*, and
-        nothing can be registered any more. Sync, may be repeated. It revokes nothing: leases end by their TTL."""
+        """Reject new registrations and mark all leases as lost with reason *unkept*.
+
+        This is idempotent. Nothing is revoked: the leases expire after their TTL.
+        """
         self._closed = True
         self._registry.lose_all("unkept")
 
@@ -124,16 +128,19 @@ class LeaseManager:
         since: float | None = None,
         label: str = "",
     ) -> LeaseHandle:
-        """Contribute to keeping a lease alive that was granted with this TTL, in seconds. Keep the handle.
+        """Return a handle that keeps an existing lease alive. This is a checkpoint.
 
-        The lease is renewed once before this returns, in up to three tries within half of the TTL and ten seconds: then
-        it is known to live. That is left out if this backend object renewed it at the last try. Without `probe` there
-        is no call, for leases that are known to be fresh: granted, or renewed, at the time `since` on Trio's clock, or
-        just now.
+        Args:
+            lease_id: The lease's ID.
+            ttl: The TTL that it was granted with, in seconds.
+            backend: The store that holds it.
+            probe: Verify the lease by renewing it first, with up to three attempts within half the TTL and ten seconds.
+                This is skipped if the latest renewal through this backend object succeeded.
+            since: Without `probe`, the Trio time of the grant or last renewal. The default is now.
+            label: A name for errors and snapshots.
 
-        Raises TtlMismatch if the lease is registered with another TTL, TtlRefused, ArgumentRefused, LeaseNotFound,
-        StoreUnavailable, or what the backend raises if it can never be asked; ManagerNotRunning, ManagerClosed,
-        HandlesExhausted. Then nothing was registered. A checkpoint; cancelled, it registers nothing.
+        Raises TtlMismatch, TtlRefused, ArgumentRefused, LeaseNotFound, StoreUnavailable, a permanent backend error,
+        ManagerNotRunning, ManagerClosed or HandlesExhausted. After an error or cancellation, nothing is registered.
         """
         check_lease_id(lease_id)
         check_ttl(ttl, backend.limits)
@@ -146,12 +153,14 @@ class LeaseManager:
         return self._added(lease_id, ttl, backend, label, sent_at, float(ttl), proven=False)
 
     async def grant(self, store: LeaseStore, ttl: int, *, label: str = "") -> LeaseHandle:
-        """A new lease, kept alive from now on. Its time counts from before the grant was sent.
+        """Create a lease of `ttl` seconds and return a handle that keeps it alive.
 
-        The TTL of the handle is the one that the store granted, which may be more. Raises TtlRefused, StoreFull, and
-        what else the store raises; OutcomeUnknown if it is unknown whether the lease was granted, ManagerNotRunning,
-        ManagerClosed, HandlesExhausted. A checkpoint. A grant that was cancelled, or whose outcome is unknown, or that
-        came too late, is revoked, by `run`; if that fails too it ends by its TTL.
+        The store may grant a longer TTL, which the handle reports. The TTL counts from when the request was sent.
+        Raises TtlRefused, ManagerNotRunning, ManagerClosed, HandlesExhausted, or a store error such as StoreFull or
+        OutcomeUnknown.
+
+        This is a checkpoint. If the call is canceled, or the reply is lost or too late, the lease is revoked in the
+        background or else expires.
         """
         check_ttl(ttl, store.limits)
         await self._running()
@@ -169,13 +178,13 @@ class LeaseManager:
             raise
 
     def snapshot(self, *, most: int = 1000) -> LeaseManagerSnapshot:
-        """What is kept alive, for people and tests: at most so many leases, those with the nearest deadline first."""
+        """Return statistics and up to `most` leases, nearest deadline first."""
         return self._registry.snapshot(self._clock(), running=self.running, most=most)
 
-    # -- registration
+    # Registration
 
     async def _running(self) -> None:
-        """A checkpoint. `run` may have been started and not had its first turn, or be about to be run again."""
+        """Wait briefly for `run`, which may be starting or restarting. Always a checkpoint."""
         if not self._closed and not self.running:
             with trio.move_on_after(self.settings.start_within):
                 await self._started.wait()
@@ -224,7 +233,7 @@ class LeaseManager:
             backend, lease_id, ttl, label=label, sent_at=sent_at, answered=answered, now=self._clock(), proven=proven
         )
         if len(contribution.entry.contributions) == 1:
-            self._keepalive.wake()  # there is a new lease to look after
+            self._keepalive.wake()  # The new lease may be due before the next wake-up.
         return LeaseHandle(contribution, self._registry, self._clock, self._releases.put)
 
     async def _granted(self, store: LeaseStore, ttl: int) -> LeaseGrant:

@@ -1,4 +1,4 @@
-"""Metrics for Prometheus about the leases of a manager. Needs the extra `metrics`."""
+"""Prometheus metrics for a lease manager. Requires the `metrics` extra."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ METRICS: Final = (
     Metric("tenure_leases_calls", "counter", "Keepalive requests sent to stores.", _MANAGER),
     Metric("tenure_leases_calls_in_flight", "gauge", "Keepalive requests in flight.", _MANAGER),
 )
-"""Every metric there is. `manager` is its name."""
+"""The metric definitions. The `manager` label is the manager's name."""
 
 
 @final
 class LeaseMetrics(Collector):
-    """The numbers of a lease manager as metrics.
+    """A Prometheus collector for a lease manager.
 
-    Make it in the manager's own thread; to be read in any: a registry of another thread waits for that one to answer,
-    and gets nothing once it is over.
+    Create it in the manager's thread. A scrape from another thread waits for the Trio thread, and returns nothing after
+    the run ends.
 
-    Registers itself nowhere: `page` is its own, `registry.register(metrics)` gives it to a registry. Raises
-    `MetricsUnavailable` where prometheus-client is not installed.
+    It is not registered automatically: use `page`, or call `registry.register(metrics)`. Raises `MetricsUnavailable`
+    without prometheus-client.
     """
 
     def __init__(self, manager: LeaseManager) -> None:

@@ -1,4 +1,4 @@
-"""The first keepalive of a lease: whoever registers it waits for it."""
+"""The initial renewal that verifies a lease during registration."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ if TYPE_CHECKING:
     from ._timing import RenewalTiming
 
 FINAL = (CertificateRefused, LoginRefused, NotAStore, PermissionRefused)
-"""Errors of a store that another try does not change."""
+"""Store errors that are not retried."""
 
 
 @final
 class Probes:
-    """Probes of a manager. One lease is probed by one caller at a time; the others find it registered after that."""
+    """A manager's probes, serialized per lease so that concurrent registrations need only one."""
 
     __slots__ = ("_clock", "_in_flight", "_pace", "_settings")
 
@@ -42,7 +42,7 @@ class Probes:
         self._in_flight: dict[tuple[str, int], trio.Event] = {}
 
     def budget(self, ttl: int) -> float:
-        """How long a registration may take, in seconds."""
+        """Return the registration timeout in seconds."""
         return min(ttl / 2, self._settings.probe_within)
 
     @asynccontextmanager
@@ -62,8 +62,10 @@ class Probes:
             self._in_flight.pop(key).set()
 
     async def probe(self, backend: LeaseBackend, lease_id: int, ttl: int) -> tuple[float, float]:
-        """Renew a lease: when that was sent, and the TTL that was answered. Raises LeaseNotFound, StoreUnavailable
-        after some tries, or what the store raises if another try is of no use."""
+        """Renew a lease and return the send time and the reported TTL.
+
+        Raises LeaseNotFound, a permanent store error, or StoreUnavailable after all attempts fail.
+        """
         last: StoreError = StoreUnavailable(backend.uid, "keep_alive", "timed out before the first attempt")
         limit = min(self._pace.limit(ttl), self.budget(ttl) / self._settings.probe_attempts)
         for attempt in range(1, self._settings.probe_attempts + 1):

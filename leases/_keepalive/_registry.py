@@ -1,7 +1,7 @@
-"""The keepalive registry: which leases are kept alive, what is due, what is lost. It takes events and the time.
+"""Sans-I/O bookkeeping of leases, renewal times and deadlines.
 
-One lease of one backend has one entry, however many handles there are. Everything here but `release` belongs to one
-thread. Callbacks may call it again: each method is done with an entry before it tells anybody of it.
+Each lease has one entry, shared by its handles. Only `release` is thread-safe. Callbacks may reenter the registry, so
+every method finishes updating an entry before it notifies anyone.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 @final
 class Registry:
-    """Leases to keep alive. `on_lost` is told of each lease that is lost, once, after its handles."""
+    """The leases being renewed. `on_lost` is called once per lost lease, after its handles are notified."""
 
     def __init__(
         self,
@@ -54,19 +54,18 @@ class Registry:
         self._losses = 0
 
     def __len__(self) -> int:
-        """How many leases there are."""
         self.collect()
         return len(self._entries)
 
-    # -- contributions
+    # Handles
 
     def find(self, uid: str, lease_id: int) -> LeaseEntry | None:
-        """The entry of a lease, if it is kept alive."""
+        """Return a lease's entry, or None if it is not registered."""
         self.collect()
         return self._entries.get((uid, lease_id))
 
     def admit(self, uid: str, lease_id: int, ttl: int) -> None:
-        """Raises TtlMismatch or HandlesExhausted if a handle of such a lease cannot be added."""
+        """Raise TtlMismatch or HandlesExhausted if a handle cannot be added."""
         entry = self.find(uid, lease_id)
         if entry is not None and entry.ttl != ttl:
             raise TtlMismatch(uid, lease_id, entry.ttl, ttl)
@@ -74,7 +73,7 @@ class Registry:
             raise HandlesExhausted(self.name, self._settings.max_handles)
 
     def is_proven(self, backend: LeaseBackend, lease_id: int, now: float) -> bool:
-        """Whether the lease stands, and was renewed through this very object at the last try: it needs no probe."""
+        """Return whether probing is unnecessary: `backend` is in use and the lease's last renewal succeeded."""
         self.expire(now)
         entry = self.find(backend.uid, lease_id)
         return entry is not None and not entry.failing and entry.line.find(backend) is not None
@@ -91,10 +90,9 @@ class Registry:
         now: float,
         proven: bool = True,
     ) -> Contribution:
-        """One more handle of a lease that was alive at `sent_at`, with `answered` seconds to live. Raises as `admit`.
+        """Add a handle to a lease that had `answered` seconds left at `sent_at`. See `admit` for errors.
 
-        The first renewal of a new entry is due after a cadence, and never at once. What is not `proven` is only taken
-        for a new entry: one that is there knows better.
+        A new entry is first renewed after one interval. An existing entry's deadline changes only if `proven` is true.
         """
         self.expire(now)
         uid = backend.uid
@@ -112,13 +110,12 @@ class Registry:
         return contribution
 
     def release(self, contribution: Contribution) -> None:
-        """End a contribution; no renewal is begun for it any more. In any thread, and in a garbage collection: so it
-        takes effect at the next call of any other method."""
+        """Mark a handle as released. This may run in any thread or a finalizer, so removal is deferred to `collect`."""
         contribution.released = True
         self._released.append(contribution)
 
     def collect(self) -> None:
-        """Remove what was released. The last contribution of a lease takes the entry with it."""
+        """Remove released handles, and entries that have none left."""
         while self._released:
             contribution = self._released.popleft()
             entry = contribution.entry
@@ -129,10 +126,10 @@ class Registry:
             contribution.watchers.clear()
             contribution.end()
 
-    # -- time
+    # Scheduling
 
     def expire(self, now: float) -> None:
-        """Announce the leases whose deadline has passed."""
+        """Report every lease that is past its deadline as lost."""
         self.collect()
         while True:
             entry = self._lines.first_lost()
@@ -141,7 +138,7 @@ class Registry:
             self._lose(entry, "expired")
 
     def due(self, now: float) -> list[Renewal]:
-        """The calls to be made now. Each is to be answered by `finished` or `abandoned`."""
+        """Return the renewals to send now. The caller must pass each to `finished` or `abandoned`."""
         self.collect()
         renewals: list[Renewal] = []
         while (renewal := self._lines.take(now)) is not None:
@@ -149,26 +146,26 @@ class Registry:
         return renewals
 
     def next_time(self, now: float) -> float:
-        """When to look again, if nothing happens before: the next renewal that can be begun, or the next loss."""
+        """Return the time of the next renewal or deadline."""
         self.collect()
         entry = self._lines.first_lost()
         soonest = self._lines.next_time(now)
         return soonest if entry is None else min(soonest, entry.deadline)
 
     def resumed(self, now: float) -> None:
-        """Whoever made the calls is gone, and a new one begins: nothing is in flight, and all that was is due."""
+        """Reschedule the renewals that were in flight when the previous loop stopped."""
         self._lines.reset()
         for entry in self._entries.values():
             entry.in_flight = False
             if not entry.stamp:
                 entry.line.waiting.put(entry, now)
 
-    # -- what came of a call
+    # Renewal results
 
     def finished(
         self, renewal: Renewal, answers: Mapping[int, float], error: Exception | None, sent_at: float, now: float
     ) -> None:
-        """A call was answered, or failed with an error. It is no failure of the backend if only some were answered."""
+        """Record a renewal's reply or error. A partial reply does not count as a backend failure."""
         if error is None and not answers:
             error = StoreUnavailable(renewal.line.uid, "keep_alive", "the reply contained none of the leases")
         if error is None:
@@ -180,15 +177,17 @@ class Registry:
         self._lines.landed(renewal)
 
     def abandoned(self, renewal: Renewal, now: float) -> None:
-        """A call was cancelled from outside: its leases are due."""
+        """Reschedule the leases of a canceled renewal immediately."""
         for entry in renewal.entries:
             if entry.live:
                 self._wait(entry, now)
         self._lines.landed(renewal)
 
     def succeeded(self, entry: LeaseEntry, sent_at: float, ttl: float, now: float) -> None:
-        """A lease was renewed by a call that was sent at `sent_at`, and had so many seconds then. What comes late, for
-        an entry that was removed, changes nothing; what comes after the answer to a later call prolongs nothing."""
+        """Record a successful renewal.
+
+        Out-of-order replies and replies for removed entries do not extend a deadline.
+        """
         if not entry.live:
             return
         entry.renewals += 1
@@ -197,7 +196,7 @@ class Registry:
         self.proved(entry, sent_at, ttl, now)
 
     def proved(self, entry: LeaseEntry, sent_at: float, ttl: float, now: float) -> None:
-        """The same for a call that was made beside the registry: a probe."""
+        """Extend the deadline after a renewal or probe, and schedule the next renewal."""
         if not entry.live:
             return
         entry.failing = 0
@@ -207,19 +206,19 @@ class Registry:
             self._wait(entry, max(now, entry.sent_at + self.pace.interval(entry.kept_for)))
 
     def failed(self, entry: LeaseEntry, error: Exception, now: float) -> None:
-        """A lease could not be renewed, since the call failed: it is due when its backend may be asked again."""
+        """Record a failed renewal. The lease is retried after its backend's backoff delay."""
         if entry.live:
             self._count_failure(entry)
             self._wait(entry, now)
 
     def unanswered(self, entry: LeaseEntry, now: float) -> None:
-        """A call was answered, and said nothing of this lease: which means no more than to ask again."""
+        """Schedule a retry for a lease that was missing from a reply."""
         if entry.live:
             self._count_failure(entry)
             self._wait(entry, now + self.pace.retry(entry.failing, entry.kept_for, entry.deadline - now))
 
     def gone(self, entry: LeaseEntry, sent_at: float, now: float) -> None:
-        """The store has no such lease. If a later call found it alive, it is asked again."""
+        """Mark a lease that the store did not find as lost, unless a newer request found it alive."""
         if not entry.live:
             return
         if sent_at < entry.sent_at:
@@ -228,16 +227,16 @@ class Registry:
             self._lose(entry, "gone")
 
     def lose_all(self, reason: LossReason) -> None:
-        """Announce all leases as lost."""
+        """Report every lease as lost."""
         self.collect()
         for entry in list(self._entries.values()):
             if entry.live:
                 self._lose(entry, reason)
 
-    # -- what there is
+    # Diagnostics
 
     def snapshot(self, now: float, *, running: bool, most: int) -> LeaseManagerSnapshot:
-        """What is kept alive, at most so many leases of it, those with the nearest deadline."""
+        """Return statistics and the `most` leases with the nearest deadlines."""
         self.collect()
         first = self._lines.first_lost()
         entries = nsmallest(most, self._entries.values(), key=lambda entry: entry.deadline)
@@ -256,7 +255,7 @@ class Registry:
             None if first is None else first.deadline - now,
         )
 
-    # -- entries
+    # Entries
 
     def _enter(self, uid: str, lease_id: int, ttl: int, sent_at: float, answered: float) -> LeaseEntry:
         line = self._lines.get(uid)
@@ -271,7 +270,7 @@ class Registry:
         line.deadlines.add(entry)
         due = sent_at + self.pace.interval(kept_for)
         line.waiting.put(entry, due)
-        line.not_before = min(line.not_before, due)  # the pause was made for leases that may live longer
+        line.not_before = min(line.not_before, due)  # The current backoff may be too long for this lease's TTL.
         return entry
 
     def _prolong(self, entry: LeaseEntry, sent_at: float, ttl: float) -> None:
@@ -320,7 +319,7 @@ class Registry:
             contribution.entry.line.sources.remove(source)
 
     def _answered(self, renewal: Renewal, answers: Mapping[int, float], sent_at: float, now: float) -> bool:
-        """Take in what was answered; whether that was all."""
+        """Apply a reply and return whether it covered every lease."""
         complete = True
         for entry in renewal.entries:
             ttl = answers.get(entry.lease_id)

@@ -1,4 +1,4 @@
-"""What the registry is made of: leases, what is contributed to them, the backends that they are of."""
+"""The registry's records for leases, handles, backends and renewal requests."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.leases.registry")
 
 LossReason = Literal["gone", "expired", "unkept"]
-"""Why a lease is lost; see `LeaseLost`."""
+"""The reason for a lease loss; see `LeaseLost`."""
 
 
 @attrs.define(eq=False)
 class BackendClient:
-    """One object that a backend can be reached by. There may be several of one uid: clients of the same store."""
+    """A client object for a backend. Several clients of one store share a UID."""
 
     backend: LeaseBackend
     contributions: int = 0
@@ -34,10 +34,10 @@ class BackendClient:
 
 @attrs.define(eq=False)
 class BackendState:
-    """The leases of one backend, and how it has behaved lately.
+    """A backend's leases and health.
 
-    `calls` are those in flight, `failures` those that failed since the last one that did not, `not_before` the time
-    before which it is not asked again, `batch` how many leases one call takes at the moment.
+    `calls` counts requests in flight and `failures` consecutive failures. `not_before` is the end of the backoff delay,
+    and `batch` is the current maximum number of leases per request.
     """
 
     uid: str
@@ -51,14 +51,13 @@ class BackendState:
     not_before: float = -inf
 
     def find(self, backend: LeaseBackend) -> BackendClient | None:
-        """The source of this very object."""
         for source in self.sources:
             if source.backend is backend:
                 return source
         return None
 
     def source_of(self, backend: LeaseBackend) -> BackendClient:
-        """The same, made if it is new."""
+        """Return the record for this client object, creating it if necessary."""
         source = self.find(backend)
         if source is None:
             source = BackendClient(backend)
@@ -66,16 +65,16 @@ class BackendState:
         return source
 
     def left(self, now: float) -> float:
-        """The seconds until the first of its leases is lost."""
+        """Return the seconds until the earliest deadline."""
         first = self.deadlines.first()
         return inf if first is None else first.deadline - now
 
     def current(self) -> BackendClient:
-        """Whom to ask next."""
+        """Return the client to use next, preferring an open one."""
         return next((source for source in self.sources if not source.closed), self.sources[0])
 
     def blame(self, source: BackendClient, error: Exception) -> bool:
-        """Ask another one next, if there is one. Whether it may be asked at once, since this one was closed."""
+        """Move a failed client to the back. Return True to skip the backoff: it was closed, and another one is open."""
         if source in self.sources and len(self.sources) > 1:
             self.sources.remove(source)
             self.sources.append(source)
@@ -87,11 +86,10 @@ class BackendState:
 
 @attrs.define(eq=False)
 class LeaseEntry:
-    """A lease that is kept alive. One that was removed, and registered again, is another entry of a higher generation,
-    so that what comes late for the old one is not taken for the new one.
+    """A lease being renewed.
 
-    Times are those of the caller's clock. `kept_for` is the TTL that counts, the smaller of the granted and the
-    answered one; `deadline` is when the lease is lost, unless it is renewed before.
+    Registering a removed lease creates a new entry with a higher generation, so late replies for the old one are
+    ignored. Times are on the caller's clock. `effective_ttl` is the smaller of the granted and the reported TTL.
     """
 
     line: BackendState
@@ -108,7 +106,7 @@ class LeaseEntry:
     renewals: int = 0
     failures: int = 0
     calls: int = 0
-    # of the heaps
+    # Scheduling state
     early: float = 0.0
     due: float = inf
     stamp: int = 0
@@ -122,7 +120,7 @@ class LeaseEntry:
 
 @attrs.define(eq=False)
 class Contribution:
-    """What one handle contributes. It outlives its handle, and knows nothing of it."""
+    """The registry's state for one handle. It has no reference to the handle, which can therefore be collected."""
 
     entry: LeaseEntry
     source: BackendClient
@@ -133,7 +131,7 @@ class Contribution:
     watchers: dict[object, Callable[[], None]] = attrs.field(factory=dict[object, "Callable[[], None]"])
 
     def lose(self, reason: LossReason) -> bool:
-        """Mark it as lost; False if it had an end before."""
+        """Mark the handle as lost. Return False if it was already lost or released."""
         if self.reason is not None or self.released:
             return False
         self.reason = reason
@@ -141,20 +139,20 @@ class Contribution:
         return True
 
     def end(self) -> None:
-        """End the blocks that it covers."""
+        """Cancel the handle's open blocks."""
         ends, self.ends = self.ends, {}
         for end in ends.values():
             end()
 
     def tell(self) -> None:
-        """Tell those who asked to be told of the loss."""
+        """Run the `on_lost` callbacks."""
         watchers, self.watchers = self.watchers, {}
         for watcher in watchers.values():
             call_safely(watcher)
 
 
 def call_safely(callback: Callable[[], None]) -> None:
-    """Call what a holder gave: its failure is logged, and nobody else's."""
+    """Run a user callback, logging any exception."""
     try:
         callback()
     except Exception:
@@ -163,8 +161,7 @@ def call_safely(callback: Callable[[], None]) -> None:
 
 @attrs.frozen(eq=False)
 class Renewal:
-    """A call to be made: these leases, by this object, within `limit` seconds. It is `troubled` if the last one to
-    this backend failed."""
+    """One keepalive request with a timeout of `limit` seconds. It is `degraded` if the backend's last one failed."""
 
     line: BackendState
     source: BackendClient
@@ -174,9 +171,7 @@ class Renewal:
 
     @property
     def backend(self) -> LeaseBackend:
-        """What to call."""
         return self.source.backend
 
     def lease_ids(self) -> list[int]:
-        """What to call it with."""
         return [entry.lease_id for entry in self.entries]

@@ -1,4 +1,4 @@
-"""Two heaps of leases: when each is due, and when each is lost. Nodes are removed lazily, and the heaps stay small."""
+"""Heaps of leases by renewal time and by deadline, with lazy deletion."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from heapq import heapify, heappop, heappush, heapreplace
 from typing import Generic, Protocol, TypeVar
 
 SPARE = 64
-"""A heap is rebuilt when it has more than twice as many nodes as there are leases in it, and so many more."""
+"""A heap is rebuilt when its size exceeds twice its live entries by this many nodes."""
 
 
 class Due(Protocol):
-    """What a due heap needs of a lease: `stamp` is the number of its node, 0 if it is not waiting."""
+    """An entry of `DueHeap`. `stamp` identifies its current node, and is 0 if it is not scheduled."""
 
     due: float
     stamp: int
 
 
 class Ending(Protocol):
-    """What a deadline heap needs of a lease: `noted` is the time of its node, never after the deadline."""
+    """An entry of `DeadlineHeap`. `heap_deadline` is its node's key, which is never later than `deadline`."""
 
     deadline: float
     noted: float
@@ -29,7 +29,6 @@ E = TypeVar("E", bound=Ending)
 
 
 class DueHeap(Generic[D]):
-    """Leases by the time of their next renewal."""
 
     __slots__ = ("_heap", "_stamps", "_waiting")
 
@@ -43,11 +42,11 @@ class DueHeap(Generic[D]):
 
     @property
     def nodes(self) -> int:
-        """How many nodes there are, the stale ones included."""
+        """The heap size, including stale nodes."""
         return len(self._heap)
 
     def put(self, entry: D, due: float) -> None:
-        """Let a lease wait until a time, and no longer until the one before."""
+        """Schedule or reschedule a lease."""
         if not entry.stamp:
             self._waiting += 1
         self._stamps += 1
@@ -57,14 +56,12 @@ class DueHeap(Generic[D]):
         self._shrink()
 
     def drop(self, entry: D) -> None:
-        """Forget a lease."""
         if entry.stamp:
             entry.stamp = 0
             self._waiting -= 1
             self._shrink()
 
     def first(self) -> D | None:
-        """The lease that is due first."""
         heap = self._heap
         while heap:
             _, stamp, entry = heap[0]
@@ -74,7 +71,7 @@ class DueHeap(Generic[D]):
         return None
 
     def pop(self) -> None:
-        """Take out what `first` told."""
+        """Remove the entry that `first` just returned."""
         entry = heappop(self._heap)[2]
         entry.stamp = 0
         self._waiting -= 1
@@ -86,7 +83,7 @@ class DueHeap(Generic[D]):
 
 
 class DeadlineHeap(Generic[E]):
-    """Leases by the time of their loss. A renewal leaves the heap alone: its node is put right when it comes up."""
+    """Leases ordered by deadline. An extended deadline is applied lazily, when its node reaches the top."""
 
     __slots__ = ("_heap", "_live", "_number")
 
@@ -100,27 +97,25 @@ class DeadlineHeap(Generic[E]):
 
     @property
     def nodes(self) -> int:
-        """How many nodes there are, the stale ones included."""
+        """The heap size, including stale nodes."""
         return len(self._heap)
 
     def add(self, entry: E) -> None:
-        """Watch a lease from now on."""
         self._live += 1
         self._note(entry)
 
     def moved(self, entry: E) -> None:
-        """The deadline of a lease has changed."""
+        """Handle a changed deadline. Only an earlier one needs a new node."""
         if entry.deadline < entry.noted:
             self._note(entry)
             self._shrink()
 
     def drop(self) -> None:
-        """A lease that was added is no longer live."""
+        """Account for an entry that is no longer live."""
         self._live -= 1
         self._shrink()
 
     def first(self) -> E | None:
-        """The lease that is lost first."""
         heap = self._heap
         while heap:
             time, _, entry = heap[0]

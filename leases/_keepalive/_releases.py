@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @final
 class Releases:
-    """Marks what is released, and lets the Trio program look at it soon. It does no I/O and takes no lock."""
+    """A bridge that passes handle releases from any thread or finalizer to Trio, without I/O."""
 
     __slots__ = ("_collect", "_registry", "_token")
 
@@ -25,14 +25,14 @@ class Releases:
         self._token: trio.lowlevel.TrioToken | None = None
 
     def attach(self) -> None:
-        """Remember the Trio program that the manager is used in."""
+        """Bind to the current Trio run."""
         self._token = trio.lowlevel.current_trio_token()
 
     def put(self, contribution: Contribution) -> None:
-        """A handle has ended."""
+        """Release a handle and schedule its removal in the Trio thread."""
         self._registry.release(contribution)
         if self._token is not None:
             try:
                 self._token.run_sync_soon(self._collect, idempotent=True)
             except trio.RunFinishedError:
-                pass  # nobody is left who would renew it
+                pass  # The run is over, so renewals have already stopped.

@@ -1,4 +1,4 @@
-"""Which backend is asked next, and for which leases: one line of leases per backend, and the bounds of calls."""
+"""Batching, backoff and concurrency limits for renewal requests."""
 
 from __future__ import annotations
 
@@ -17,12 +17,15 @@ if TYPE_CHECKING:
     from ._timing import RenewalTiming
 
 SLACK = 1e-6
-"""Seconds. What is so near counts as reached: a wait may end a rounding error early."""
+"""Tolerance in seconds for timers that fire early because of rounding."""
 
 
 class RenewalScheduler:
-    """All backends that have leases, or calls in flight. A backend whose last call failed is *troubled*: it is asked by
-    one call at a time, after a pause, and all that are have half of the calls that there may be."""
+    """The scheduler for all backends with leases or requests in flight.
+
+    A backend whose last request failed is degraded: it gets one request at a time, with backoff. Degraded backends
+    together use at most half of the concurrency limit, so they cannot starve healthy ones.
+    """
 
     __slots__ = ("_lines", "_pace", "_settings", "_troubled", "calls", "in_flight")
 
@@ -38,33 +41,32 @@ class RenewalScheduler:
         return len(self._lines)
 
     def get(self, uid: str) -> BackendState:
-        """The line of a backend, made if it is new."""
+        """Return a backend's state, creating it if necessary."""
         line = self._lines.get(uid)
         if line is None:
             line = self._lines[uid] = BackendState(uid, self._settings.batch)
         return line
 
     def drop(self, line: BackendState) -> None:
-        """Forget a backend without leases, once nothing of it is in flight: its calls count against its bound."""
+        """Remove a backend with no leases, unless requests in flight still count against its limit."""
         if not line.leases and not line.calls and self._lines.get(line.uid) is line:
             del self._lines[line.uid]
 
     def reset(self) -> None:
-        """Nothing is in flight any more."""
+        """Reset the in-flight counts after a restart of the loop."""
         self.in_flight = self._troubled = 0
         for line in list(self._lines.values()):
             line.calls = 0
             self.drop(line)
 
     def snapshot(self, now: float, most: int) -> tuple[KeptBackend, ...]:
-        """What there is to tell of each."""
         return tuple(
             KeptBackend(line.uid, line.leases, line.calls, line.failures, max(0.0, line.not_before - now))
             for line in list(self._lines.values())[:most]
         )
 
     def first_lost(self) -> LeaseEntry | None:
-        """The lease that is lost first, of all backends."""
+        """Return the lease with the earliest deadline across all backends."""
         found: LeaseEntry | None = None
         for line in self._lines.values():
             first = line.deadlines.first()
@@ -72,10 +74,10 @@ class RenewalScheduler:
                 found = first
         return found
 
-    # -- what is due
+    # Scheduling
 
     def next_time(self, now: float) -> float:
-        """When the next call can be made."""
+        """Return the earliest time at which a request can be sent."""
         soonest = inf
         if self.in_flight < self._settings.concurrency:
             for line in self._lines.values():
@@ -85,7 +87,7 @@ class RenewalScheduler:
         return soonest
 
     def take(self, now: float) -> Renewal | None:
-        """A call to be made now, of the backend that has waited longest; None if there is none."""
+        """Return a request for the backend that has waited longest, or None if none is due."""
         if self.in_flight >= self._settings.concurrency:
             return None
         found, since = None, inf
@@ -103,7 +105,7 @@ class RenewalScheduler:
         return not line.calls and self._troubled < self._settings.concurrency // 2
 
     def _renewal(self, line: BackendState, now: float) -> Renewal:
-        """What is due, and what may be done early with it."""
+        """Batch the leases that are due or nearly due."""
         entries: list[LeaseEntry] = []
         shortest = inf
         while len(entries) < line.batch:
@@ -123,23 +125,23 @@ class RenewalScheduler:
         limit = self._pace.limit(shortest, line.left(now) if troubled else inf)
         return Renewal(line, line.current(), tuple(entries), limit, troubled)
 
-    # -- what came of it
+    # Renewal results
 
     def landed(self, renewal: Renewal) -> None:
-        """A call has ended, in whatever way."""
+        """Free the concurrency slot of a finished request."""
         renewal.line.calls -= 1
         self.in_flight -= 1
         self._troubled -= renewal.troubled
         self.drop(renewal.line)
 
     def answered(self, renewal: Renewal, *, complete: bool) -> None:
-        """It was answered: the backend is there, and what waits for it may be asked for at once."""
+        """Clear the backend's backoff after a reply."""
         renewal.line.failures = 0
         renewal.line.not_before = -inf
         self._resize(renewal.line, grow=complete)
 
     def failed(self, renewal: Renewal, error: Exception, now: float) -> None:
-        """It failed: the backend is given a pause, unless it only was a closed client of it, and there is another."""
+        """Back off after a failure, unless the client was merely closed and another is available."""
         line = renewal.line
         if line.blame(renewal.source, error):
             line.not_before = now
@@ -148,11 +150,10 @@ class RenewalScheduler:
             shortest = min((entry.kept_for for entry in renewal.entries if entry.live), default=inf)
             line.not_before = now + self._pace.retry(line.failures, shortest, line.left(now))
         if not isinstance(error, (StoreUnavailable, StoreBusy)):
-            if len(renewal.entries) > 1:  # it is there: find out soon which lease it refuses, while the others live
+            if len(renewal.entries) > 1:  # The backend is up: isolate the rejected lease before others expire.
                 line.not_before = min(line.not_before, now + SOONEST)
             self._resize(line, grow=False)
 
     def _resize(self, line: BackendState, *, grow: bool) -> None:
-        """A call of which only a part was answered, or that was refused for what is in it, is followed by smaller ones:
-        so one lease that cannot be asked for does not spoil the others."""
+        """Double or halve the batch size. Halving after a partial or rejected batch isolates a bad lease."""
         line.batch = min(self._settings.batch, line.batch * 2) if grow else max(1, line.batch // 2)

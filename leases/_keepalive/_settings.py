@@ -1,4 +1,4 @@
-"""How leases are kept alive: how often, how long one call may take, when to give up."""
+"""Timing and limits for lease renewal."""
 
 from __future__ import annotations
 
@@ -10,29 +10,26 @@ from lifecycle._util._validation import is_integer, is_number
 
 @attrs.frozen
 class KeepaliveSettings:
-    """Settings of a `LeaseManager`. Times in seconds; shares are parts of a TTL, or of the time between renewals.
+    """Settings of a `LeaseManager`. Times are in seconds. An invalid value raises `ArgumentRefused`.
 
-    *Renewals.* A lease is renewed each `cadence` of its TTL, give or take `jitter` of that time. Leases that are due at
-    about the same time share a call of up to `batch` leases, which may last `call_timeout`, and never more than a
-    quarter of the shortest TTL in it.
-
-    *Loss.* A holder gives up `margin` of the TTL, and at least `least_margin`, before the store can: at the time the
-    last successful renewal was sent, plus TTL, less the margin.
-
-    *Failure.* A backend that fails is asked by one call at a time, after `first_retry`, then after twice as long each
-    time, up to `last_retry`, a tenth of the TTL, or a third of what is left until the loss, whichever is least; each
-    give or take `retry_jitter`.
-
-    *Bounds.* At most `concurrency` calls at a time, `per_backend` of one backend, and half of `concurrency` of backends
-    that fail: so those that hang do not delay the leases of the others. Only when `concurrency` calls begin to hang at
-    once, the others wait for one `call_timeout`, which a short lease does not outlive: so let `concurrency` be more
-    than `per_backend` times the backends. At most `max_handles` handles.
-
-    *Registration.* A probe makes up to `probe_attempts` calls within `probe_within`, and within half of the TTL.
-    A manager whose `run` does not run is waited for `start_within`. `look_every` is how often the manager looks whether
-    the machine was suspended.
-
-    Raises `ArgumentRefused`, naming the setting.
+    Attributes:
+        cadence: The renewal interval, as a fraction of the TTL.
+        jitter: Random variation, as a fraction of that interval.
+        batch: Maximum leases per request.
+        call_timeout: The request timeout, capped at a quarter of the shortest TTL in the batch.
+        margin: The fraction of the TTL by which the local deadline precedes expiry in the store.
+        least_margin: The minimum margin in seconds.
+        first_retry: The initial backoff delay, which doubles. A failing backend gets one request at a time.
+        last_retry: The maximum backoff delay, also capped at a tenth of the TTL and a third of the time left.
+        retry_jitter: Random variation, as a fraction of the backoff delay.
+        concurrency: Maximum requests in flight; failing backends can use half. Keep it above `per_backend` times the
+            number of backends, or simultaneous hangs can delay renewals by `call_timeout` and lose short leases.
+        per_backend: Maximum requests in flight per backend.
+        max_handles: Maximum number of handles.
+        probe_attempts: Attempts to verify a lease in `register`.
+        probe_within: The timeout for all those attempts, capped at half the TTL.
+        start_within: The time that `grant` and `register` wait for `run` to start.
+        look_every: The interval between checks for a system suspend.
     """
 
     cadence: float = 1 / 3

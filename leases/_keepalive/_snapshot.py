@@ -1,4 +1,4 @@
-"""What is kept alive at a moment, for people and tests."""
+"""Diagnostic snapshots of a lease manager."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from typing import Literal
 import attrs
 
 MOST_LABELS = 8
-"""Labels that are told of one lease."""
+"""Maximum labels reported per lease."""
 
 
 @attrs.frozen
 class KeptLease:
-    """One lease: who keeps it, and how it goes. Times in seconds from the moment of the snapshot.
+    """A snapshot of one lease. Times are in seconds relative to the snapshot.
 
-    `labels` are those of its handles, each once, at most 8 of them; `contributions` is the number of handles. A lease
-    is *retrying* when its last renewal failed or was not answered. `renewals` succeeded, `failures` did not, `calls`
-    were begun, all since the lease was first registered; a probe counts in none of them. `generation` grows each time
-    that a lease is registered after nobody held it.
+    `contributions` is the number of handles, and `labels` has up to 8 of their distinct labels. `state` is *retrying*
+    if the last renewal failed or got no reply. `calls`, `renewals` and `failures` count started, successful and failed
+    renewals since registration, excluding probes. `generation` increases when a lease with no handles is registered
+    again.
     """
 
     backend: str
@@ -37,8 +37,7 @@ class KeptLease:
 
 @attrs.frozen
 class KeptBackend:
-    """One backend: its leases, its calls in flight, the calls that failed in a row, and the seconds in which it is not
-    asked."""
+    """A snapshot of one backend. `paused_for` is the remaining backoff delay in seconds."""
 
     uid: str
     leases: int
@@ -49,10 +48,10 @@ class KeptBackend:
 
 @attrs.frozen
 class LeaseManagerSnapshot:
-    """All that a manager keeps alive: the leases that are lost first come first; `left_out` are not listed.
+    """A snapshot of a lease manager. `leases` is ordered by deadline, and `left_out` counts those omitted.
 
-    `calls`, `renewals`, `failures` (of leases, not of calls) and `losses` count since the manager was made.
-    `first_loss_in` is the time, in seconds, until a lease is lost if none is renewed; None if there is no lease.
+    `calls`, `renewals`, `failures` (per lease, not per request) and `losses` are cumulative. `first_loss_in` is the
+    seconds until the earliest deadline, or None without leases.
     """
 
     name: str

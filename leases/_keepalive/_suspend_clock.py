@@ -1,4 +1,4 @@
-"""How long the machine was suspended: time that the store counts and Trio's clock does not."""
+"""Measurement of system suspend time, which counts against leases but not on Trio's clock."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 from typing import final
 
 NOISE = 0.01
-"""Seconds. Differences below it come from reading two clocks one after the other, and are no suspend."""
+"""Differences below this many seconds are measurement noise."""
 
 # Pairs of clocks: the first keeps running while the machine is suspended, and the second stops.
 _CLOCKS = (
@@ -17,7 +17,7 @@ _CLOCKS = (
 
 
 def _offset() -> float:
-    """Seconds of suspension since boot, or 0 if the platform cannot tell."""
+    """Return the seconds of suspension since boot, or 0 on unsupported platforms."""
     for running, stopping in _CLOCKS:
         try:
             return _difference(getattr(time, running), getattr(time, stopping))
@@ -27,7 +27,7 @@ def _offset() -> float:
 
 
 def _difference(running: int, stopping: int) -> float:
-    """The difference of two clocks in seconds. Reads them again if the thread was preempted in between."""
+    """Return the difference of two clocks in seconds, retrying if the thread was preempted between reads."""
     closest, offset = sys.maxsize, 0
     for _ in range(3):
         before = time.clock_gettime_ns(stopping)
@@ -42,9 +42,9 @@ def _difference(running: int, stopping: int) -> float:
 
 @final
 class SuspendMeter:
-    """Called, it tells how many seconds the machine has been suspended since the meter was made.
+    """A callable that returns the seconds the machine has been suspended since the meter was created.
 
-    Always 0 except on Linux and macOS. A stopped process (SIGSTOP) is not suspended: Trio's clock counts that time.
+    It returns 0 except on Linux and macOS. SIGSTOP is not a suspension: Trio's clock counts that time.
     """
 
     __slots__ = ("_start", "_total")

@@ -1,4 +1,4 @@
-"""When a lease is renewed, retried and given up, by the settings and a random generator."""
+"""Timing policy for lease renewal."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
     from ._settings import KeepaliveSettings
 
 SOONEST = 0.05
-"""Seconds between two tries, at least, however short a TTL is."""
+"""Lower bound, in seconds, on the backoff cap for short TTLs."""
 
 
 class RenewalTiming:
-    """Answers in seconds."""
+    """Renewal intervals, margins, timeouts and retry delays, all in seconds."""
 
     __slots__ = ("_jitter", "_least", "_random", "_settings")
 
@@ -25,28 +25,27 @@ class RenewalTiming:
         self._settings = settings
         self._random = random.random
         self._jitter = settings.cadence * settings.jitter
-        # A part of the jitter is the process's: else those with many leases would all begin at the same end of it.
+        # Part of the jitter is per process. Otherwise all processes with many leases would renew at the earliest time.
         self._least = settings.cadence - self._jitter / 2 * self._random()
 
     def interval(self, ttl: float) -> float:
-        """The time until the next renewal: never less than the cadence less the jitter, even when it is done `early`,
-        nor more than the cadence plus the jitter."""
+        """Return the renewal interval. It stays within the jitter range even if the lease is renewed `early`."""
         return ttl * (self._least + self._jitter * self._random())
 
     def early(self, ttl: float) -> float:
-        """How much earlier than due a lease may be renewed, in order to share a call with others."""
+        """Return how early a lease may be renewed to join a batch."""
         return ttl * self._jitter / 2
 
     def margin(self, ttl: float) -> float:
-        """How long before the store a holder gives up."""
+        """Return the safety margin between the local deadline and expiry in the store."""
         return min(max(ttl * self._settings.margin, self._settings.least_margin), ttl / 2)
 
     def limit(self, ttl: float, left: float = inf) -> float:
-        """How long one call may take. With `left` seconds to the loss it leaves time for another."""
+        """Return the request timeout, leaving time for a retry in the `left` seconds before the deadline."""
         return min(ttl / 4, self._settings.call_timeout, max(left / 2, 2 * SOONEST))
 
     def retry(self, failures: int, ttl: float, left: float = inf) -> float:
-        """The time until the next try, after so many failures in a row. It gets less again towards the loss."""
+        """Return the backoff delay after `failures` consecutive failures. It shrinks as the deadline nears."""
         settings = self._settings
         longest = max(SOONEST, min(settings.last_retry, ttl / 10, left / 3))
         delay = backoff_delay(failures, settings.first_retry, longest)

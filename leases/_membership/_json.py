@@ -1,4 +1,4 @@
-"""The JSON of a member's record, as msgspec reads it. Loaded when the first record is read."""
+"""The JSON schema of member records. Imported on first use."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import msgspec
 
 
 class Head(msgspec.Struct):
-    """What every format has."""
+    """The field common to all format versions."""
 
     format: Annotated[int, msgspec.Meta(ge=1)]
 

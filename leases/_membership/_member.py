@@ -1,4 +1,4 @@
-"""The record of a member: what a process tells of itself, and how it is stored."""
+"""Member records and their stored format."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from leases._store._values import KeyValue
 
 MEMBER_FORMAT: Final = 1
-"""The format of the records that this version writes, and the newest that it reads."""
+"""The format version that is written, and the newest that can be read."""
 
 MEMBER_LIMIT: Final = 16 * 1024
-"""The most bytes that a record may have: every process in the cluster holds all records."""
+"""Maximum record size in bytes. Every process holds all records in memory."""
 
 
 def _capabilities(given: Iterable[str]) -> frozenset[str]:
@@ -32,11 +32,10 @@ def _metadata(given: Mapping[str, str]) -> Mapping[str, str]:
 
 @attrs.frozen
 class MemberInfo:
-    """What a process tells of itself when it joins.
+    """The information that a member publishes, visible to anyone who can read the store.
 
-    `name` is the same after a restart (the instance's, not the process's); `address` is where it is reached, in
-    whatever form the cluster has agreed on; `capabilities` say what it can do. `metadata` is a small mapping of text
-    to text. All of it is public to everybody who can read the store.
+    `name` identifies the instance and stays the same across restarts. `address` is in any format that the cluster
+    agrees on. `capabilities` lists its features, and `metadata` is a small mapping of strings.
     """
 
     name: str
@@ -56,11 +55,10 @@ class MemberInfo:
 
 @attrs.frozen
 class Member:
-    """A process that is a member.
+    """A member of a cluster.
 
-    `incarnation` is the store's revision when its record was created: unique, and greater for each later life, so that
-    a restarted process is told from its predecessor of the same name. `lease` is what the record is bound to, `key`
-    where it is, and `revision` when it was last written.
+    `incarnation` is the record's creation revision. It is unique and increases with each join, which distinguishes a
+    restarted process from its predecessor. `lease`, `key` and `revision` are the record's lease ID, key and last write.
     """
 
     cluster: str
@@ -72,41 +70,42 @@ class Member:
 
     @property
     def name(self) -> str:
-        """The name that it joined under."""
+        """The member's name."""
         return self.info.name
 
     @property
     def address(self) -> str:
-        """Where it is reached."""
+        """The member's advertised address."""
         return self.info.address
 
     @property
     def capabilities(self) -> frozenset[str]:
-        """What it can do."""
+        """The member's advertised capabilities."""
         return self.info.capabilities
 
     @property
     def metadata(self) -> Mapping[str, str]:
-        """What else it tells."""
+        """The member's application-defined metadata."""
         return self.info.metadata
 
 
 def cluster_prefix(cluster: str) -> str:
-    """Where the records of a cluster are."""
+    """Return the key prefix of a cluster's records."""
     check_name("cluster", cluster)
     return f"members/{cluster}/"
 
 
 def member_key(cluster: str, name: str, lease: int) -> str:
-    """Where the record of a member is. The lease is in it, so that a process that comes back does not meet the record
-    that its predecessor has left: both are there until the TTL of the older is over."""
+    """Return a member's key.
+
+    It includes the lease so that a restarted process need not wait for its old record to expire.
+    """
     check_name("member name", name)
     return f"{cluster_prefix(cluster)}{name}/{lease:016x}"
 
 
 def pack_member(key: str, info: MemberInfo, *, mark: str = "") -> bytes:
-    """The record as it is stored. `mark` tells it from another one with the same `info`; readers pass it over. Raises
-    ValueTooLarge if it is over `MEMBER_LIMIT`."""
+    """Serialize a member record. `mark` is a nonce that readers ignore. Raises ValueTooLarge above `MEMBER_LIMIT`."""
     import msgspec
 
     record = {
@@ -125,8 +124,7 @@ def pack_member(key: str, info: MemberInfo, *, mark: str = "") -> bytes:
 
 
 def unpack_member(store: str, cluster: str, item: KeyValue) -> Member:
-    """The member whose record a key holds. Fields that this version does not know are passed over. Raises NewerFormat,
-    and RecordDamaged, which names the key, and does not show the value."""
+    """Parse a member record, ignoring unknown fields. Raises NewerFormat or RecordDamaged."""
     import msgspec
 
     from ._json import Head, Record
@@ -148,14 +146,14 @@ def unpack_member(store: str, cluster: str, item: KeyValue) -> Member:
 
 
 def check_name(what: str, name: str) -> None:
-    """Raises ArgumentRefused if it cannot be a part of a key: text of at least one character, without a slash."""
+    """Raise ArgumentRefused unless `name` is a non-empty string without a slash."""
     _check_text(what, name)
     if "/" in name:
         raise ArgumentRefused(what, f"must not contain a slash (got {name!r})")
 
 
 def _check_text(what: str, text: str, *, empty: bool = False) -> None:
-    if not isinstance(text, str):  # pyright: ignore[reportUnnecessaryIsInstance]  # what callers without types send
+    if not isinstance(text, str):  # pyright: ignore[reportUnnecessaryIsInstance]  # For untyped callers.
         raise ArgumentRefused(what, f"must be a string, not {type(text).__name__}")
     if not text and not empty:
         raise ArgumentRefused(what, "must not be empty")

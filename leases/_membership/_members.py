@@ -1,4 +1,4 @@
-"""Who is a member of a cluster, live."""
+"""A live view of a cluster's members."""
 
 from __future__ import annotations
 
@@ -22,11 +22,10 @@ if TYPE_CHECKING:
 
 
 class Members(Mapping[str, Member]):
-    """The members of a cluster, by name, live. Made by `members`.
+    """A live mapping of names to cluster members. Created by `members`.
 
-    Of each name it shows the member with the highest incarnation: the record that a dead predecessor has left counts no
-    more once its successor has joined (see `superseded`). Iterate over the mapping for who is there now, and
-    asynchronously (`async for`) for who comes and goes.
+    Each name maps to its highest incarnation; see `superseded` for older ones. Use `for` to list the current members
+    and `async for` to receive membership events.
     """
 
     def __init__(self, view: PrefixView, store: str, cluster: str, size: int) -> None:
@@ -55,48 +54,50 @@ class Members(Mapping[str, Member]):
 
     @property
     def revision(self) -> int:
-        """The last revision that it knows of; see `PrefixView.revision`."""
+        """The latest known revision; see `PrefixView.revision`."""
         return self._view.revision
 
     @property
     def synced(self) -> bool:
-        """Whether it follows the store, as far as is known."""
+        """Whether the view is believed to be in sync with the store; see `stale_since`."""
         return self._view.synced
 
     @property
     def stale_since(self) -> float | None:
-        """None while it follows the store, else when the store confirmed it last; see `PrefixView.stale_since`."""
+        """The Trio time of the store's last confirmation, or None while in sync."""
         return self._view.stale_since
 
     @property
     def superseded(self) -> tuple[Member, ...]:
-        """Members whose records are there still, beside that of a later incarnation of the same name: processes that
-        died and were started again, until their TTL is over; or two that live and were given one name."""
+        """Members hidden by a later incarnation of the same name.
+
+        These are crashed processes whose leases have not expired, or live processes that share a name.
+        """
         return self._roster.superseded()
 
     @property
     def unreadable(self) -> Mapping[str, NewerFormat | RecordDamaged]:
-        """Records that were set aside, by key: of a later format, or damaged. Read-only and live."""
+        """A live, read-only mapping of keys to errors for records that are corrupt or in a newer format."""
         return self._roster.unreadable
 
     def __aiter__(self) -> Members:
         return self
 
     async def __anext__(self) -> MemberEvent | Resynced:
-        """The next `Joined`, `Left` or `Updated` after the view was entered; or `Resynced` where some were passed over,
-        after which the mapping is the truth.
+        """Return the next `Joined`, `Updated` or `Left` event since the view was opened.
 
-        Of each name they alternate: Joined, Updated any number of times, Left; only a `Resynced` breaks that. A
-        checkpoint; cancellation loses nothing. Never ends; raises ViewClosed when the block is left.
+        For each name the order is Joined, any number of Updated, then Left. `Resynced` means that events were skipped,
+        so reread the mapping. This is a checkpoint, and cancellation loses nothing. Raises ViewClosed after the block
+        exits.
         """
         return await self._queue.take()
 
     async def until(self, predicate: Callable[[Members], object]) -> None:
-        """Wait until `predicate(members)` is true: asked at once, and after each change; see `PrefixView.until`."""
+        """Wait until `predicate(members)` is true; see `PrefixView.until`."""
         await self._view.until(lambda _: predicate(self))
 
     def close(self) -> None:
-        """The end: whoever waits gets ViewClosed."""
+        """Stop delivering events. Current and future readers get ViewClosed."""
         self._queue.close()
 
     def _tell(self, changes: tuple[Change, ...], resynced: bool | None) -> None:
@@ -115,10 +116,10 @@ class Members(Mapping[str, Member]):
 
 @asynccontextmanager
 async def members(hub: WatchHub, cluster: str = "default") -> AsyncGenerator[Members, None]:
-    """The members of a cluster as a live view, for the length of a block.
+    """Yield a live view of a cluster's members. The caller need not be a member.
 
-    Entered when they are known; see `WatchHub.view` for what the entry waits for, and for what it raises. All views of
-    one cluster share one watch. A process need not be a member itself. Raises ArgumentRefused for a name with a slash.
+    Entering waits for the initial list; see `WatchHub.view` for errors. Views of one cluster share a watch. Raises
+    ArgumentRefused if `cluster` contains a slash.
     """
     prefix = cluster_prefix(cluster)
     async with hub.view(prefix) as view:

@@ -1,4 +1,4 @@
-"""Being a member: the record is written, guarded, updated and deleted by the one who joined."""
+"""Joining a cluster and maintaining this process's member record."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.leases.membership")
 
 DEFAULT_TTL = 15
-"""Seconds for which a member that died is still seen, if `join` is told nothing else."""
+"""Default membership TTL in seconds."""
 
 
 class Membership:
-    """This process as a member. Made by `join`, and held for the length of its block.
+    """This process's membership in a cluster, valid inside the `join` block.
 
-    It is the cleanup owner of its record: nobody else deletes it. Methods may be used by several tasks.
+    It owns the member record and deletes it on exit. Several tasks may use it concurrently.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class Membership:
         self._store = store
         self._handle = handle
         self._member = Member(cluster, info, created, handle.lease_id, key, created)
-        self._sent: deque[bytes] = deque(maxlen=16)  # records whose fate is not known
+        self._sent: deque[bytes] = deque(maxlen=16)  # Writes whose outcome is unknown.
         self._writing = trio.Lock()
         self._scope = trio.CancelScope()
         self._reason: str | None = None
@@ -67,40 +67,40 @@ class Membership:
 
     @property
     def member(self) -> Member:
-        """What the others see: the record as it was last known to be written."""
+        """The last confirmed version of this member's record."""
         return self._member
 
     @property
     def cluster(self) -> str:
-        """The cluster that was joined."""
+        """The cluster's name."""
         return self._member.cluster
 
     @property
     def name(self) -> str:
-        """The name that was joined under."""
+        """The member's name."""
         return self._member.name
 
     @property
     def incarnation(self) -> int:
-        """Unique for this life of the member, and greater than that of every life before: a fencing token."""
+        """A number that increases with every join, usable as a fencing token."""
         return self._member.incarnation
 
     @property
     def lease(self) -> LeaseHandle:
-        """The lease that the record is bound to. Other keys that are to go with this member may be bound to it too."""
+        """The record's lease. Attach other keys to it to make them expire with this member."""
         return self._handle
 
     @property
     def reason(self) -> str | None:
-        """Why the membership was lost (see `MembershipLost`), or None."""
+        """The reason the membership was lost (see `MembershipLost`), or None."""
         return self._reason
 
     def compare(self) -> Compare:
-        """True in a transaction as long as this incarnation is a member."""
+        """Return a transaction condition that holds while this incarnation is a member."""
         return Compare.created_at(self._member.key, self.incarnation)
 
     def check(self) -> None:
-        """Raises MembershipLost if the membership is lost, by what is known here; looks at the lease's deadline too."""
+        """Raise MembershipLost if the membership is known to be lost or its lease is past its deadline."""
         if self._reason is None:
             try:
                 self._handle.check()
@@ -117,11 +117,13 @@ class Membership:
         capabilities: Iterable[str] | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> Member:
-        """Tell something else: what is given takes the place of what was. The member as the others will see it.
+        """Replace the given fields of the record and return the updated member.
 
-        One update at a time; others wait. Raises MembershipLost; CompareFailed if somebody else has written the record
-        meanwhile (the next update goes over it); OutcomeUnknown; and what the store raises. A checkpoint. After a
-        cancellation, or an unknown outcome, the record is the old or the new one, and the next update finds out.
+        Updates are serialized. Raises MembershipLost, a store error, or CompareFailed if another client modified the
+        record (the next update overwrites it).
+
+        This is a checkpoint. After cancellation or OutcomeUnknown, the store has either the old or the new record, and
+        the next update handles both.
         """
         async with self._writing:
             self.check()
@@ -138,7 +140,7 @@ class Membership:
             return self._member
 
     async def _write(self, record: bytes) -> int:
-        """Write it over what this membership has written, whichever of that it is. The revision of the write."""
+        """Overwrite any earlier write of this membership, and return the new revision."""
         key = self._member.key
         for tries in count():
             compares = (self.compare(), Compare.unmodified(key, self._member.revision))
@@ -160,8 +162,10 @@ class Membership:
         raise AssertionError("unreachable")
 
     async def _written(self, record: bytes, failure: CompareFailed) -> bool:
-        """Whether the record is there after all. If something else is that this membership has sent before, the next
-        write goes over it; if it is somebody else's, that is told first."""
+        """Return whether `record` was stored despite a failed compare.
+
+        Raise `failure` if another client wrote the key.
+        """
         item = await self._store.get(self._member.key)
         if item is None or item.create_revision != self.incarnation:
             self._lose("deleted" if item is None else "replaced")
@@ -172,19 +176,19 @@ class Membership:
             raise failure
         return item.value == record and item.lease == self._handle.lease_id
 
-    # The side of `join`.
+    # Called by `join`
 
     @property
     def scope(self) -> trio.CancelScope:
-        """Cancelled when the membership is lost."""
+        """The scope that is canceled when the membership is lost."""
         return self._scope
 
     def lease_lost(self) -> None:
-        """The lease is lost."""
+        """Mark the membership as lost because of its lease."""
         self._lose("lease")
 
     def look(self, view: PrefixView) -> None:
-        """See whether the record is there still."""
+        """Mark the membership as lost if `view` shows that its record was deleted or replaced."""
         item = view.items.get(self._member.key)
         if item is None:
             self._lose("deleted")
@@ -192,7 +196,7 @@ class Membership:
             self._lose("replaced")
 
     async def leave(self) -> None:
-        """Delete the record, if this membership was not lost before; what fails goes by the TTL."""
+        """Delete the record unless the membership is already lost. On failure, it expires with its lease."""
         self._ended = True
         if self._reason is not None:
             return
@@ -205,11 +209,11 @@ class Membership:
 
     @property
     def may_be_seen(self) -> bool:
-        """Whether the record may be there after the end, for as long as somebody keeps its lease."""
+        """Whether the record may still exist after leaving."""
         return self._reason == "lease" or self._left_behind is not None
 
     def warn(self) -> None:
-        """Say so if the record was left behind."""
+        """Log a warning if the record could not be deleted."""
         if self._left_behind is not None:
             _log.warning(
                 "Could not delete member record %r; it expires with its lease (TTL %d s): %s",
@@ -220,7 +224,7 @@ class Membership:
             )
 
     def raise_if_lost(self) -> None:
-        """Raises MembershipLost, from the loss of the lease if that is why."""
+        """Raise MembershipLost if a loss was recorded, with any lease error as its cause."""
         if self._reason is None:
             return
         try:
@@ -249,18 +253,16 @@ async def join(
     ttl: int | None = None,
     lease: LeaseHandle | None = None,
 ) -> AsyncGenerator[Membership, None]:
-    """Be a member of a cluster for the length of a block.
+    """Join `cluster` for the duration of an `async with` block, and yield the `Membership`.
 
-    The record is bound to a lease of `ttl` seconds (15 if nothing is said) that is granted for it and kept alive by
-    `manager`, or to `lease`, which stays the caller's: how long others see a member that died. A process that comes
-    back under its name joins at once, with a higher incarnation, beside the record that its predecessor has left.
+    The record uses a new lease of `ttl` seconds (default 15), or `lease`, which the caller still owns. The TTL is how
+    long a crashed member stays visible. A restarted process can rejoin immediately, with a higher incarnation.
 
-    Leaving the block deletes the record, in at most 2 s, whatever it was left by; if that fails, the TTL does it. If
-    the membership is lost (its lease is, or somebody has deleted its record, which `hub` sees) the body is cancelled,
-    and the block raises MembershipLost, unless the body raised something else.
+    On exit the record is deleted, shielded and with a 2-second timeout; if that fails, it expires. If the lease is lost
+    or the record deleted, the block is canceled and raises MembershipLost, unless the body raises another error.
 
-    Raises ArgumentRefused, ValueTooLarge; KeyExists if the caller's lease has such a member already; LeaseLost;
-    OutcomeUnknown if the store did not say whether the record is written; and what the store raises.
+    Raises ArgumentRefused, ValueTooLarge, LeaseLost, KeyExists if `lease` already has a member with this name, or
+    another store error, including OutcomeUnknown.
     """
     record = pack_member(f"{cluster_prefix(cluster)}{info.name}", info, mark=secrets.token_hex(8))
     if lease is None:
@@ -277,13 +279,13 @@ async def join(
         with membership.scope:
             take_back = handle.on_lost(membership.lease_lost)
             covered = handle._contribution  # pyright: ignore[reportPrivateUsage]
-            covered.ends[membership] = membership.lease_lost  # the caller may release the lease that it gave
+            covered.ends[membership] = membership.lease_lost  # The caller may release its own handle.
             try:
                 async with hub.view(key) as view:
                     view.on_change(lambda _changes, _resynced: membership.look(view))
                     membership.look(view)
                     yield membership
-                    membership.check()  # a process that was stopped may have been told nothing
+                    membership.check()  # A paused process may not have been notified yet.
             finally:
                 take_back()
                 covered.ends.pop(membership, None)

@@ -1,4 +1,4 @@
-"""The record of a new member is written once, whatever becomes of the answers."""
+"""Creation of a member record, with safe retries after lost replies."""
 
 from __future__ import annotations
 
@@ -20,22 +20,24 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.leases.membership")
 
 LEAVE_WITHIN = 2.0
-"""Seconds that the deletion of a record may take; after that, it goes with its lease."""
+"""Timeout in seconds for deleting a record."""
 
 TRIES = 3
-"""How often a write is repeated that was not answered; each is guarded, so that it is done once."""
+"""Retries for an unanswered write. Each is conditional, so only one takes effect."""
 
 PAUSE = 0.1
-"""Seconds before the first of these; each later pause is twice as long."""
+"""Initial retry delay in seconds."""
 
 
 async def publish(
     store: CoordinationStore, handle: LeaseHandle, key: str, record: bytes, leftovers: CleanupQueue | None
 ) -> tuple[int, bool]:
-    """Write the record of a new member, which no other is equal to: its incarnation, and whether another try was sent
-    that may take effect later, when the key is gone. Raises KeyExists if the key is another's. What was sent and is not
-    known to be there is withdrawn."""
-    sent = 0  # tries that were not answered, and this one
+    """Create a member record, which must contain a nonce.
+
+    Returns the incarnation, and whether an unanswered duplicate could still recreate the key after it is deleted.
+    Raises KeyExists if another member owns the key. On failure, unconfirmed writes are rolled back.
+    """
+    sent = 0  # Unanswered attempts, including the current one.
     try:
         for tries in count():
             taken: KeyExists | None = None
@@ -48,15 +50,15 @@ async def publish(
                 if tries == TRIES:
                     raise
             except StoreFull:
-                raise  # the write that met the limit may have been done
+                raise  # The write that hit the quota may have been applied.
             except LeasesError:
-                sent = before  # it had no effect
+                sent = before  # This attempt had no effect.
                 raise
             if taken is None:
                 await trio.sleep(backoff_delay(tries + 1, PAUSE))
                 handle.check()
                 continue
-            sent = before  # this one is not ours, unless one before it is
+            sent = before  # The key is ours only if an earlier attempt created it.
             item = await store.get(key)
             if not before or item is None or item.value != record:
                 raise taken
@@ -66,13 +68,13 @@ async def publish(
         if sent:
             with trio.move_on_after(LEAVE_WITHIN, shield=True):
                 await _withdraw(store, key, record)
-            if leftovers is not None:  # its lease is kept for others, and it may be created only now
+            if leftovers is not None:  # The lease lives on, and the write may still arrive.
                 leftovers.delete(store, Compare.value_is(key, record), late=True)
         raise
 
 
 async def _withdraw(store: CoordinationStore, key: str, record: bytes) -> None:
-    """Delete the key if it holds this very record: another member may have joined under the same lease."""
+    """Delete the key only if it holds `record`, since another member may use the same lease."""
     try:
         await store.transact([Compare.value_is(key, record)], [Delete(key)])
     except StoreError as error:

@@ -1,4 +1,4 @@
-"""Who is a member, from what the records say: changes to keys in, joins and leaves out."""
+"""Sans-I/O translation of key changes into membership events."""
 
 from __future__ import annotations
 
@@ -22,35 +22,34 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class Joined:
-    """A member is there that was not."""
+    """An event: a member joined the cluster."""
 
     member: Member
 
 
 @attrs.frozen
 class Left:
-    """A member is gone: it left, its lease ended, or a later incarnation of the same name has joined."""
+    """An event: a member left, lost its lease, or was superseded by a later incarnation."""
 
     member: Member
 
 
 @attrs.frozen
 class Updated:
-    """A member tells something else of itself than `before`."""
+    """An event: a member changed its record. `before` is the previous version."""
 
     member: Member
     before: Member
 
 
 MemberEvent = Joined | Left | Updated
-"""Of each name, these alternate: Joined, any number of Updated, Left."""
+"""A membership event. For each name the order is Joined, any number of Updated, then Left."""
 
 
 class Roster:
-    """The members of a cluster: of each name, the record with the highest incarnation. What cannot be read is set
-    aside.
+    """The current members: the readable record with the highest incarnation for each name.
 
-    It is the same for everybody who has seen the same records, in whatever steps.
+    The result depends only on the records, not on the order in which they arrived.
     """
 
     def __init__(self, store: str, cluster: str) -> None:
@@ -64,12 +63,12 @@ class Roster:
         self.unreadable: Mapping[str, NewerFormat | RecordDamaged] = MappingProxyType(self._unreadable)
 
     def superseded(self) -> tuple[Member, ...]:
-        """Members whose records stand beside a later one of the same name, by incarnation."""
+        """Return the members hidden by a later incarnation, oldest first."""
         older = [member for member in self._records.values() if self._now[member.name] is not member]
         return tuple(sorted(older, key=lambda member: member.incarnation))
 
     def apply(self, changes: Iterable[Change]) -> list[MemberEvent]:
-        """Take changes; what they mean, in order."""
+        """Apply key changes and return the resulting events in order."""
         events: list[MemberEvent] = []
         for change in changes:
             self._forget(change.key, events, settle=not isinstance(change, Changed))
@@ -78,8 +77,10 @@ class Roster:
         return events
 
     def replace(self, items: Mapping[str, KeyValue], *, anew: bool = False) -> list[MemberEvent]:
-        """Take all records anew; what that means: those that left first. With `anew`, incarnations from before are not
-        those of now, so that all have left."""
+        """Replace all records and return the events, departures first.
+
+        With `anew`, incarnations are not comparable, so all previous members leave.
+        """
         events: list[MemberEvent] = []
         for key in [key for key in (*self._records, *self._unreadable) if anew or key not in items]:
             self._forget(key, events, settle=True)
@@ -110,7 +111,7 @@ class Roster:
             self._settle(key, events)
 
     def _settle(self, key: str, events: list[MemberEvent]) -> None:
-        """Say who bears the name of this key now."""
+        """Recompute the current member for this key's name and append any events."""
         name = key.rsplit("/", 2)[-2]
         of_name = self._of_name.get(name, {})
         before = self._now.get(name)

@@ -15,15 +15,17 @@ _PASSWORD_LIMIT = 4096
 
 @attrs.frozen
 class Credentials:
-    """Who logs in. The password is the first line of a file, or the value of an environment variable: exactly one of
-    the two is named. It is read at each login, and so may be replaced while the process runs."""
+    """A user name with exactly one password source: the first line of a file, or an environment variable.
+
+    The password is read at each login, so it can be rotated without a restart.
+    """
 
     user: str
     password_file: str | None = None
     password_env: str | None = None
 
     async def read(self) -> str:
-        """The password. Raises OSError, and ValueError if there is none."""
+        """Return the password. Raises OSError, or ValueError if it is empty."""
         if self.password_file is not None:
             password = await trio.to_thread.run_sync(_first_line, self.password_file, limiter=trio.CapacityLimiter(1))
         else:
@@ -34,7 +36,7 @@ class Credentials:
 
     @property
     def source(self) -> str:
-        """Where the password comes from, in words."""
+        """A description of the password source for error messages."""
         if self.password_file is not None:
             return f"the file {self.password_file}"
         return f"the environment variable {self.password_env}"

@@ -1,4 +1,4 @@
-"""How a connection to an endpoint is made: TCP, and TLS where the endpoint has it."""
+"""TCP and TLS connection setup."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ class _KeyIsEncrypted(Exception):
 
 @attrs.define
 class Dialer:
-    """Makes connections. `limit` is how many seconds one may take, TLS included.
+    """A connection factory with a timeout of `limit` seconds, including the TLS handshake.
 
-    A server's certificate is always verified, name and chain. The files are read at the first connection, and again
-    after a refusal, so that certificates may be replaced while the process runs.
+    The server's certificate chain and host name are always verified. TLS files are loaded on first use and after a
+    failed handshake, so certificates can be rotated without a restart.
     """
 
     tls: TlsFiles = attrs.field(factory=TlsFiles)
@@ -36,7 +36,7 @@ class Dialer:
     _reading: trio.CapacityLimiter = attrs.field(factory=lambda: trio.CapacityLimiter(1), init=False)
 
     async def __call__(self, endpoint: Endpoint) -> trio.abc.Stream:
-        """A connection to an endpoint. Raises NotSent, with CertificateRefused in it if TLS is why."""
+        """Connect to `endpoint`. Raises NotSent, which wraps CertificateRefused for TLS failures."""
         with trio.move_on_after(self.limit):
             try:
                 stream = await trio.open_tcp_stream(endpoint.host, endpoint.port)
@@ -59,13 +59,13 @@ class Dialer:
         return secured
 
     def refusal(self, endpoint: Endpoint, cause: BaseException | None) -> NotSent:
-        """What a handshake that failed means. The next one is made with what the files hold then."""
+        """Return the error for a failed handshake, and reload the TLS files for the next one."""
         self._context = None
         problem = _handshake_problem(cause)
         return NotSent(problem, CertificateRefused(str(endpoint), problem))
 
     async def context(self, endpoint: Endpoint) -> ssl.SSLContext:
-        """What the files say about TLS. Raises NotSent, with CertificateRefused in it."""
+        """Return the cached TLS context, loading it if necessary. Raises NotSent wrapping CertificateRefused."""
         if self._context is None:
             try:
                 self._context = await trio.to_thread.run_sync(_load, self.tls, limiter=self._reading)
@@ -76,7 +76,7 @@ class Dialer:
 
 
 def _connect_problem(error: OSError) -> str:
-    """Why: Trio tries all addresses of a name, and says only that all failed; the last one says more."""
+    """Describe the last connection attempt's error. Trio's own message only says that all attempts failed."""
     cause = error.__cause__
     if isinstance(cause, BaseExceptionGroup):
         cause = cast("BaseExceptionGroup[BaseException]", cause).exceptions[-1]
@@ -96,7 +96,7 @@ def _load(files: TlsFiles) -> ssl.SSLContext:
 
 
 def _refuse_password() -> str:
-    raise _KeyIsEncrypted  # OpenSSL would ask at the terminal
+    raise _KeyIsEncrypted  # OpenSSL would otherwise prompt on the terminal.
 
 
 def _loading_problem(files: TlsFiles, error: Exception) -> str:

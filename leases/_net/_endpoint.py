@@ -29,8 +29,9 @@ class Endpoint:
 
 @attrs.frozen
 class TlsFiles:
-    """Paths of PEM files: the certificates that sign servers' (None: those that the system trusts), and this client's
-    certificate with its key, or none. The key must not be encrypted."""
+    """Paths of PEM files: the CA bundle (None for the system's), and an optional client certificate and unencrypted
+    key.
+    """
 
     ca: str | None = None
     cert: str | None = None

@@ -21,7 +21,7 @@ _MAX_TIMEOUT = 3600.0
 
 
 def redact(url: str) -> str:
-    """The URL without its options and without anything before the last '@', since either may contain a password."""
+    """Remove the options and everything before the last '@', since either may contain a password."""
     scheme, separator, rest = url.partition("://")
     if not separator:
         scheme, rest = "", url
@@ -61,11 +61,11 @@ class StoreUrl:
         self.options = self._parse_options(query, {*_COMMON_OPTIONS, *options})
 
     def invalid(self, problem: str) -> StoreUrlInvalid:
-        """An error about this URL that is safe to log."""
+        """Return an error about this URL that is safe to log."""
         return StoreUrlInvalid(self._redacted, problem)
 
     def endpoints(self, default_port: int, *, tls: bool) -> tuple[Endpoint, ...]:
-        """The endpoints in their given order, without duplicates."""
+        """Return the endpoints in their given order, without duplicates."""
         endpoints: list[Endpoint] = []
         for host in self._hosts.split(","):
             match = _HOST.fullmatch(host)
@@ -79,14 +79,14 @@ class StoreUrl:
         return tuple(dict.fromkeys(endpoints))
 
     def tls_files(self) -> TlsFiles:
-        """The `ca`, `cert` and `key` options."""
+        """Return the `ca`, `cert` and `key` options."""
         files = TlsFiles(self.options.get("ca"), self.options.get("cert"), self.options.get("key"))
         if files.key is not None and files.cert is None:
             raise self.invalid("key= is given without cert=")
         return files
 
     def credentials(self, user: str, *, default_user: str = "", prefix: str = "") -> Credentials | None:
-        """The login of `user`, from the password options whose names start with `prefix`; None if there is none."""
+        """Return the credentials of `user` from the password options that start with `prefix`, or None."""
         file, variable = self.options.get(f"{prefix}password-file"), self.options.get(f"{prefix}password-env")
         if not (user or file or variable):
             return None
@@ -97,7 +97,7 @@ class StoreUrl:
         return Credentials(user or default_user, file, variable)
 
     def timeout(self) -> float:
-        """The `timeout` option, in seconds."""
+        """Return the `timeout` option in seconds."""
         text = self.options.get("timeout", "5")
         try:
             timeout = float(text)
@@ -124,7 +124,7 @@ class StoreUrl:
 
 
 def _is_host_name(host: str) -> bool:
-    """Whether every label has 1 to 63 characters. The resolver raises UnicodeError otherwise."""
+    """Return whether every label has 1 to 63 characters. The resolver raises UnicodeError otherwise."""
     try:
         host.encode("idna")
     except UnicodeError:

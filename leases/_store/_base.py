@@ -1,4 +1,4 @@
-"""Calls of a store that are transactions with a fixed shape, written once for all backends."""
+"""Store operations that all backends implement as transactions."""
 
 from __future__ import annotations
 
@@ -18,26 +18,25 @@ if TYPE_CHECKING:
     from ._values import StoreLimits
 
 TransactionCall = Literal["put", "create", "delete", "delete_prefix", "count", "transact", "commit"]
-"""The calls of a store that are transactions."""
+"""The names of the store operations that are transactions."""
 
 
 class StoreBase(ABC):
-    """A base for stores. A backend gives `uid`, `limits` and `_transact`, and gets from here all calls of
-    `CoordinationStore` that can be said as one transaction; it may override each.
+    """A base class that implements the transactional `CoordinationStore` methods.
 
-    The name of the call that the caller made goes to `_transact`, so that errors name it and limits can tell calls
-    apart. Arguments are checked here before `_transact`, which checks the whole transaction.
+    A backend provides `uid`, `limits` and `_transact`, and may override the rest. `_transact` receives the name of the
+    public operation for error messages and concurrency limits, and must validate the whole transaction.
     """
 
     @property
     @abstractmethod
     def uid(self) -> str:
-        """Names the backend, and no other: together with a lease id it says which lease is meant. No secret in it."""
+        """The store's unique identifier, which scopes lease IDs and contains no secrets."""
 
     @property
     @abstractmethod
     def limits(self) -> StoreLimits:
-        """What the backend takes."""
+        """The store's TTL and size limits."""
 
     @abstractmethod
     async def _transact(
@@ -47,33 +46,41 @@ class StoreBase(ABC):
         then: Sequence[Action],
         otherwise: Sequence[Action] = (),
     ) -> TransactionResult:
-        """Check the transaction, do it, and name `operation` in errors. A checkpoint."""
+        """Validate and execute a transaction, naming `operation` in errors. Must be a checkpoint."""
 
     async def transact(
         self, compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action] = ()
     ) -> TransactionResult:
-        """Do `then` if all compares hold, else `otherwise`, at one revision. Raises LeaseNotFound, ValueTooLarge,
-        KeyRefused, TransactionRefused (over the limits, or one key written twice), StoreFull."""
+        """Atomically run `then` if all `compares` hold, or else `otherwise`.
+
+        Raises LeaseNotFound, ValueTooLarge, KeyRefused, StoreFull, or TransactionRefused if there are too many
+        operations or a key is written twice.
+        """
         return await self._transact("transact", tuple(compares), tuple(then), tuple(otherwise))
 
     async def commit(
         self, compares: Sequence[Compare], actions: Sequence[Action], otherwise: Sequence[Get | List] = ()
     ) -> TransactionResult:
-        """Do `actions` if all compares hold, else nothing: raises CompareFailed then, and what `transact` raises.
-        `otherwise` is what to read in that case, in the same transaction; the error has the answers."""
+        """Atomically run `actions` if all `compares` hold, or else raise CompareFailed.
+
+        On failure, the `otherwise` reads run in the same transaction, and the error carries their results. See
+        `transact` for other errors.
+        """
         compares, otherwise = tuple(compares), tuple(otherwise)
         if otherwise and changes_something(otherwise):
             raise TransactionRefused("`otherwise` in commit() accepts only Get and List; use `transact` to write")
         return succeeded(self.uid, compares, await self._transact("commit", compares, tuple(actions), otherwise))
 
     async def put(self, key: str, value: bytes, *, lease: int) -> int:
-        """Write a key, bound to a lease, or to `NO_LEASE`; the revision of the write. Raises LeaseNotFound,
-        ValueTooLarge, KeyRefused, StoreFull."""
+        """Write a key attached to `lease` (or `NO_LEASE`) and return the revision.
+
+        Raises LeaseNotFound, ValueTooLarge, KeyRefused or StoreFull.
+        """
         result = await self._transact("put", (), (self._put(key, value, lease),))
         return result.revision
 
     async def create(self, key: str, value: bytes, *, lease: int) -> int:
-        """Write a key that is not there; the revision of the write. Raises KeyExists, and what `put` raises."""
+        """Create a key and return the revision. Raises KeyExists if it exists; see `put` for other errors."""
         put = self._put(key, value, lease)
         result = await self._transact("create", (Compare.absent(key),), (put,))
         if not result.succeeded:
@@ -81,7 +88,7 @@ class StoreBase(ABC):
         return result.revision
 
     async def delete(self, key: str, *, created_at: int = 0) -> bool:
-        """Delete a key; whether it was there. With `created_at`, only the key that was created at that revision."""
+        """Delete a key and return whether it was deleted. If given, `created_at` must match its creation revision."""
         check_key(key, self.limits)
         check_revision(created_at)
         compares = (Compare.created_at(key, created_at),) if created_at else ()
@@ -89,13 +96,13 @@ class StoreBase(ABC):
         return result.succeeded and deleted(result.answers[0]) > 0
 
     async def delete_prefix(self, prefix: str) -> int:
-        """Delete all keys that begin so; how many went. The empty prefix is refused."""
+        """Delete all keys under `prefix`, which must not be empty, and return their number."""
         check_prefix(prefix, self.limits, empty=False)
         result = await self._transact("delete_prefix", (), (DeletePrefix(prefix),))
         return deleted(result.answers[0])
 
     async def count(self, prefix: str) -> int:
-        """How many keys a prefix has."""
+        """Return the number of keys under `prefix`."""
         check_prefix(prefix, self.limits)
         result = await self._transact("count", (), (List(prefix, limit=1, keys_only=True),))
         return listed(result.answers[0]).count
@@ -108,7 +115,7 @@ class StoreBase(ABC):
 
 
 def succeeded(store: str, compares: Sequence[Compare], result: TransactionResult) -> TransactionResult:
-    """The result of a commit. Raises CompareFailed if it was none."""
+    """Return `result`, or raise CompareFailed if its conditions did not hold."""
     if not result.succeeded:
         keys = tuple(dict.fromkeys(compare.key for compare in compares))
         raise CompareFailed(store, keys, result.revision, result.answers)
@@ -116,19 +123,19 @@ def succeeded(store: str, compares: Sequence[Compare], result: TransactionResult
 
 
 def changes_something(actions: Sequence[Action]) -> bool:
-    """Whether one of the actions may change the store: otherwise a lost answer leaves nothing unknown."""
+    """Return whether any action is a write. Only writes can have an unknown outcome."""
     return any(isinstance(action, (Put, Delete, DeletePrefix)) for action in actions)
 
 
 def deleted(answer: Answer) -> int:
-    """The answer of a `Delete` or a `DeletePrefix`: how many keys went."""
+    """Narrow the result of a `Delete` or `DeletePrefix` to its count."""
     if not isinstance(answer, int):
         raise TypeError(f"Expected a count as the result of a delete, got {type(answer).__name__}")
     return answer
 
 
 def listed(answer: Answer) -> Page:
-    """The answer of a `List`."""
+    """Narrow the result of a `List` to a `Page`."""
     if not isinstance(answer, Page):
         raise TypeError(f"Expected a Page as the result of a list, got {type(answer).__name__}")
     return answer

@@ -1,4 +1,4 @@
-"""What a stream of a store in this process may offer beside `receive`."""
+"""An optional fast path for watches on in-process stores."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
 @runtime_checkable
 class DirectStream(WatchStream, Protocol):
-    """A stream that can tell changes at the moment they are made, without a task that has to wake for them."""
+    """A watch stream that can deliver changes synchronously, without waking a task."""
 
     def on_batch(self, listener: Callable[[Batch], None]) -> None:
-        """While `receive` waits, call `listener` for changes instead. Each batch goes one way, and all in order."""
+        """Deliver batches to `listener` while `receive` is waiting. Each batch is delivered once, in order."""
         ...

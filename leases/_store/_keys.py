@@ -1,6 +1,6 @@
-"""The key table: of every key that is written, what it holds, which lease it is bound to, and who deletes it.
+"""Key tables, which document the content, lease and cleanup owner of every stored key.
 
-Tests hold what objects do against it; operators look up a key that they have met. Keys are made where they are written.
+Tests check actual writes against them, and operators use them to identify keys. They do not construct keys.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 OWN: Final = "own"
-"""The lease that was granted for the object that writes the key."""
+"""A lease granted for the object that writes the key."""
 
 GIVEN: Final = "given"
-"""The lease that the caller has given to the object that writes the key, and that lives on without it."""
+"""A lease that the caller supplies and that can outlive the object."""
 
 _PLACEHOLDER: Final = re.compile(r"\{[a-z_]+(\.\.\.)?\}")
 _LEASE: Final = "{lease}"
 
 
 def _check_layout(layout: str) -> None:
-    """Raises ArgumentRefused if it cannot be the layout of a key."""
+    """Raise ArgumentRefused if `layout` is not a valid key pattern."""
     parts = layout.split("/")
     readable = all(_PLACEHOLDER.fullmatch(part) or (part and not {"{", "}"} & {*part}) for part in parts)
     if not readable or parts.count(_LEASE) > 1:
@@ -36,14 +36,16 @@ def _check_layout(layout: str) -> None:
 
 @attrs.frozen
 class KeyRule:
-    """What is settled about all keys of one layout.
+    """The description of all keys that match one pattern.
 
-    In a `layout`, `{name}` stands for one part of a key, between slashes, `{name...}` for one or more, whatever the
-    word is; only `{lease}` is special: 16 hexadecimal digits, the id of the lease that the key is bound to.
-
-    `leases` says by names which lease that is; of several names, the object's maker has chosen. `owner` is the class of
-    the object that deletes the key at a normal close: the one that has written it, and no other. None: nobody does, the
-    TTL does it. `operator` is the call by which somebody else may delete it on purpose. `loss` is what is lost then.
+    Attributes:
+        layout: The pattern. `{name}` matches one slash-separated segment and `{name...}` one or more. `{lease}` matches
+            the key's lease ID as 16 hexadecimal digits.
+        holds: A description of the value.
+        leases: The names of the leases that the key may be attached to.
+        owner: The class that writes the key and deletes it on a clean close, or None if it only expires.
+        loss: The consequence of deleting the key.
+        operator: The call that others may use to delete it deliberately.
     """
 
     layout: str = attrs.field(validator=lambda _rule, _field, layout: _check_layout(layout))
@@ -54,20 +56,20 @@ class KeyRule:
     operator: str | None = None
 
     def lease_in(self, key: str) -> int | None:
-        """The lease that a key of this layout names, or None if it names none."""
+        """Return the lease ID embedded in `key`, or None."""
         found = re.fullmatch(_expression(self.layout), key)
         return int(found["lease"], 16) if found is not None and _LEASE in self.layout else None
 
 
 @attrs.frozen
 class KeyTable:
-    """Rules for keys, one for each key.
+    """A set of non-overlapping key rules.
 
-    `permanent` is the list of the keys that may be bound to no lease, and so stay until somebody deletes them; by
-    layouts, which may be narrower than those of the rules. What is not on it must have a lease.
+    `permanent` lists the patterns of keys that may have no lease; they can be narrower than the rules. All other keys
+    must have one.
 
-    Raises KeyNotInTable if there can be a key with two rules, and names such a key; ArgumentRefused if a rule has
-    neither a lease nor a place on the list, or the list has a layout without a rule.
+    Raises KeyNotInTable, with an example key, if two rules overlap. Raises ArgumentRefused if a rule has no lease and
+    is not permanent, or if a permanent pattern has no rule.
     """
 
     rules: tuple[KeyRule, ...]
@@ -87,23 +89,22 @@ class KeyTable:
                 raise ArgumentRefused("permanent", f"must include {rule.layout!r}, which has no lease")
 
     def find(self, key: str) -> KeyRule:
-        """The rule of a key. Raises KeyNotInTable."""
+        """Return the rule that matches `key`. Raises KeyNotInTable."""
         for rule in self.rules:
             if re.fullmatch(_expression(rule.layout), key):
                 return rule
         raise KeyNotInTable(key, ())
 
     def may_stay(self, key: str) -> bool:
-        """Whether a key is on the list of those that may be bound to no lease."""
+        """Return whether `key` may exist without a lease."""
         return any(re.fullmatch(_expression(layout), key) for layout in self.permanent)
 
     def merged(self, other: KeyTable) -> KeyTable:
-        """Both tables in one. Raises KeyNotInTable if there can be a key that is in both."""
+        """Return the union of both tables. Raises KeyNotInTable if they overlap."""
         return KeyTable((*self.rules, *other.rules), (*self.permanent, *other.permanent))
 
     def explain(self, key: str) -> str:
-        """A line for people: what a key holds, what it is bound to, who deletes it, and what is lost if it is deleted.
-        Raises KeyNotInTable."""
+        """Describe a key's content, lease, owner and the effect of deleting it, in one line. Raises KeyNotInTable."""
         rule = self.find(key)
         leases = " or ".join((*rule.leases, *(["none (permanent)"] if self.may_stay(key) else [])))
         deleters = " or ".join(name for name in (rule.owner, rule.operator) if name) or "nobody"
@@ -111,7 +112,7 @@ class KeyTable:
 
 
 def _expression(layout: str) -> str:
-    """The regular expression of a layout, or of a part of one."""
+    """Convert a layout to a regular expression."""
     return "/".join(_part(part) for part in layout.split("/"))
 
 
@@ -124,7 +125,7 @@ def _part(part: str) -> str:
 
 
 def _shared(one: str, other: str) -> str | None:
-    """A key that has both layouts, or None if there can be none."""
+    """Return a key that matches both layouts, or None."""
     parts = _shared_parts(one.split("/"), other.split("/"))
     return None if parts is None else "/".join(parts)
 
@@ -142,7 +143,7 @@ def _shared_parts(one: Sequence[str], other: Sequence[str]) -> list[str] | None:
 
 
 def _rests(parts: Sequence[str]) -> list[Sequence[str]]:
-    """What may follow when the first part has taken one of a key."""
+    """Return the patterns that can remain after matching one segment."""
     return [parts[1:], parts] if parts[0].endswith("...}") else [parts[1:]]
 
 
@@ -150,7 +151,7 @@ def _shared_part(one: str, other: str) -> str | None:
     for word, part in ((one, other), (other, one)):
         if not word.startswith("{"):
             return word if re.fullmatch(_part(part), word) else None
-    return "0" * 16  # fits every placeholder
+    return "0" * 16  # Matches every placeholder.
 
 
 LEASE_KEYS: Final = KeyTable(
@@ -180,4 +181,4 @@ LEASE_KEYS: Final = KeyTable(
     ),
     permanent=("ids/{name...}",),
 )
-"""The keys of this package. Whoever writes others on the same store has a table of its own, and merges the two."""
+"""The keys that this package writes. Use `merged` to add the tables of other users of the store."""

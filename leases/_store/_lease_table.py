@@ -1,4 +1,4 @@
-"""Leases and when they end. Renewing one leaves the heap alone, which is put right when it is looked at."""
+"""Lease expiry for in-process stores."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ if TYPE_CHECKING:
 
 @attrs.define(eq=False)
 class Lease:
-    """A lease: `expires` is the time at which it is gone, `keys` those that are bound to it. `serial` tells it from an
-    earlier one of its id."""
+    """A stored lease and its attached keys. `serial` distinguishes it from earlier leases with the same ID."""
 
     id: int
     serial: int
@@ -25,16 +24,15 @@ class Lease:
 
 
 class LeaseTable:
-    """All leases of a store.
+    """A store's leases, indexed by expiry time.
 
-    The heap has one entry for each lease, with a time that is never after its end: a renewal changes the lease only,
-    and an entry that turns out to be too early is set to the real end when it comes up. Entries of leases that were
-    removed are dropped then, or all at once when there are more of them than leases.
+    A lease's heap entry is never later than its expiry. Renewal updates only the lease, and the entry is corrected when
+    it reaches the top. Entries of removed leases are dropped then, or in bulk once they outnumber the live ones.
     """
 
     def __init__(self) -> None:
         self._leases: dict[int, Lease] = {}
-        self.get: Callable[[int], Lease | None] = self._leases.get  # the lease of an id, as quickly as can be
+        self.get: Callable[[int], Lease | None] = self._leases.get
         self._heap: list[tuple[float, int, int, Lease]] = []
         self._serial: int = 0
 
@@ -45,7 +43,7 @@ class LeaseTable:
         return iter(self._leases.values())
 
     def add(self, lease_id: int, ttl: int, now: float) -> Lease:
-        """A new lease, whose id is not taken."""
+        """Add a lease. `lease_id` must be unused."""
         self._serial += 1
         lease = Lease(lease_id, self._serial, ttl, now + ttl)
         self._leases[lease_id] = lease
@@ -53,7 +51,7 @@ class LeaseTable:
         return lease
 
     def renew(self, lease_id: int, now: float) -> int:
-        """Give a lease its whole TTL again: the TTL, or 0 if there is no such lease."""
+        """Renew a lease and return its TTL, or 0 if it does not exist."""
         lease = self._leases.get(lease_id)
         if lease is None:
             return 0
@@ -61,12 +59,12 @@ class LeaseTable:
         return lease.ttl
 
     def renew_all(self, now: float) -> None:
-        """Give all leases their whole TTL again."""
+        """Reset every lease to its full TTL, as etcd does after a restart."""
         for lease in self:
             lease.expires = max(lease.expires, now + lease.ttl)
 
     def remove(self, lease_id: int) -> Lease | None:
-        """Forget a lease; it."""
+        """Remove and return a lease, if it exists."""
         lease = self._leases.pop(lease_id, None)
         if len(self._heap) > 2 * len(self._leases) + 64:
             self._heap = [_entry(lease) for lease in self]
@@ -74,7 +72,7 @@ class LeaseTable:
         return lease
 
     def next_expiry(self) -> float:
-        """When the next lease ends; never, if there is none."""
+        """Return the earliest expiry time, or infinity if there are no leases."""
         heap = self._heap
         while heap:
             time, lease_id, _, lease = heap[0]
@@ -87,9 +85,9 @@ class LeaseTable:
         return inf
 
     def due(self, now: float) -> Lease | None:
-        """The lease that ended first, if one has ended by now."""
+        """Return the earliest expired lease, if any."""
         if not self._heap or self._heap[0][0] > now:
-            return None  # the quick way: an entry is never after the end of its lease
+            return None  # Fast path: no lease expires before its heap entry.
         return self._heap[0][3] if self.next_expiry() <= now else None
 
 

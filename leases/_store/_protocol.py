@@ -1,4 +1,4 @@
-"""What a coordination store is: the protocol that every backend fulfils, and that the conformance suite proves."""
+"""The protocols that coordination store backends implement."""
 
 from __future__ import annotations
 
@@ -13,43 +13,46 @@ if TYPE_CHECKING:
 
 
 class LeaseBackend(Protocol):
-    """Where leases live, as far as keeping them alive goes: a coordination store, or a payload store."""
+    """A coordination or payload store that can renew leases."""
 
     @property
     def uid(self) -> str:
-        """Names the backend, and no other: together with a lease id it says which lease is meant. No secret in it."""
+        """The store's unique identifier, which scopes lease IDs and contains no secrets."""
         ...
 
     @property
     def limits(self) -> StoreLimits:
-        """What the backend takes."""
+        """The store's TTL and size limits."""
         ...
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
-        """Give leases their whole TTL again. For each lease that was answered: its TTL in seconds, or 0 if the store
-        has no such lease. A lease that is missing from the answer was not answered: ask again.
+        """Renew leases and return each one's TTL in seconds, or 0 if it does not exist.
 
-        An answer counts only if the store could have made a decision (a quorum was there) after the renewal.
-        May be repeated freely. Raises StoreUnavailable if nothing could be asked. A checkpoint; cancellation leaves
-        open which of the leases were renewed.
+        A lease missing from the result got no reply and should be retried. A replicated store reports a result only if
+        it had a quorum after the renewal.
+
+        This is an idempotent checkpoint. Raises StoreUnavailable if nothing was answered. A canceled call may have
+        renewed any of the leases.
         """
         ...
 
 
 class LeaseStore(LeaseBackend, Protocol):
-    """Where leases are granted too. What `LeaseManager.grant` needs."""
+    """A backend that can also grant and revoke leases, as `LeaseManager.grant` requires."""
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
-        """A new lease of so many seconds, under an id that the store chooses, or under this one. Raises TtlRefused
-        below the limit, LeaseExists, StoreFull."""
+        """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
+
+        Raises TtlRefused, LeaseExists or StoreFull.
+        """
         ...
 
     async def time_to_live(self, lease_id: int) -> LeaseInfo:
-        """What is left of a lease. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
         ...
 
     async def revoke(self, lease_id: int) -> None:
-        """End a lease now, and with it all that is bound to it, at once. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
         ...
 
 
@@ -57,131 +60,148 @@ class WatchStream(Protocol):
     """An open stream of the changes under a prefix."""
 
     async def receive(self) -> Batch:
-        """The next changes. Raises WatchLost if the stream ended, Compacted if changes after the last received one
-        can no longer be had. A checkpoint; cancellation loses nothing if it is called again."""
+        """Wait for the next batch of changes.
+
+        Raises WatchLost if the stream ended, or Compacted if the next changes are no longer available. This is a
+        checkpoint, and cancellation loses nothing.
+        """
         ...
 
 
 class CoordinationStore(LeaseStore, Protocol):
-    """Keys with revisions, leases, transactions and watches, with etcd's meaning.
+    """A key-value store with etcd's semantics for revisions, leases, transactions and watches.
 
-    Keys are text of at least one character, ordered as their UTF-8 bytes; values are bytes. Keys are relative to the
-    prefix that the store was opened with. Every call is a checkpoint, ends with the caller's cancel scope and has a
-    limit of its own besides.
+    Keys are non-empty strings, ordered by their UTF-8 bytes and relative to the store's prefix. Values are bytes. Every
+    call is a cancellable checkpoint and also has its own timeout.
 
-    Any call raises StoreUnavailable if it had no effect, and StoreClosed, LoginRefused, PermissionRefused, NotAStore,
-    CertificateRefused, StoreBusy, ServerError. A write (`put`, `create`, `delete`, `delete_prefix`, `transact`,
-    `grant`, `revoke`) raises OutcomeUnknown if it was sent and not answered; one that is cancelled after it was sent is
-    as unknown, and raises Cancelled. No write is ever repeated by the store, unless it is known to have had no effect.
+    Any call can raise StoreUnavailable (it had no effect), StoreClosed, LoginRefused, PermissionRefused, NotAStore,
+    CertificateRefused, StoreBusy or ServerError. A write, including `grant` and `revoke`, raises OutcomeUnknown if it
+    was sent but not answered. The outcome of a canceled write is also unknown. A write is retried automatically only if
+    it is known to have had no effect.
     """
 
     async def status(self) -> StoreStatus:
-        """Where the store stands; proves that it can take decisions (a linearizable read)."""
+        """Return the cluster ID, revision and version, using a linearizable read."""
         ...
 
     async def get(self, key: str, *, revision: int = 0) -> KeyValue | None:
-        """What a key holds now, or at a revision. Raises Compacted, or RevisionNotReached."""
+        """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
         ...
 
     async def range(
         self, prefix: str, *, limit: int = 0, after: str = "", keys_only: bool = False, revision: int = 0
     ) -> Page:
-        """What a prefix holds, in the order of the keys: at most `limit` keys (0: all) that come after the key `after`.
-        The empty prefix means all keys. Raises Compacted, or RevisionNotReached."""
+        """Return a page of the keys under `prefix`, in key order. An empty prefix matches all keys.
+
+        The page has up to `limit` keys (0 for all) greater than `after`, as of `revision` (0 for the latest).
+        `keys_only` omits the values. Raises Compacted or RevisionNotReached.
+        """
         ...
 
     async def count(self, prefix: str) -> int:
-        """How many keys a prefix has."""
+        """Return the number of keys under `prefix`."""
         ...
 
     async def put(self, key: str, value: bytes, *, lease: int) -> int:
-        """Write a key, bound to a lease, or to `NO_LEASE`; the revision of the write. Raises LeaseNotFound,
-        ValueTooLarge, KeyRefused, StoreFull."""
+        """Write a key attached to `lease` (or `NO_LEASE`) and return the revision.
+
+        Raises LeaseNotFound, ValueTooLarge, KeyRefused or StoreFull.
+        """
         ...
 
     async def create(self, key: str, value: bytes, *, lease: int) -> int:
-        """Write a key that is not there; the revision of the write. Raises KeyExists, and what `put` raises."""
+        """Create a key and return the revision. Raises KeyExists if it exists; see `put` for other errors."""
         ...
 
     async def delete(self, key: str, *, created_at: int = 0) -> bool:
-        """Delete a key; whether it was there. With `created_at`, only the key that was created at that revision."""
+        """Delete a key and return whether it was deleted. If given, `created_at` must match its creation revision."""
         ...
 
     async def delete_prefix(self, prefix: str) -> int:
-        """Delete all keys that begin so; how many went. The empty prefix is refused."""
+        """Delete all keys under `prefix`, which must not be empty, and return their number."""
         ...
 
     async def transact(
         self, compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action] = ()
     ) -> TransactionResult:
-        """Do `then` if all compares hold, else `otherwise`, at one revision. Raises LeaseNotFound, ValueTooLarge,
-        KeyRefused, TransactionRefused (over the limits, or one key written twice), StoreFull."""
+        """Atomically run `then` if all `compares` hold, or else `otherwise`.
+
+        Raises LeaseNotFound, ValueTooLarge, KeyRefused, StoreFull, or TransactionRefused if there are too many
+        operations or a key is written twice.
+        """
         ...
 
     async def commit(
         self, compares: Sequence[Compare], actions: Sequence[Action], otherwise: Sequence[Get | List] = ()
     ) -> TransactionResult:
-        """Do `actions` if all compares hold, else nothing: raises CompareFailed then, and what `transact` raises.
-        `otherwise` is what to read in that case, in the same transaction; the error has the answers."""
+        """Atomically run `actions` if all `compares` hold, or else raise CompareFailed.
+
+        On failure, the `otherwise` reads run in the same transaction, and the error carries their results. See
+        `transact` for other errors.
+        """
         ...
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
-        """A new lease of so many seconds, under an id that the store chooses, or under this one. Raises TtlRefused
-        below the limit, LeaseExists, StoreFull."""
+        """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
+
+        Raises TtlRefused, LeaseExists or StoreFull.
+        """
         ...
 
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
-        """What is left of a lease, and with `keys` what is bound to it. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL, and with `keys` its attached keys. Raises LeaseNotFound."""
         ...
 
     async def revoke(self, lease_id: int) -> None:
-        """End a lease now, and with it all keys that are bound to it, at one revision. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
         ...
 
     def watch(self, prefix: str, *, after: int) -> AbstractAsyncContextManager[WatchStream]:
-        """A stream of all changes under a prefix with revisions greater than `after`. Entered, it is known to the
-        store. Raises Compacted at entry or at the first `receive`, and RevisionNotReached at entry if the store has not
-        reached `after`: it was restored or emptied. Leaving the block ends it at once."""
+        """Open a stream of changes under `prefix` with revisions greater than `after`.
+
+        The watch is active from entering the block until leaving it. Entering raises RevisionNotReached if the store is
+        behind `after`, as after a restore. Entering or the first `receive` can raise Compacted.
+        """
         ...
 
     async def compact(self, revision: int) -> None:
-        """Forget what was before a revision: it can no longer be read or watched. Raises Compacted if that was done
-        already, RevisionNotReached."""
+        """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
         ...
 
     async def aclose(self) -> None:
-        """Close connections and end threads; nothing that is stored changes. May be repeated."""
+        """Release connections and threads without changing stored data. This is idempotent."""
         ...
 
 
 @runtime_checkable
 class InstantStore(Protocol):
-    """What a coordination store in this process can do besides: answer at once.
+    """The synchronous fast path of an in-process coordination store.
 
-    A writer may also hold writes back, and give `before_next` a function that makes them: then many are one, and
-    nobody can tell the difference.
+    A writer can defer writes and flush them from a `before_next` callback, which batches them invisibly to readers.
     """
 
     @property
     def is_at_hand(self) -> bool:
-        """Whether it answers at once now."""
+        """Whether `commit_now` is currently available."""
         ...
 
     def commit_now(
         self, compares: Sequence[Compare], actions: Sequence[Action], otherwise: Sequence[Get | List] = ()
     ) -> TransactionResult | None:
-        """What `commit` does, at once. None if it cannot be done at once: then nothing was done, and `commit` is to be
-        called. It trusts its caller: that keys and values are within the limits is not looked at."""
+        """Commit synchronously, or return None without effect if the caller must use `commit`.
+
+        Keys and values are not checked against the limits.
+        """
         ...
 
     def holds_now(self, compares: Sequence[Compare]) -> bool:
-        """Whether all compares hold, and there is room for some thousand small writes."""
+        """Return whether all `compares` hold and there is space for several thousand small writes."""
         ...
 
     def before_next(self, call: Callable[[], None]) -> None:
-        """Call it once, before anybody sees or changes the store again. It must not wait, nor raise."""
+        """Run `call` once before the next read or write of the store. It must not block or raise."""
         ...
 
     def catch_up(self) -> bool:
-        """Call now what `before_next` was given. Whether there was anything."""
+        """Run the pending `before_next` callbacks and return whether there were any."""
         ...

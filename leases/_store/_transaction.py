@@ -1,4 +1,4 @@
-"""Transactions: compares, and what is done if all of them hold, or else."""
+"""The conditions, actions and results of transactions."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ._values import ComparedField, KeyValue, Page, Relation
 
 
 class Compare(Struct, frozen=True, gc=False):
-    """A condition on one key. Use the constructors below: they say what is meant."""
+    """A transaction condition on one key. Create it with one of the class methods."""
 
     key: str
     field: ComparedField
@@ -20,37 +20,37 @@ class Compare(Struct, frozen=True, gc=False):
 
     @classmethod
     def absent(cls, key: str) -> Compare:
-        """The key is not there."""
+        """Require that the key does not exist."""
         return cls(key, "create_revision", "=", 0)
 
     @classmethod
     def present(cls, key: str) -> Compare:
-        """The key is there."""
+        """Require that the key exists."""
         return cls(key, "create_revision", "!=", 0)
 
     @classmethod
     def created_at(cls, key: str, revision: int) -> Compare:
-        """The key is there and is the one that was created at this revision: the compare of a fencing token."""
+        """Require that the key was created at `revision`. Use this to check a fencing token."""
         return cls(key, "create_revision", "=", revision)
 
     @classmethod
     def unmodified(cls, key: str, revision: int) -> Compare:
-        """The key was last written at this revision; 0 means that it is not there."""
+        """Require that the key was last written at `revision`, or with 0 that it does not exist."""
         return cls(key, "mod_revision", "=", revision)
 
     @classmethod
     def version_is(cls, key: str, version: int) -> Compare:
-        """The key was written so many times since its creation."""
+        """Require that the key has been written `version` times since its creation."""
         return cls(key, "version", "=", version)
 
     @classmethod
     def value_is(cls, key: str, value: bytes) -> Compare:
-        """The key is there and holds this value."""
+        """Require that the key exists and has this value."""
         return cls(key, "value", "=", value)
 
     @classmethod
     def leased_by(cls, key: str, lease: int) -> Compare:
-        """The key is bound to this lease; `NO_LEASE` is also true of a key that is not there."""
+        """Require that the key is attached to `lease`. `NO_LEASE` also matches a missing key."""
         return cls(key, "lease", "=", lease)
 
 
@@ -60,8 +60,10 @@ class _Write(Struct, frozen=True, gc=False):
 
 
 class Put(_Write, frozen=True, gc=False, kw_only=True):
-    """Write a key. The lease is named at every write, since one without it would unbind the key: `NO_LEASE` says that
-    the key is to stay."""
+    """An action that writes a key.
+
+    `lease` is required because every write replaces the key's lease; pass `NO_LEASE` for a permanent key.
+    """
 
     lease: int
 
@@ -70,25 +72,25 @@ class Put(_Write, frozen=True, gc=False, kw_only=True):
 
 
 class Delete(Struct, frozen=True, gc=False):
-    """Delete a key, if it is there. Answered by how many keys went: 0 or 1."""
+    """An action that deletes a key. Its result is the number of keys deleted: 0 or 1."""
 
     key: str
 
 
 class DeletePrefix(Struct, frozen=True, gc=False):
-    """Delete all keys that begin so. Answered by how many went."""
+    """An action that deletes all keys under a prefix. Its result is their number."""
 
     prefix: str
 
 
 class Get(Struct, frozen=True, gc=False):
-    """Read a key. Answered by a `KeyValue`, or None if it is not there."""
+    """An action that reads a key. Its result is a `KeyValue`, or None if the key is missing."""
 
     key: str
 
 
 class List(Struct, frozen=True, gc=False):
-    """Read what a prefix holds. Answered by a `Page`; `limit` 0 means all."""
+    """An action that reads up to `limit` keys (0 for all) under a prefix. Its result is a `Page`."""
 
     prefix: str
     limit: int = 0
@@ -96,15 +98,14 @@ class List(Struct, frozen=True, gc=False):
 
 
 Action = Put | Delete | DeletePrefix | Get | List
-"""What a transaction may do."""
+"""An operation in a transaction."""
 
 Answer = KeyValue | Page | int | None
-"""What one action is answered by: see each. A `Put` is answered by None."""
+"""The result of one action. It is None for a `Put`."""
 
 
 class TransactionResult(Struct, frozen=True, gc=False):
-    """How a transaction went: whether the compares held, the store's revision after it, and an answer for each action
-    of the branch that was taken."""
+    """A transaction's outcome: whether its conditions held, the new revision, and one result per executed action."""
 
     succeeded: bool
     revision: int

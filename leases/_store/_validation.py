@@ -1,7 +1,7 @@
-"""What every backend checks before anything is sent: keys, values, TTLs, ids, revisions and whole transactions.
+"""Argument validation shared by all coordination stores.
 
-Duplicate writes of a transaction follow etcd's rule (server/etcdserver/api/v3rpc/key.go, checkTxnRequest): within one
-branch no key is put twice, and none is put that a delete of the same branch covers.
+Duplicate writes follow etcd's rule (checkTxnRequest in server/etcdserver/api/v3rpc/key.go): one branch cannot put a key
+twice, or both put and delete it.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
     from ._transaction import Action
 
-_LARGEST = 2**63 - 1  # ids and revisions are signed numbers of 64 bits on the wire
+_LARGEST = 2**63 - 1  # IDs and revisions are signed 64-bit integers on the wire.
 _RELATIONS = ("=", "!=", "<", ">")
 _NUMBERS = ("create_revision", "mod_revision", "version", "lease")
 _DEFAULT = StoreLimits()
 
 
 def check_key(key: str, limits: StoreLimits = _DEFAULT) -> bytes:
-    """The key as UTF-8. Raises KeyRefused if it is no text, is empty, is too long or cannot be written."""
+    """Return the key as UTF-8. Raises KeyRefused unless it is a non-empty, encodable string within the limit."""
     written = _written(key, limits)
     if not written:
         raise KeyRefused(key, "must not be empty")
@@ -34,7 +34,7 @@ def check_key(key: str, limits: StoreLimits = _DEFAULT) -> bytes:
 
 
 def check_prefix(prefix: str, limits: StoreLimits = _DEFAULT, *, empty: bool = True) -> bytes:
-    """The prefix as UTF-8. Raises KeyRefused as `check_key` does; the empty one, all keys, if it is not allowed."""
+    """Validate and encode a prefix like `check_key`. It may be empty if `empty` is true."""
     written = _written(prefix, limits)
     if not written and not empty:
         raise KeyRefused(prefix, "an empty prefix would match every key in the store")
@@ -42,7 +42,7 @@ def check_prefix(prefix: str, limits: StoreLimits = _DEFAULT, *, empty: bool = T
 
 
 def check_value(key: str, value: bytes, limits: StoreLimits = _DEFAULT) -> None:
-    """Raises ValueRefused if a value is not `bytes`, and ValueTooLarge if it is over the limit."""
+    """Raise ValueRefused unless `value` is bytes, or ValueTooLarge if it exceeds the limit."""
     if not isinstance(value, bytes):  # pyright: ignore[reportUnnecessaryIsInstance]
         raise ValueRefused(key, type(value).__name__)
     if len(value) > limits.max_value:
@@ -50,39 +50,39 @@ def check_value(key: str, value: bytes, limits: StoreLimits = _DEFAULT) -> None:
 
 
 def check_ttl(ttl: int, limits: StoreLimits = _DEFAULT) -> None:
-    """Raises TtlRefused if it is no whole number of seconds within the limits; `True` is none."""
+    """Raise TtlRefused unless `ttl` is an integer within the limits."""
     if not is_integer(ttl) or not limits.min_ttl <= ttl <= limits.max_ttl:
         raise TtlRefused(ttl, limits.min_ttl, limits.max_ttl)
 
 
 def clamp_ttl(ttl: int, limits: StoreLimits) -> int:
-    """The TTL nearest to `ttl` that the store accepts. For defaults; an explicit TTL goes through `check_ttl`."""
+    """Return the nearest TTL that the store accepts. Use this for defaults, and `check_ttl` for explicit values."""
     return min(max(ttl, limits.min_ttl), limits.max_ttl)
 
 
 def check_lease_id(lease_id: int) -> None:
-    """Raises ArgumentRefused if it cannot name a lease: it is a whole number from 1 to 2**63 - 1."""
+    """Raise ArgumentRefused unless `lease_id` is an integer from 1 to 2**63 - 1."""
     _check_number("lease id", lease_id, 1)
 
 
 def check_lease_ids(lease_ids: Iterable[int]) -> None:
-    """The same for each of several."""
+    """Raise ArgumentRefused if any lease ID is invalid."""
     for lease_id in lease_ids:
         _check_number("lease id", lease_id, 1)
 
 
 def check_binding(lease: int) -> None:
-    """Raises ArgumentRefused if a key cannot be bound to it: it is a lease id, or `NO_LEASE`."""
+    """Raise ArgumentRefused unless `lease` is a lease ID or `NO_LEASE`."""
     _check_number("lease", lease, 0)
 
 
 def check_revision(revision: int, least: int = 0) -> None:
-    """Raises ArgumentRefused if it is no revision: a whole number, at least `least`."""
+    """Raise ArgumentRefused unless `revision` is an integer no smaller than `least`."""
     _check_number("revision", revision, least)
 
 
 def check_limit(limit: int) -> None:
-    """Raises ArgumentRefused if it is no number of keys; 0 means all."""
+    """Raise ArgumentRefused unless `limit` is a non-negative integer."""
     _check_number("limit", limit, 0)
 
 
@@ -92,9 +92,9 @@ def check_transaction(
     otherwise: Sequence[Action] = (),
     limits: StoreLimits = _DEFAULT,
 ) -> None:
-    """Raises TransactionRefused, or what the checks of its parts raise; the transaction that it lets pass can be sent.
+    """Validate a transaction, raising TransactionRefused or the error for an invalid key, value or number.
 
-    The size of a transaction is that of all keys and values in it, whichever branch is taken.
+    Its size is the total of all keys and values in the compares and both branches.
     """
     most = limits.max_operations
     if len(compares) > most or len(then) > most or len(otherwise) > most:
@@ -119,13 +119,13 @@ def _most_of(*parts: Sequence[object]) -> str:
 def _largest(
     compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action], limits: StoreLimits
 ) -> str:
-    """The key of the part that counts most; an action, if there is one."""
+    """Return the key of the largest action, or of the first compare if there are no actions."""
     actions = (*then, *otherwise)
     return _target(max(actions, key=lambda action: _action_size(action, limits))) if actions else compares[0].key
 
 
 def _written(key: str, limits: StoreLimits) -> bytes:
-    if not isinstance(key, str):  # pyright: ignore[reportUnnecessaryIsInstance]  # what callers without types send
+    if not isinstance(key, str):  # pyright: ignore[reportUnnecessaryIsInstance]  # For untyped callers.
         raise KeyRefused(key, f"must be a string, not {type(key).__name__}")
     try:
         written = key.encode()
@@ -144,7 +144,7 @@ def _check_number(what: str, number: int, least: int) -> None:
 
 
 def _plain_compare(compare: Compare, limits: StoreLimits) -> int:
-    """The size of a compare of a number that is as it should be, with a key in ASCII; 0 if that takes a closer look."""
+    """Return the size of a valid numeric compare on an ASCII key, or 0 if it needs full validation."""
     if type(compare) is Compare and type(compare.operand) is int and 0 <= compare.operand <= _LARGEST:
         key = compare.key
         if compare.field in _NUMBERS and compare.relation in _RELATIONS and type(key) is str and key.isascii():
@@ -153,7 +153,7 @@ def _plain_compare(compare: Compare, limits: StoreLimits) -> int:
 
 
 def _plain_write(action: Action, limits: StoreLimits) -> int:
-    """The same for a `Put` or a `Delete`."""
+    """Return the size of a valid `Put` or `Delete` on an ASCII key, or 0 if it needs full validation."""
     length = 0
     if type(action) is Put:
         length = len(action.value) if type(action.value) is bytes else limits.max_value + 1

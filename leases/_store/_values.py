@@ -1,6 +1,6 @@
-"""What a coordination store holds and answers. The words are etcd's: revisions, versions, leases.
+"""The value types of a coordination store, in etcd's terminology.
 
-What a store makes for each write is a msgspec struct: quickly made, and no work for the garbage collector.
+Types created on every write are msgspec structs, which are cheap to build and not tracked by the garbage collector.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import attrs
 from lifecycle._util._struct import Struct
 
 NO_LEASE = 0
-"""The lease id of a key that is bound to no lease and stays until it is deleted."""
+"""The lease ID of a permanent key."""
 
 
 class KeyValue(Struct, frozen=True, gc=False):
@@ -35,10 +35,10 @@ class KeyValue(Struct, frozen=True, gc=False):
 
 
 class Page(Struct, frozen=True, gc=False):
-    """A part of what a prefix holds, in the order of the keys.
+    """One page of a range read, in key order.
 
-    `count` is how many keys the prefix has in all, `more` whether some follow after the last item, and `revision` the
-    one that the page shows: give it to the next call, to see all pages at the same moment.
+    `count` is the total number of keys under the prefix, and `more` is true if further pages follow. Pass `revision` to
+    the next call to read all pages from one snapshot.
     """
 
     items: tuple[KeyValue, ...]
@@ -49,7 +49,7 @@ class Page(Struct, frozen=True, gc=False):
 
 @attrs.frozen
 class StoreStatus:
-    """Where a store stands: `cluster` changes when it is made anew, `revision` grows with every change to it."""
+    """A store's identity and state. `cluster` changes if it is recreated, and `revision` increases with each write."""
 
     cluster: str
     revision: int
@@ -58,7 +58,7 @@ class StoreStatus:
 
 @attrs.frozen
 class LeaseGrant:
-    """A lease that was granted: its id, and the TTL that the store gave it, in seconds (it may be more than asked)."""
+    """A new lease's ID and granted TTL in seconds, which may exceed the requested TTL."""
 
     id: int
     ttl: int
@@ -66,8 +66,7 @@ class LeaseGrant:
 
 @attrs.frozen
 class LeaseInfo:
-    """What a store says of a lease: the granted TTL, the seconds that are left, and the keys bound to it, in order, if
-    they were asked for."""
+    """A lease's granted and remaining TTL in seconds, and its sorted keys if requested."""
 
     id: int
     ttl: int
@@ -77,7 +76,7 @@ class LeaseInfo:
 
 @attrs.frozen
 class StoreLimits:
-    """What a store takes. `min_ttl`, `max_ttl` and `long_ttl` in seconds, sizes in bytes.
+    """A store's limits. TTLs are in seconds and sizes in bytes.
 
     `long_ttl` is deprecated and has no effect. It is still accepted so that existing programs keep working.
     """
@@ -92,7 +91,7 @@ class StoreLimits:
 
 
 class Changed(Struct, frozen=True, gc=False):
-    """A key was written: `item` is what it holds now."""
+    """A watch event: a key was written, and `item` is its new state."""
 
     item: KeyValue
 
@@ -108,7 +107,7 @@ class Changed(Struct, frozen=True, gc=False):
 
 
 class Removed(Struct, frozen=True, gc=False):
-    """A key was deleted, or went with its lease, at `revision`."""
+    """A watch event: a key was deleted or expired at `revision`."""
 
     key: str
     revision: int
@@ -126,8 +125,7 @@ class Batch(Struct, frozen=True, gc=False):
 
 
 Relation = Literal["=", "!=", "<", ">"]
-"""How a compared field stands to the operand."""
+"""A comparison operator."""
 
 ComparedField = Literal["create_revision", "mod_revision", "version", "value", "lease"]
-"""What of a key is compared. The numbers of a key that is not there are 0; its value equals nothing and differs from
-nothing."""
+"""The field that a `Compare` tests. For a missing key, numeric fields are 0 and every value comparison fails."""

@@ -1,4 +1,4 @@
-"""The list-and-watch hub: one watch for each prefix, shared by all that look at it."""
+"""The watch hub, which shares one watch among all views of a prefix."""
 
 from __future__ import annotations
 
@@ -23,19 +23,18 @@ if TYPE_CHECKING:
 
     from leases._store._protocol import CoordinationStore
 
-_PATIENCE = 10.0  # seconds after which a wait for the first list is worth a warning
+_PATIENCE = 10.0  # Seconds to wait for the initial list before logging a warning.
 
 
 class WatchHub:
-    """Keeps live views of prefixes of a store. `run` it, and enter views.
+    """A service that maintains live, in-memory views of key prefixes. Start `run`, then open views with `view`.
 
-    Each prefix is listed page by page at one revision and watched from there, once, however many views it has; the
-    watch ends when its last view is left. A watch that is lost goes on after the last change that was delivered; if
-    the store has compacted that, or is another one, it is listed anew and the difference is told. A stream that is
-    silent is opened anew, and from time to time the whole is compared with the store. Failures are retried for ever,
-    with growing pauses; what the views show meanwhile is old, and says so (`PrefixView.stale_since`).
+    Each prefix is listed at one revision and watched from there until its last view closes. A lost watch resumes after
+    the last change delivered. If that revision was compacted or the store replaced, the prefix is listed again and
+    views receive the difference. Idle streams are reopened, and each prefix is periodically verified against the store.
 
-    No reader holds up another, or the hub. Holds in memory what the prefixes hold.
+    Failures are retried indefinitely with backoff; meanwhile `PrefixView.stale_since` is set. A slow reader never
+    blocks the hub or other readers.
     """
 
     def __init__(
@@ -61,14 +60,14 @@ class WatchHub:
 
     @property
     def store(self) -> CoordinationStore:
-        """The store that it follows."""
+        """The store being watched."""
         return self._store
 
     async def run(self) -> None:
-        """Follow all prefixes that have views, now and later, until cancelled.
+        """Keep all current and future views up to date until canceled.
 
-        Failures of the store do not end it. After anything else has, or after a cancellation, it may be run again: the
-        views, stale in between, go on after their last change. Raises HubAlreadyRunning.
+        Store failures are retried. After any other error or a cancellation, calling `run` again resumes the stale
+        views. Raises HubAlreadyRunning.
         """
         if self._busy:
             raise HubAlreadyRunning(self.name)
@@ -87,13 +86,13 @@ class WatchHub:
 
     @asynccontextmanager
     async def view(self, prefix: str) -> AsyncGenerator[PrefixView, None]:
-        """A live view of what a prefix holds (the empty one: all keys), for the length of a block.
+        """Yield a live view of the keys under `prefix`. An empty prefix matches all keys.
 
-        Entered when the first list is there, and followed; a view of a prefix that has one already is entered at once,
-        and may be stale. The entry waits for a store that is unavailable, and for `run` if the hub does not run, as
-        long as the caller's scope allows. Raises KeyRefused, and, at the first list, what waiting does not mend:
-        LoginRefused, PermissionRefused, CertificateRefused, NotAStore, StoreClosed. Later, these are logged, and
-        retried slowly. Leaving the block ends the view at once, and never waits.
+        Entering waits, without a timeout, for `run` and the initial list. If the prefix is already watched, the view
+        opens immediately and may be stale. Leaving the block never waits.
+
+        Raises KeyRefused, or a permanent error from the initial list: LoginRefused, PermissionRefused,
+        CertificateRefused, NotAStore or StoreClosed. Later permanent errors are logged and retried slowly.
         """
         check_prefix(prefix, self._store.limits)
         line = self._line(prefix)
@@ -114,7 +113,7 @@ class WatchHub:
                 self._end(line)
 
     def snapshot(self) -> HubSnapshot:
-        """Where the hub and its prefixes stand, in the order of the prefixes."""
+        """Return the state of the hub and its prefixes, sorted by prefix."""
         now = trio.current_time()
         prefixes: list[PrefixSnapshot] = []
         for prefix, line in sorted(self._lines.items()):

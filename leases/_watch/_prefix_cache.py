@@ -1,4 +1,4 @@
-"""What a prefix holds, as its list and the changes after it tell: pages and batches in, changes out."""
+"""A sans-I/O cache of the keys under a prefix, updated from listings and watch events."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 
 @attrs.define
 class Listing:
-    """A list in the making: all pages of a prefix, at the revision of the first one."""
+    """The accumulated pages of a prefix, all at the first page's revision."""
 
     revision: int = 0
     items: dict[str, KeyValue] = attrs.field(factory=dict[str, "KeyValue"])
 
     def add(self, page: Page) -> str | None:
-        """Take the next page. The key after which the page that follows begins, or None if this was the last."""
+        """Add a page. Return the `after` key for the next page, or None if this was the last."""
         self.revision = self.revision or page.revision
         for item in page.items:
             self.items[item.key] = item
@@ -29,8 +29,7 @@ class Listing:
 
 @attrs.frozen
 class Difference:
-    """What a new list changed. With `anew`, revisions from before it cannot be compared with those after it, since the
-    store was made anew or has lost data: then there are no changes to tell, only what is."""
+    """The changes found by relisting. With `anew`, the store was reset, so no changes can be computed."""
 
     changes: tuple[Change, ...] = ()
     anew: bool = False
@@ -38,9 +37,9 @@ class Difference:
 
 @attrs.define
 class PrefixCache:
-    """What a prefix held at `revision` in the store `cluster`. `filled` once the first list is in.
+    """The keys under a prefix at `revision` of `cluster`. `filled` is true after the initial list.
 
-    `items` is one dictionary for the life of the mirror; it is in no order.
+    `items` is unordered and always updated in place, because views reference it.
     """
 
     items: dict[str, KeyValue] = attrs.field(factory=dict[str, "KeyValue"])
@@ -49,7 +48,7 @@ class PrefixCache:
     filled: bool = False
 
     def apply(self, batch: Batch) -> tuple[Change, ...]:
-        """Take changes that follow. What is not after `revision`, and a removal of what is not there, is left out."""
+        """Apply a batch and return its changes, skipping old revisions and deletions of unknown keys."""
         new: list[Change] = []
         for change in batch.changes:
             if change.revision <= self.revision:
@@ -63,11 +62,10 @@ class PrefixCache:
         return tuple(new)
 
     def replace(self, listing: Listing, cluster: str, *, anew: bool = False) -> Difference:
-        """Take a list in place of all that was known, and tell the difference.
+        """Replace the contents with `listing` and return the difference.
 
-        A key that is gone is Removed at the revision of the list. One that went and came again is Removed just before
-        it was created, since then it was not there. `anew` says that the store has lost data; it is found out here if
-        the cluster is another one, or a key is older than it was.
+        A missing key is Removed at the listing's revision, and a recreated key just before its new creation revision.
+        `anew` reports data loss, which is also inferred from a different cluster ID or a revision that went backward.
         """
         anew = self.filled and (anew or cluster != self.cluster or self._goes_back(listing))
         changes = () if anew or not self.filled else self._difference(listing)
@@ -101,5 +99,5 @@ class PrefixCache:
             if was is None or was.mod_revision != now.mod_revision:
                 changes.append(Changed(now))
         changes.extend(Removed(key, listing.revision) for key in self.items if key not in listing.items)
-        changes.sort(key=lambda change: change.revision)  # stable: the removal of a key stays before its return
+        changes.sort(key=lambda change: change.revision)  # Stable, so a removal stays ahead of the recreation.
         return tuple(changes)

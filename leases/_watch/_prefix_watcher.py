@@ -1,4 +1,4 @@
-"""One list and watch: what keeps the views of one prefix up to date."""
+"""The list-and-watch loop for one prefix."""
 
 from __future__ import annotations
 
@@ -40,13 +40,13 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 REFUSALS = (LoginRefused, PermissionRefused, NotAStore, CertificateRefused, LeaseContractViolation)
-"""What does not get better by waiting: it is raised to those who wait for the first list, and retried slowly later."""
+"""Permanent errors. They are raised during the initial list, and retried slowly afterward."""
 
-LOUD = 3  # failures in a row from which on they are worth a warning
+LOUD = 3  # Consecutive failures before a warning is logged.
 
 
 class HubState:
-    """What the lines of one hub share: the store that was seen last, what is counted, chance, and the log."""
+    """State shared by a hub's watchers. `cluster` is the last cluster ID seen."""
 
     def __init__(
         self,
@@ -65,21 +65,21 @@ class HubState:
 
 
 class _RelistRequired(Exception):
-    """The store is not the one that was listed, or was seen to be behind it: list it anew."""
+    """A signal to list again because the store was replaced or went backward."""
 
 
 class PrefixWatcher:
-    """A list and watch. `run` it in a nursery of the hub; it ends when `end` is called, or at a first refusal.
+    """The task that keeps one prefix's cache up to date.
 
-    Whatever is listed or resumed counts only after the stream that follows it is open and the store has said, by a
-    decision of its own, that it is the same one and not behind: so a store that is swapped at any point is noticed.
+    A listing or resumption is accepted only after the watch is open and a linearizable read confirms that the store is
+    the same cluster and not behind. A store replaced at any point is therefore detected.
     """
 
     def __init__(self, prefix: str, shared: HubState) -> None:
         self.prefix: str = prefix
         self.mirror: PrefixCache = PrefixCache()
         self.views: list[PrefixView] = []
-        self.first: trio.Event = trio.Event()  # the first list is in, or `refusal` says why there is none
+        self.first: trio.Event = trio.Event()  # Set when the initial list succeeds or sets `refusal`.
         self.refusal: LeasesError | None = None
         self.failure: LeasesError | None = None
         self.ended: bool = False
@@ -90,32 +90,31 @@ class PrefixWatcher:
         self._anew = False
         self._compacted = False
         self._audit_at = float("inf")
-        self._failures = 0  # of calls and streams, in a row
-        self._lists = 0  # that were needed anew, in a row
+        self._failures = 0  # Consecutive failed calls and streams.
+        self._lists = 0  # Consecutive relists.
         self._scope: trio.CancelScope | None = None
 
     @property
     def stale_since(self) -> float | None:
-        """When the store confirmed the mirror last; None while it follows the store."""
+        """The Trio time of the store's last confirmation, or None while in sync."""
         if self._following and trio.current_time() <= self._confirmed + self._shared.settings.fresh_for:
             return None
         return self._confirmed
 
     async def entered(self) -> None:
-        """Wait for the first list. Raises the refusal, if that is what came of it. A checkpoint."""
+        """Wait for the initial list, or raise its permanent error."""
         await self.first.wait()
         if self.refusal is not None:
-            raise copy.copy(self.refusal) from self.refusal  # for several views: each with a traceback of its own
+            raise copy.copy(self.refusal) from self.refusal  # Each view needs its own traceback.
 
     def end(self) -> None:
-        """Nobody looks any more."""
+        """Stop watching permanently."""
         self.ended = True
         if self._scope is not None:
             self._scope.cancel()
 
     async def run(self) -> None:
-        """Follow the store. Ends only by `end`, by a first refusal, by cancellation, and by an error that is none of a
-        store's; it may then be run again and goes on where it was."""
+        """Watch until `end` is called or the initial list fails permanently. Can be restarted after an exception."""
         if self.ended:
             return
         try:
@@ -127,7 +126,7 @@ class PrefixWatcher:
             self._following = False
 
     async def _turn(self) -> None:
-        """One life of a stream, and the pause after it."""
+        """Run one watch stream, and back off if it fails."""
         settings, rng = self._shared.settings, self._shared.rng
         try:
             await self._follow()
@@ -162,7 +161,7 @@ class PrefixWatcher:
             self._failures = self._lists = 0
 
     async def _list_again(self) -> None:
-        """The store answers, but what was known of it cannot be gone on from: list soon, and not in a spin."""
+        """Schedule a relist, with backoff to avoid a busy loop."""
         self._list = True
         self._following = False
         self._lists += 1
@@ -173,7 +172,7 @@ class PrefixWatcher:
         self._shared.log.warning(cause, message, self.prefix, what, error, prefix=self.prefix)
 
     async def _follow(self) -> None:
-        """List if need be, open a stream, make sure of both, and take what it tells until it is silent."""
+        """List if necessary, open and verify a watch, then apply changes until it goes idle."""
         settings = self._shared.settings
         before, listing = await self._listed()
         after = self.mirror.revision if listing is None else listing.revision
@@ -197,7 +196,7 @@ class PrefixWatcher:
             self._shared.counts.quiet += 1
 
     async def _receive(self, stream: WatchStream, scope: trio.CancelScope) -> None:
-        """Take changes. Ends by the scope, when the stream is silent, and when it is time for an audit."""
+        """Apply changes until `scope` expires at the idle timeout or the next audit."""
         while True:
             silent = trio.current_time() + self._shared.settings.silence(self._shared.rng)
             scope.deadline = min(silent, self._audit_at)
@@ -206,7 +205,7 @@ class PrefixWatcher:
             self._take(batch)
 
     async def _listen(self, stream: DirectStream) -> None:
-        """The same for a stream that tells changes at once: what is told so ends a silence too."""
+        """Apply changes from a `DirectStream` until the idle timeout or the next audit."""
         stream.on_batch(self._take)
         quiet = self._shared.settings.silence(self._shared.rng)
         while trio.current_time() < (until := min(self._confirmed + quiet, self._audit_at)):
@@ -221,7 +220,7 @@ class PrefixWatcher:
             self._tell(changes, None)
 
     async def _listed(self) -> tuple[str, Listing | None]:
-        """A list, if one is due, and the store that was there before it."""
+        """Return the cluster ID from before the listing, and the listing, if one is due."""
         if not self._list and trio.current_time() < self._audit_at:
             return "", None
         before = self._shared.cluster or (await self._status()).cluster
@@ -229,11 +228,11 @@ class PrefixWatcher:
             try:
                 return before, await self._read(self.mirror.revision)
             except Compacted:
-                pass  # quiet for long: then the list of now has to do
+                pass  # The cached revision is gone, so audit against the latest.
         return before, await self._read(0)
 
     async def _read(self, revision: int) -> Listing:
-        """All pages of the prefix at a revision, or at that of the first page."""
+        """Read all pages at `revision`, or with 0 at the first page's revision."""
         store, page_size = self._shared.store, self._shared.settings.page
         listing, after = Listing(revision), ""
         while True:
@@ -243,7 +242,7 @@ class PrefixWatcher:
             except ServerError as error:
                 if error.code is not None or page_size == 1:
                     raise
-                page_size //= 2  # so many values are more than one answer may have
+                page_size //= 2  # The response exceeded the size limit.
                 continue
             following = listing.add(page)
             if following is None:
@@ -252,19 +251,19 @@ class PrefixWatcher:
             after = following
 
     def _resume(self, status: StoreStatus) -> None:
-        """The stream goes on after the last change: that is the truth if the store is the same."""
+        """Verify that a resumed watch is on the same cluster and has not gone backward."""
         if status.cluster != self.mirror.cluster or status.revision < self.mirror.revision:
             self._anew = True
             raise _RelistRequired
         self._shared.counts.resumes += 1
 
     def _accept(self, listing: Listing, before: str, status: StoreStatus) -> None:
-        """A list is in and followed: make it the truth."""
+        """Verify a listing, install it in the cache and notify the views."""
         if status.cluster != before or status.revision < listing.revision:
             raise _RelistRequired
         same = status.cluster == self.mirror.cluster and not self._anew
         if same and listing.revision < self.mirror.revision <= status.revision:
-            raise _RelistRequired  # an old list of the same store
+            raise _RelistRequired  # The listing is older than the cache.
         first, audit = not self.mirror.filled, not self._list
         pinned = audit and listing.revision == self.mirror.revision
         difference = self.mirror.replace(listing, status.cluster, anew=self._anew)

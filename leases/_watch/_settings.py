@@ -1,4 +1,4 @@
-"""What a watch hub may take its time for, and how much it holds for slow readers."""
+"""Timeouts, backoff and queue sizes of a watch hub."""
 
 from __future__ import annotations
 
@@ -26,14 +26,17 @@ def _some(_: HubSettings, attribute: attrs.Attribute[int], value: object) -> Non
 
 @attrs.frozen(kw_only=True)
 class HubSettings:
-    """Times in seconds. Raises ArgumentRefused, naming the field.
+    """Settings of a `WatchHub`. Times are in seconds. An invalid value raises ArgumentRefused.
 
-    `quiet`: a stream that was silent for so long is opened anew, so that a peer that is gone without a word is found.
-    `relist_every`: after so long a view is compared with the store as a whole, in case that a change was never told.
-    `queue`: changes that a view holds for its reader; one more, and the reader gets a `Resynced` in place of them all.
-    `page`: keys that are listed by one call. `call_limit`: how long one call may take.
-    `retry_first`, `retry_most`: the delay after a failure, doubled with each in a row, and spread by half either way.
-    `retry_refused`: the delay after a refusal that time does not mend (a login, a permission, a certificate).
+    Attributes:
+        quiet: The idle time after which a watch is reopened, to detect dead connections.
+        relist_every: The interval between full comparisons with the store, to detect missed events.
+        queue: Maximum unread changes per view. On overflow, one `Resynced` replaces them all.
+        page: Keys per list request.
+        call_limit: The request timeout.
+        retry_first: The initial backoff delay. It doubles per failure, with 50% jitter.
+        retry_most: The maximum backoff delay, before jitter.
+        retry_refused: The delay after an authentication, permission or certificate error.
     """
 
     quiet: float = attrs.field(default=5.0, validator=_seconds)
@@ -47,18 +50,18 @@ class HubSettings:
 
     @property
     def fresh_for(self) -> float:
-        """Seconds after its last confirmation for which a view counts as fresh: somewhat more than `quiet`."""
+        """The seconds without confirmation after which a view is stale: 1.5 times `quiet`."""
         return 1.5 * self.quiet
 
     def silence(self, rng: random.Random) -> float:
-        """How long to bear the next silence: `quiet`, spread by a tenth, so that many streams do not end at once."""
+        """Return the idle timeout: `quiet` with 10% jitter, so that streams do not all reopen together."""
         return self.quiet * rng.uniform(0.9, 1.1)
 
     def delay(self, failures: int, rng: random.Random) -> float:
-        """How long to wait after so many failures in a row, counted from 1."""
+        """Return the backoff delay after `failures` consecutive failures, counted from 1."""
         base = backoff_delay(failures, self.retry_first, self.retry_most)
         return base * rng.uniform(0.5, 1.5)
 
     def refused_delay(self, rng: random.Random) -> float:
-        """How long to wait after a refusal."""
+        """Return the retry delay after a permanent error."""
         return self.retry_refused * rng.uniform(0.5, 1.5)

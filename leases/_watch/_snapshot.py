@@ -1,4 +1,4 @@
-"""What a hub has done, and where its views stand."""
+"""Diagnostic snapshots of a watch hub."""
 
 from __future__ import annotations
 
@@ -7,13 +7,19 @@ import attrs
 
 @attrs.define
 class HubCounts:
-    """Counts since the hub was made.
+    """Cumulative counters of a watch hub.
 
-    `lists`: lists that were read to their end. `opens`: streams that were opened; `resumes` of them went on after the
-    last change that was delivered. `lost`: streams and calls that failed. `quiet`: streams that were opened anew since
-    they were silent. `compactions`: lists that were needed since the store had forgotten what came next. `anew`: stores
-    that were made anew, or had lost data. `audits`: comparisons with the store as a whole, and `corrections` of them
-    that found a change which had never been told. `overflows`: readers that were too slow, and got a mark.
+    Attributes:
+        lists: Completed listings.
+        opens: Streams opened.
+        resumes: Streams that continued after the last change delivered.
+        lost: Failed streams and requests.
+        quiet: Streams reopened after the idle timeout.
+        compactions: Relists caused by compaction.
+        anew: Detected store resets or data loss.
+        audits: Periodic full comparisons with the store.
+        corrections: Audits that found a missed change.
+        overflows: Reader queue overflows.
     """
 
     lists: int = 0
@@ -30,9 +36,11 @@ class HubCounts:
 
 @attrs.frozen
 class PrefixSnapshot:
-    """One prefix: how many views share its watch, how many keys it has, and at which revision. `stale_for` is the
-    seconds since the store confirmed it last, None while it follows the store, and infinite before the first list;
-    `failure` is the class of the error that keeps it from doing so, None if there is none."""
+    """A snapshot of one watched prefix.
+
+    `stale_for` is the seconds since the store's last confirmation: None while in sync, and infinite before the initial
+    list. `failure` is the class name of the current error, if any.
+    """
 
     prefix: str
     views: int
@@ -44,7 +52,7 @@ class PrefixSnapshot:
 
 @attrs.frozen
 class HubSnapshot:
-    """A hub at one moment. `cluster` is the store that it saw last, empty if it saw none yet."""
+    """A snapshot of a watch hub. `cluster` is the last cluster ID seen, or empty."""
 
     name: str
     running: bool

@@ -1,4 +1,4 @@
-"""A live view of what a prefix holds."""
+"""A live view of the keys under a prefix."""
 
 from __future__ import annotations
 
@@ -21,22 +21,20 @@ if TYPE_CHECKING:
     from ._prefix_cache import PrefixCache
 
 Listener = Callable[[tuple[Change, ...], "bool | None"], None]
-"""Called with changes, and with None, or, if changes were passed over, with whether revisions begin anew."""
+"""A change callback; see `PrefixView.on_change`."""
 
 _log = logging.getLogger("tenure.leases.hub")
 
 
 class Followed(Protocol):
-    """What a view needs of the list and watch behind it."""
+    """The part of `PrefixWatcher` that a view uses."""
 
     @property
     def prefix(self) -> str:
-        """The prefix that is followed."""
         ...
 
     @property
     def mirror(self) -> PrefixCache:
-        """What it holds."""
         ...
 
     @property
@@ -46,10 +44,10 @@ class Followed(Protocol):
 
 
 class PrefixView:
-    """What a prefix holds, kept up to date by a hub while its block runs. Made by `WatchHub.view`.
+    """A live view of the keys under a prefix, valid inside the `WatchHub.view` block.
 
-    All views of one prefix share one watch and one dictionary; each has a queue of changes of its own. Methods may be
-    used by several tasks; each change goes to one of those that iterate.
+    Views of one prefix share a watch and a cache, but each has its own change queue. If several tasks iterate over one
+    view, each change goes to only one of them.
     """
 
     def __init__(self, source: Followed, size: int) -> None:
@@ -66,36 +64,38 @@ class PrefixView:
 
     @property
     def prefix(self) -> str:
-        """The prefix that is seen; the empty one means all keys."""
+        """The watched prefix. An empty prefix matches all keys."""
         return self._source.prefix
 
     @property
     def items(self) -> Mapping[str, KeyValue]:
-        """What the prefix holds, by key, in no order. Read-only and live: it changes between checkpoints, with all
-        changes of one revision at once. It may be ahead of the changes that are read from the view."""
+        """A live, read-only, unordered mapping of the keys.
+
+        All changes of one revision appear together. It may be ahead of the changes read by iteration.
+        """
         return self._items
 
     @property
     def revision(self) -> int:
-        """The last revision that the view knows of: that of the list, or of the last change under the prefix."""
+        """The revision of the latest listing or change under the prefix."""
         return self._source.mirror.revision
 
     @property
     def cluster(self) -> str:
-        """Which store it is that the revisions belong to; see `StoreStatus.cluster`."""
+        """The ID of the cluster that the revisions belong to; see `StoreStatus.cluster`."""
         return self._source.mirror.cluster
 
     @property
     def synced(self) -> bool:
-        """Whether the view follows the store, as far as is known: `stale_since` is None."""
+        """Whether the view is believed to be in sync with the store; see `stale_since`."""
         return self._source.stale_since is None
 
     @property
     def stale_since(self) -> float | None:
-        """None while the view follows the store; else the time (of Trio's clock) at which the store confirmed it last.
+        """The Trio time of the store's last confirmation, or None while in sync.
 
-        A watch that breaks makes it stale at once. A store that falls silent, or hangs, makes it so 1.5 times
-        `HubSettings.quiet` after its last word: until then, old truth looks like new.
+        A broken watch makes the view stale immediately. A hung store is detected only 1.5 times `HubSettings.quiet`
+        after its last response, and until then outdated data appears current.
         """
         return self._source.stale_since
 
@@ -103,19 +103,20 @@ class PrefixView:
         return self
 
     async def __anext__(self) -> Change | Resynced:
-        """The next change after the view was entered: `Changed`, `Removed`, or `Resynced` in place of changes that
-        were passed over. Take what you need of `items` before the next checkpoint after a `Resynced`.
+        """Return the next `Changed` or `Removed` event since the view was opened.
 
-        Per key, revisions grow, except after a `Resynced` that is `anew`. A checkpoint; cancellation loses nothing.
-        Never ends; raises ViewClosed when the block of the view is left.
+        `Resynced` means that events were skipped: read `items` before the next checkpoint. Revisions increase per key,
+        except after a `Resynced` with `anew`.
+
+        This is a checkpoint, and cancellation loses nothing. Raises ViewClosed after the block exits.
         """
         return await self._queue.take()
 
     async def until(self, predicate: Callable[[PrefixView], object]) -> None:
-        """Wait until `predicate(view)` is true: asked at once, and after each change.
+        """Wait until `predicate(view)` is true, checking now and after each change.
 
-        It is asked in the task that waits, and sees what is then; a state that lasts no longer than a turn of the
-        scheduler may be passed over. A checkpoint. Raises what the predicate raises, and ViewClosed.
+        The predicate runs in the calling task, so it can miss a state that lasts less than one scheduler iteration.
+        This is a checkpoint. Raises ViewClosed or any exception from the predicate.
         """
         await trio.lowlevel.checkpoint()
         while True:
@@ -125,13 +126,13 @@ class PrefixView:
             await self._queue.changed()
 
     def on_change(self, listener: Listener) -> Callable[[], None]:
-        """Call `listener(changes, resynced)` after each change; the answer takes the listener back.
+        """Call `listener(changes, resynced)` after each change, and return a function that unregisters it.
 
-        `resynced` is None, or, if changes were passed over, whether revisions begin anew. With a slow reader a listener
-        passes over nothing. It may set events and cancel scopes, and must not wait; what it raises is logged.
+        `resynced` is normally None; after a relist it is the value of `Resynced.anew`. Queue overflow does not affect
+        listeners. A listener may set events and cancel scopes but must not block, and its exceptions are logged.
 
-        On an embedded store it is mostly called in the task that makes the change, before its call returns; else in the
-        hub's task. On no store does a writer know before the others that its write is done.
+        It runs in the hub's task or, on the embedded store, usually in the writer's task. On any store it can run
+        before the writer's call returns.
         """
         self._listeners.append(listener)
 
@@ -141,14 +142,14 @@ class PrefixView:
 
         return take_back
 
-    # The hub's side.
+    # Called by the hub
 
     def enter(self) -> None:
-        """From here on, changes are queued."""
+        """Start queueing changes."""
         self._entered = True
 
     def tell(self, changes: tuple[Change, ...], resynced: bool | None) -> bool:
-        """Queue changes, and the mark behind them; False if the queue was too short for them."""
+        """Queue changes and call the listeners. Return False if the queue overflowed."""
         if not self._entered:
             return True
         fitted = self._queue.add(changes)
@@ -164,6 +165,6 @@ class PrefixView:
         return fitted
 
     def close(self) -> None:
-        """The end: waiting readers get ViewClosed."""
+        """Stop delivering events. Current and future readers get ViewClosed."""
         self._listeners.clear()
         self._queue.close()

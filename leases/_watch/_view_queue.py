@@ -1,4 +1,4 @@
-"""Changes that wait for their reader: at most so many, or else one mark in place of them all."""
+"""A bounded change queue that collapses to a `Resynced` event on overflow."""
 
 from __future__ import annotations
 
@@ -18,11 +18,10 @@ T = TypeVar("T")
 
 @attrs.frozen
 class Resynced:
-    """Changes were passed over: what the view holds now is the truth, at `revision`, and all that follows is later.
+    """An event: changes were skipped, so reread the view. Later events are newer than `revision`.
 
-    It comes when the reader was too slow, and when the store could not tell all changes (it had compacted them, or one
-    was found to be missing). With `anew`, revisions from before it mean nothing any more: the store was made anew, then
-    `cluster` is another one, or it has lost data.
+    It occurs when the reader is too slow, history was compacted, or an audit finds a missed change. `anew` means that
+    the store was recreated (`cluster` differs) or lost data, so earlier revisions are not comparable.
     """
 
     revision: int
@@ -31,10 +30,9 @@ class Resynced:
 
 
 class ChangeQueue(Generic[T]):
-    """A bounded queue between the hub, which never waits, and one reader.
+    """A bounded queue from the hub, which never blocks, to one reader.
 
-    A mark says that changes were passed over. It stands at the end, and nothing is queued behind it until it is taken:
-    the reader then looks at the whole, which has all of that in it.
+    A pending `Resynced` is always last. Changes are dropped until it is read, because the reader then rereads the view.
     """
 
     def __init__(self, size: int, name: str, where: Callable[[], tuple[int, str]]) -> None:
@@ -51,7 +49,7 @@ class ChangeQueue(Generic[T]):
         return len(self._waiting) + self._marked
 
     def add(self, changes: Sequence[T]) -> bool:
-        """Queue them; False if they did not fit, and a mark has taken the place of all that was queued."""
+        """Queue changes. On overflow, replace the contents with `Resynced` and return False."""
         fits = self._marked or len(self._waiting) + len(changes) <= self._size
         if not fits:
             self._waiting.clear()
@@ -62,25 +60,24 @@ class ChangeQueue(Generic[T]):
         return fits
 
     def mark(self, *, anew: bool) -> None:
-        """Put the mark behind what is queued."""
+        """Queue a `Resynced` event."""
         self._marked = True
         self._anew = self._anew or anew
         self.wake()
 
     def wake(self) -> None:
-        """Let waiting readers look."""
+        """Wake all waiting readers."""
         if self._readers:
             self._readers.unpark_all()
 
     def close(self) -> None:
-        """Nothing comes any more; readers get ViewClosed."""
+        """Stop delivering events. Current and future readers get ViewClosed."""
         self._closed = True
         self._waiting.clear()
         self._marked = False
         self.wake()
 
     def check(self) -> None:
-        """Raises ViewClosed after `close`."""
         if self._closed:
             raise ViewClosed(self._name)
 
@@ -89,7 +86,7 @@ class ChangeQueue(Generic[T]):
         await self._readers.park()
 
     async def take(self) -> T | Resynced:
-        """The next change, or the mark. A checkpoint; cancellation takes nothing. Raises ViewClosed."""
+        """Return the next event. Raises ViewClosed. This is a checkpoint, and cancellation loses nothing."""
         await trio.lowlevel.checkpoint()
         while True:
             self.check()

@@ -146,7 +146,7 @@ class Gateway:
         if self._closed:
             raise NotSent("this client is closed")
         connection = await self._make(endpoint)
-        if self._closed:  # meanwhile
+        if self._closed:
             await self._close(connection)
             raise NotSent("this client is closed")
         return connection

@@ -101,7 +101,7 @@ class EtcdStore(StoreBase):
 
     @property
     def limits(self) -> StoreLimits:
-        """What the store takes."""
+        """The store's TTL and size limits."""
         return self._limits
 
     # ---------------------------------------------------------------- keys
@@ -113,7 +113,7 @@ class EtcdStore(StoreBase):
         return StoreStatus(found.header.cluster_id, found.header.revision, self._version)
 
     async def get(self, key: str, *, revision: int = 0) -> KeyValue | None:
-        """What a key holds now, or at a revision. Raises Compacted, or RevisionNotReached."""
+        """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
         check_key(key, self._limits)
         check_revision(revision)
         found = await self._range({"key": self._names.key(key)}, f"get {key!r}", revision)
@@ -122,8 +122,11 @@ class EtcdStore(StoreBase):
     async def range(
         self, prefix: str, *, limit: int = 0, after: str = "", keys_only: bool = False, revision: int = 0
     ) -> Page:
-        """What a prefix holds, in the order of the keys: at most `limit` keys (0: all) that come after the key `after`.
-        The empty prefix means all keys of the store. Raises Compacted, or RevisionNotReached."""
+        """Return a page of the keys under `prefix`, in key order. An empty prefix matches all keys.
+
+        The page has up to `limit` keys (0 for all) greater than `after`, as of `revision` (0 for the latest).
+        `keys_only` omits the values. Raises Compacted or RevisionNotReached.
+        """
         check_prefix(prefix, self._limits)
         check_prefix(after, self._limits)
         check_limit(limit)
@@ -206,11 +209,13 @@ class EtcdStore(StoreBase):
         except ServerError as error:
             raise out_of_range(error, revision) from error
 
-    # ---------------------------------------------------------------- leases
+    # Leases
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
-        """A new lease of so many seconds, under an id that the store chooses, or under this one. Raises TtlRefused
-        below the limit, LeaseExists, StoreFull."""
+        """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
+
+        Raises TtlRefused, LeaseExists or StoreFull.
+        """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)
         body = msgspec.json.encode({"TTL": ttl, "ID": lease_id})
@@ -243,7 +248,7 @@ class EtcdStore(StoreBase):
         return LeaseInfo(lease_id, lasting.granted, float(lasting.ttl), tuple(names))
 
     async def revoke(self, lease_id: int) -> None:
-        """End a lease now, and with it all keys that are bound to it, at one revision. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
         check_lease_id(lease_id)
         body = msgspec.json.encode({"ID": lease_id})
         try:

@@ -121,7 +121,7 @@ async def _opened(stack: AsyncExitStack, calls: RpcClient, watched: Watched, clu
                 continue
             await stack.enter_async_context(attempt.pop_all())
             return watch
-    assert last is not None  # there is an endpoint
+    assert last is not None
     raise last
 
 

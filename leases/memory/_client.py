@@ -65,7 +65,7 @@ class MemoryClient(StoreBase):
 
     @property
     def limits(self) -> StoreLimits:
-        """What the store takes."""
+        """The store's TTL and size limits."""
         return self._server.limits
 
     @property
@@ -86,11 +86,11 @@ class MemoryClient(StoreBase):
     # ---------------------------------------------------------------- keys
 
     async def status(self) -> StoreStatus:
-        """Where the store stands."""
+        """Return the cluster ID, revision and version, using a linearizable read."""
         return await self._link.call(Call("status", lambda _: self._status()))
 
     async def get(self, key: str, *, revision: int = 0) -> KeyValue | None:
-        """What a key holds now, or at a revision. Raises Compacted, or RevisionNotReached."""
+        """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
         check_key(key, self.limits)
         check_revision(revision)
         return await self._link.call(Call("get", lambda _: self._engine.get(key, revision)))
@@ -98,9 +98,11 @@ class MemoryClient(StoreBase):
     async def range(
         self, prefix: str, *, limit: int = 0, after: str = "", keys_only: bool = False, revision: int = 0
     ) -> Page:
-        """What a prefix holds, in the order of the keys: at most `limit` keys (0: all) that come after the key `after`.
-        The empty prefix means all keys; `count` is that of the whole prefix, on every page. Raises Compacted, or
-        RevisionNotReached."""
+        """Return a page of the keys under `prefix`, in key order. An empty prefix matches all keys.
+
+        The page has up to `limit` keys (0 for all) greater than `after`, as of `revision` (0 for the latest).
+        `keys_only` omits the values. Raises Compacted or RevisionNotReached.
+        """
         check_prefix(prefix, self.limits)
         check_prefix(after, self.limits)
         check_limit(limit)
@@ -137,21 +139,21 @@ class MemoryClient(StoreBase):
 
     @property
     def is_at_hand(self) -> bool:
-        """Whether `commit_now` would do it."""
+        """Whether `commit_now` is currently available."""
         return self._link.is_whole and self._server.running
 
     def holds_now(self, compares: Sequence[Compare]) -> bool:
-        """Whether all compares hold, and there is room for some thousand small writes. Sync."""
+        """Return whether all `compares` hold and there is space for several thousand small writes."""
         self._server.now()
         engine = self._server.engine
         return engine.has_room(ROOM) and engine.transact("commit", compares, (), ()).succeeded
 
     def before_next(self, call: Callable[[], None]) -> None:
-        """Call it once, before anybody sees or changes the store again. It must not wait, nor raise. Sync."""
+        """Run `call` once before the next read or write of the store. It must not block or raise."""
         self._server.before_next(call)
 
     def catch_up(self) -> bool:
-        """Call now what `before_next` was given. Whether there was anything. Sync."""
+        """Run the pending `before_next` callbacks and return whether there were any."""
         return self._server.catch_up()
 
     def _transaction(
@@ -167,16 +169,17 @@ class MemoryClient(StoreBase):
         return Call(operation, effect, write=changes_something(then) or changes_something(otherwise))
 
     async def compact(self, revision: int) -> None:
-        """Forget what was before a revision: it can no longer be read or watched. Raises Compacted if that was done
-        already, RevisionNotReached."""
+        """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
         check_revision(revision, 1)
         await self._link.call(Call("compact", lambda _: self._engine.compact(revision)))
 
-    # ---------------------------------------------------------------- leases
+    # Leases
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
-        """A new lease of so many seconds, under an id that the store chooses, or under this one. Raises TtlRefused
-        below the limit, LeaseExists, StoreFull."""
+        """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
+
+        Raises TtlRefused, LeaseExists or StoreFull.
+        """
         check_ttl(ttl, self.limits)
         check_binding(lease_id)
 
@@ -201,7 +204,7 @@ class MemoryClient(StoreBase):
         )
 
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
-        """What is left of a lease, and with `keys` what is bound to it. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL, and with `keys` its attached keys. Raises LeaseNotFound."""
         check_lease_id(lease_id)
 
         def effect(now: float) -> LeaseInfo:
@@ -210,7 +213,7 @@ class MemoryClient(StoreBase):
         return await self._link.call(Call("time_to_live", effect))
 
     async def revoke(self, lease_id: int) -> None:
-        """End a lease now, and with it all keys that are bound to it, at one revision. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
         check_lease_id(lease_id)
         await self._link.call(Call("revoke", lambda _: self._engine.revoke(lease_id), write=True))
 

@@ -68,7 +68,6 @@ class Cursors:
         self._lengths: list[int] = []  # of the prefixes, sorted
 
     def add(self, cursor: Cursor) -> None:
-        """It is to be offered changes."""
         if cursor.prefix not in self._groups:
             self._groups[cursor.prefix] = {}
             self._measure()

@@ -57,11 +57,11 @@ class Engine:
             self._end(lease)
 
     def next_expiry(self) -> float:
-        """When `advance` has something to do next."""
+        """Return the earliest expiry time, or infinity if there are no leases."""
         return self._leases.next_expiry()
 
     def renew_all(self, now: float) -> None:
-        """Give every lease its whole TTL: what a start does."""
+        """Reset every lease to its full TTL, as etcd does after a restart."""
         self._leases.renew_all(now)
 
     # ---------------------------------------------------------------- keys
@@ -83,7 +83,6 @@ class Engine:
 
     @property
     def keys(self) -> int:
-        """How many keys there are."""
         return len(self._space)
 
     @property
@@ -92,7 +91,7 @@ class Engine:
         return tuple(lease.id for lease in self._leases)
 
     def get(self, key: str, revision: int = 0) -> KeyValue | None:
-        """What a key holds at a revision. Raises Compacted, RevisionNotReached."""
+        """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
         self._space.check_revision(revision)
         return self._space.get(key, revision)
 
@@ -112,7 +111,7 @@ class Engine:
         return TransactionResult(held, self._commit(), answers)
 
     def compact(self, revision: int) -> None:
-        """Forget what was before a revision. Raises Compacted, RevisionNotReached."""
+        """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
         self._space.compact(revision)
         self._full = self._full and self._space.size >= self._quota
 
@@ -120,7 +119,7 @@ class Engine:
         """Whether so many bytes can be written."""
         return not self._full and self._space.size + size <= self._quota
 
-    # ---------------------------------------------------------------- leases
+    # Leases
 
     def grant(self, ttl: int, lease_id: int, now: float) -> LeaseGrant:
         """A new lease. Raises LeaseExists, StoreFull."""
@@ -138,13 +137,13 @@ class Engine:
         return {lease_id: float(self._leases.renew(lease_id, now)) for lease_id in lease_ids}
 
     def time_to_live(self, lease_id: int, now: float, *, keys: bool) -> LeaseInfo:
-        """What is left of a lease. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
         lease = self._lease(lease_id)
         names = tuple(sorted(lease.keys)) if keys else ()
         return LeaseInfo(lease.id, lease.ttl, lease.expires - now, names)
 
     def revoke(self, lease_id: int) -> None:
-        """End a lease now. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
         self._end(self._lease(lease_id))
 
     # ---------------------------------------------------------------- watches

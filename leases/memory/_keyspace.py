@@ -138,7 +138,7 @@ class Keyspace:
     # ---------------------------------------------------------------- forgetting
 
     def compact(self, revision: int) -> None:
-        """Forget what was before a revision. Raises Compacted if that was done already, RevisionNotReached."""
+        """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
         if revision > self.revision:
             raise RevisionNotReached(self._name, revision)
         if revision <= self.compacted:

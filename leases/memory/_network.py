@@ -97,7 +97,6 @@ class SimulatedNetwork:
                 self.server.restart(down=fault.delay)
 
     def check_open(self) -> None:
-        """Raises StoreClosed if the client was closed."""
         if self.closed:
             raise StoreClosed(self.label)
 
@@ -118,17 +117,14 @@ class SimulatedNetwork:
         self.lose_watches("the client is partitioned from the store")
 
     def heal(self) -> None:
-        """End a partition."""
         self._cut_until = -inf
         self._healed.set()
 
     def lose_watches(self, problem: str) -> None:
-        """End all watches."""
         for watch in tuple(self._watches):
             watch.lose(problem)
 
     def add_watch(self, watch: MemoryWatch) -> None:
-        """A watch is to be lost with the others."""
         self._watches[watch] = None
 
     def drop_watch(self, watch: MemoryWatch) -> None:

@@ -78,11 +78,11 @@ class Server:
         return now
 
     def before_next(self, call: Callable[[], None]) -> None:
-        """Call it once, before anybody sees or changes the store again."""
+        """Run `call` once before the next read or write of the store. It must not block or raise."""
         self._ahead.append(call)
 
     def catch_up(self) -> bool:
-        """Call what waits for somebody to look. Whether there was anything."""
+        """Run the pending `before_next` callbacks and return whether there were any."""
         ahead, self._ahead = self._ahead, []
         for call in ahead:
             call()
@@ -150,11 +150,9 @@ class Server:
 
     @property
     def watches(self) -> int:
-        """How many are open."""
         return len(self._watches)
 
     def add_watch(self, watch: MemoryWatch) -> None:
-        """A watch is to be woken and lost with the others."""
         self._watches[watch] = None
 
     def drop_watch(self, watch: MemoryWatch) -> None:

@@ -63,7 +63,7 @@ class CoordinatedPayloads:
 
     @property
     def uid(self) -> str:
-        """Names the store."""
+        """The store's unique identifier, which scopes lease IDs and contains no secrets."""
         return self._store.uid
 
     @property
@@ -127,7 +127,7 @@ class CoordinatedPayloads:
         """The names under a lease that begin so, in order."""
         return await self._scan(lease_id, prefix, lambda item: item.key[_PLACE:], keys_only=True)
 
-    # ---------------------------------------------------------------- leases
+    # Leases
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """A new lease: see `CoordinationStore.grant`."""
@@ -138,11 +138,11 @@ class CoordinatedPayloads:
         return await self._open().keep_alive(lease_ids)
 
     async def time_to_live(self, lease_id: int) -> LeaseInfo:
-        """What is left of a lease. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
         return await self._open().time_to_live(lease_id)
 
     async def revoke(self, lease_id: int) -> None:
-        """End a lease now, and with it all its values. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
         await self._open().revoke(lease_id)
 
     async def aclose(self) -> None:

@@ -60,12 +60,12 @@ class MemoryPayloads:
 
     @property
     def uid(self) -> str:
-        """Names this store."""
+        """The store's unique identifier, which scopes lease IDs and contains no secrets."""
         return self._uid
 
     @property
     def limits(self) -> StoreLimits:
-        """What the store takes."""
+        """The store's TTL and size limits."""
         return self._limits
 
     # ---------------------------------------------------------------- values, at once
@@ -138,11 +138,13 @@ class MemoryPayloads:
         await trio.lowlevel.checkpoint()
         return [name for name in self._held(lease_id) or () if name.startswith(prefix)]
 
-    # ---------------------------------------------------------------- leases
+    # Leases
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
-        """A new lease of so many seconds, under an id that the store chooses, or under this one. Raises TtlRefused
-        below the limit, LeaseExists, StoreFull."""
+        """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
+
+        Raises TtlRefused, LeaseExists or StoreFull.
+        """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)
         await trio.lowlevel.checkpoint()
@@ -168,7 +170,7 @@ class MemoryPayloads:
         return {lease_id: float(self._leases.renew(lease_id, now)) for lease_id in asked}
 
     async def time_to_live(self, lease_id: int) -> LeaseInfo:
-        """What is left of a lease. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
         check_lease_id(lease_id)
         await trio.lowlevel.checkpoint()
         now = self._now()
@@ -178,7 +180,7 @@ class MemoryPayloads:
         return LeaseInfo(lease_id, lease.ttl, lease.expires - now)
 
     async def revoke(self, lease_id: int) -> None:
-        """End a lease now, and with it all its values. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
         check_lease_id(lease_id)
         await trio.lowlevel.checkpoint()
         self._now()

@@ -62,7 +62,7 @@ class PayloadStore(LeaseStore, Protocol):
         ...
 
     async def aclose(self) -> None:
-        """Close connections; nothing that is stored changes. May be repeated."""
+        """Release connections and threads without changing stored data. This is idempotent."""
         ...
 
 

@@ -47,7 +47,7 @@ def check_values(lease_id: int, values: Mapping[str, Parts], limits: StoreLimits
 def size_of(name: str, parts: Parts, limits: StoreLimits) -> int:
     """The size of a value in bytes. Raises ArgumentRefused if it is no tuple, ValueRefused if a part of it is no
     buffer, ValueTooLarge."""
-    if not isinstance(parts, tuple):  # pyright: ignore[reportUnnecessaryIsInstance]  # what callers without types send
+    if not isinstance(parts, tuple):  # pyright: ignore[reportUnnecessaryIsInstance]  # For untyped callers.
         raise ArgumentRefused(f"value of {name!r}", f"must be a tuple of buffers, not {type(parts).__name__}")
     size = 0
     for part in parts:

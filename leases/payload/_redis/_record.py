@@ -52,7 +52,7 @@ class Record:
         return sum(self.sizes)
 
     def written(self) -> bytes:
-        """As it is stored."""
+        """Serialize to the stored format."""
         return b"%d %s %d %s" % (FORMAT, self.mark.encode(), self.pieces, ",".join(map(str, self.sizes)).encode())
 
     @classmethod

@@ -83,7 +83,7 @@ class RedisPayloads:
 
     @property
     def limits(self) -> StoreLimits:
-        """What the store takes."""
+        """The store's TTL and size limits."""
         return self._limits
 
     # ---------------------------------------------------------------- values
@@ -241,11 +241,13 @@ class RedisPayloads:
         fields: list[bytes] = await self._open().ask("names", b"HKEYS", key, key=key.decode())
         return [field[1:].decode(errors="replace") for field in fields if field.startswith(start)]
 
-    # ---------------------------------------------------------------- leases
+    # Leases
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
-        """A new lease of so many seconds, under an id that the store chooses, or under this one. Raises TtlRefused
-        below the limit, LeaseExists, StoreFull, and OutcomeUnknown."""
+        """Create a lease of `ttl` seconds. The ID is random unless `lease_id` is given.
+
+        Raises TtlRefused, LeaseExists, StoreFull or OutcomeUnknown.
+        """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)
         chosen = lease_id or randbits(62) + 1
@@ -273,7 +275,7 @@ class RedisPayloads:
         return answers
 
     async def time_to_live(self, lease_id: int) -> LeaseInfo:
-        """What is left of a lease. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
         check_lease_id(lease_id)
         key = _key(lease_id)
         ttl, left = await self._open().ask(
