@@ -1,5 +1,9 @@
-"""What is held for a time: lease handles and what keeps them alive, claims with fencing tokens, members, ids, and the
-coordination stores behind them, embedded or on etcd."""
+"""Distributed coordination: leases, locks with fencing tokens, leader election, membership and unique IDs.
+
+Start with `open_leases`. All features use the `CoordinationStore` interface, which `leases.memory`, `leases.sqlite` and
+`leases.etcd` implement. Two background services support them: `LeaseManager` renews leases, and `WatchHub` keeps views
+of keys up to date. `leases.payload` stores large values. The package depends on `lifecycle` but not on actors.
+"""
 
 from __future__ import annotations
 

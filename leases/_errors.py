@@ -330,10 +330,9 @@ class StoreFull(StoreError):
         self.operation = operation
 
     def __str__(self) -> str:
-        return (
-            f"{self.store} is out of space and rejected {self.operation}. Free space; on etcd, compact, defragment "
-            "and disarm the alarm."
-        )
+        sqlite = self.store.startswith("sqlite:")
+        advice = "free disk space" if sqlite else "compact, defragment and disarm its alarm"
+        return f"{self.store} is out of space and rejected {self.operation}. To recover, {advice}."
 
 
 class StoreBusy(StoreError):

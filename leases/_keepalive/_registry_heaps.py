@@ -29,7 +29,6 @@ E = TypeVar("E", bound=Ending)
 
 
 class DueHeap(Generic[D]):
-
     __slots__ = ("_heap", "_stamps", "_waiting")
 
     def __init__(self) -> None:

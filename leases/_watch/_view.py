@@ -30,12 +30,10 @@ class Followed(Protocol):
     """The part of `PrefixWatcher` that a view uses."""
 
     @property
-    def prefix(self) -> str:
-        ...
+    def prefix(self) -> str: ...
 
     @property
-    def mirror(self) -> PrefixCache:
-        ...
+    def mirror(self) -> PrefixCache: ...
 
     @property
     def stale_since(self) -> float | None:

@@ -1,4 +1,13 @@
-"""The coordination store on etcd: by `etcd3-py` in threads, by a native client of the JSON gateway, or by both."""
+"""The etcd coordination store, accessed through etcd's JSON gateway.
+
+`_store` builds requests, `_rpc_client` adds timeouts, authentication and failover, and a transport sends them. By
+default, etcd3-py carries control requests in worker threads, and the Trio-native `_gateway` carries keepalives, commits
+and watches at a lower CPU cost.
+
+`_gateway` manages its own connections on top of h11 instead of using httpx or httpcore, which use more CPU per request
+(see docs/performance.md). It also reports whether any bytes of a failed request were sent, which decides whether a
+write is safe to retry.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The login: a token that all calls share, and that is renewed when the store no longer takes it."""
+"""Authentication with a shared token that is refreshed when etcd rejects it."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from .._net._credentials import Credentials
 
 REFUSED_FOR = 5.0
-"""Seconds for which a refusal is believed, before the store is asked again: checking a password costs it 0.2 s."""
+"""Seconds to cache a failed login. Each password check costs etcd about 0.2 s."""
 
-_NOT_ENABLED = 9  # FAILED_PRECONDITION: this store wants no login
+_NOT_ENABLED = 9  # FAILED_PRECONDITION: authentication is disabled.
 
 
 class _Token(msgspec.Struct):
@@ -27,24 +27,26 @@ class _Token(msgspec.Struct):
 
 @attrs.define
 class Login:
-    """One token for a store. `ask` authenticates: it takes the body of the call, and raises typed errors.
+    """A store's authentication token. `ask` sends the login request and raises store errors.
 
-    Of the calls that need a new token at the same time one fetches it, and the others wait for that one. A refusal
-    is remembered for a while, and raised to all who come within it: a wrong password is not tried over and over.
+    Concurrent callers share one login. A rejection is cached briefly so that a wrong password is not retried in a loop.
     """
 
     store: str
     credentials: Credentials
     _ask: Callable[[bytes], Awaitable[bytes]] = attrs.field(alias="ask", repr=False)
-    logins: int = attrs.field(default=0, init=False)  # that succeeded
+    logins: int = attrs.field(default=0, init=False)  # Successful logins.
     _token: str | None = attrs.field(default=None, init=False, repr=False)
     _current: bool = attrs.field(default=False, init=False)
     _refusal: tuple[float, str] | None = attrs.field(default=None, init=False)
     _one: trio.Lock = attrs.field(factory=trio.Lock, init=False)
 
     async def token(self) -> str | None:
-        """The token to send, None if the store wants none. Raises LoginRefused, and what `ask` raises. A checkpoint
-        only if there is none yet; a cancelled login is begun anew by the next who needs one."""
+        """Return the token, or None if authentication is disabled.
+
+        Raises LoginRefused or another store error. It is a checkpoint only if a login is needed; if canceled, the next
+        caller logs in.
+        """
         if self._current:
             return self._token
         async with self._one:
@@ -56,12 +58,12 @@ class Login:
             return self._token
 
     def expired(self, token: str | None) -> None:
-        """The store took a token no longer. Does nothing if there is another one already."""
+        """Invalidate `token` unless it has already been replaced."""
         if token == self._token:
             self._current = False
 
     def forget(self) -> None:
-        """Log in again before the next call: the token may be why the store does not answer."""
+        """Force a new login before the next call."""
         self._current = False
 
     async def _log_in(self) -> str | None:
@@ -81,7 +83,7 @@ class Login:
         try:
             token = msgspec.json.decode(answer, type=_Token).token
         except msgspec.MsgspecError:
-            token = ""  # the cause would hold parts of the answer
+            token = ""  # Drop the exception, which could contain the token.
         if not token or not token.isascii() or not token.isprintable():
             raise self._refused("the login response contained no valid token")
         return token

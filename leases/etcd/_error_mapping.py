@@ -1,5 +1,7 @@
-"""What an error of etcd means. Its texts are part of its protocol: several errors share one gRPC code, and etcd's own
-client tells them apart by their texts too (api/v3rpc/rpctypes/error.go). This module alone knows them."""
+"""Translation of etcd errors to `leases` exceptions.
+
+Several errors share a gRPC code, so they are matched by message, as in etcd's own client (api/v3rpc/rpctypes/error.go).
+"""
 
 from __future__ import annotations
 
@@ -24,10 +26,10 @@ if TYPE_CHECKING:
     from .._errors import LeasesError
 
 NOT_FOUND = 5
-"""The gRPC code for a lease that is not there."""
+"""The gRPC code for a missing lease."""
 
 EXISTS = 9
-"""The gRPC code for a lease that is there already; of a login, for a store that wants none."""
+"""The gRPC code for a duplicate lease ID, or for a login while authentication is disabled."""
 
 _NOT_REACHED = "etcdserver: mvcc: required revision is a future revision"
 _NO_SPACE = "etcdserver: mvcc: database space exceeded"
@@ -42,10 +44,10 @@ _LOGIN = frozenset(
 )
 
 _INVALID, _FORBIDDEN, _EXHAUSTED, _NOT_LOGGED_IN = 3, 7, 8, 16
-_OUT_OF_RANGE = 11  # a revision that was compacted, or one that is not reached
-_UNAVAILABLE = frozenset({1, 4, 14})  # a member that stops; a deadline exceeded; no leader, no quorum
+_OUT_OF_RANGE = 11  # A compacted or future revision.
+_UNAVAILABLE = frozenset({1, 4, 14})  # Member shutting down, deadline exceeded, no leader or quorum.
 _DECIDED = frozenset({_INVALID, NOT_FOUND, EXISTS, _OUT_OF_RANGE, _EXHAUSTED, 12})
-"""Codes that say that nothing was done. After any other, a write may have been."""
+"""Codes that guarantee no effect. After any other, a write may have been applied."""
 
 
 class _Inner(msgspec.Struct):
@@ -55,7 +57,7 @@ class _Inner(msgspec.Struct):
 
 
 class _Body(msgspec.Struct):
-    """All shapes: until 3.5 with `error`, a text, or an object in an answer with streams; since 3.6 without."""
+    """An error body. Through etcd 3.5, `error` is a string, or an object for streaming calls; 3.6 omits it."""
 
     code: int | None = None
     message: str = ""
@@ -66,9 +68,9 @@ _BODY = msgspec.json.Decoder(_Body)
 
 
 def error_of(status: int, body: bytes, *, store: str, operation: str, user: str | None, write: bool) -> LeasesError:
-    """The typed error for an answer that is no 2xx. `write` says whether the call could have had an effect.
+    """Return the exception for a non-2xx response. `write` is true if the request could have had an effect.
 
-    Errors that need to know what was asked for (a lease, a revision) are a `ServerError` with their code.
+    Errors about a specific lease or revision are returned as `ServerError` for the caller to refine.
     """
     code, message = _read(body)
     if code is None:
@@ -89,7 +91,7 @@ def error_of(status: int, body: bytes, *, store: str, operation: str, user: str 
 
 
 def out_of_range(error: ServerError, revision: int) -> Compacted | RevisionNotReached | ServerError:
-    """The typed error of a call that named a revision; the same error if that was not the reason."""
+    """Convert an out-of-range error to Compacted or RevisionNotReached. Other errors are returned unchanged."""
     if error.code != _OUT_OF_RANGE:
         return error
     if error.message == _NOT_REACHED:
@@ -109,7 +111,7 @@ def _read(body: bytes) -> tuple[int | None, str]:
 
 
 def _stranger(status: int, store: str, operation: str, *, write: bool) -> LeasesError:
-    """What answered is no gateway of an etcd: a proxy whose server is down, or another program."""
+    """Return the error for a response that came from a proxy or another program instead of etcd."""
     problem = f"HTTP status {status} without an etcd error body"
     if status < 500 and status != 429:
         hint = "; the server may be an etcd before 3.4 or have its JSON gateway disabled" if status == 404 else ""

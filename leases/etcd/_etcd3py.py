@@ -1,4 +1,4 @@
-"""The transport by etcd3-py: calls to etcd's JSON gateway that this library makes, in threads."""
+"""A transport that calls etcd3-py in worker threads."""
 
 from __future__ import annotations
 
@@ -33,20 +33,18 @@ _THREADS: dict[CallKind, int] = {"write": 16, "commit": 8, "read": 16, "keepaliv
 
 
 class Etcd3Py(Gateway):
-    """A transport whose calls etcd3-py makes, each in a thread. See `Transport` for its methods.
+    """A `Transport` that makes each request through etcd3-py in a thread, using `Gateway`'s connection pool.
 
-    Connections are kept and chosen as `Gateway` does it. A deadline or a cancellation ends a call at once, and its
-    thread with it, since its connection is shut down: so a server that hangs takes no thread from other calls. Only the
-    import of etcd3-py, which `load` or the first call waits for, is left to end by itself.
+    A timeout or cancellation shuts down the connection, which frees the thread, so a hung server cannot exhaust the
+    threads. Only the import of etcd3-py cannot be interrupted.
 
     Args:
-        tls: the certificate files, for endpoints with TLS. Certificates are always verified.
-        limits: how many threads the calls of a class may take, where that is not the default. More calls wait, as long
-            as they may; none waits for those of another class.
-        streams: how many answers without an end may be open in all. Each takes a thread while it is waited for.
-        connect: how many seconds making a connection may take.
-        idle: a connection that carried nothing for so many seconds is not used again.
-        answer_limit: the most bytes of one answer.
+        tls: Certificate files for TLS endpoints. Certificates are always verified.
+        limits: Thread limits by call kind. Each kind has its own queue.
+        streams: Maximum open streaming responses. Each uses a thread while it is being read.
+        connect: The connection timeout in seconds.
+        idle: Seconds after which an idle connection is discarded.
+        answer_limit: Maximum response size in bytes.
     """
 
     def __init__(
@@ -117,7 +115,7 @@ class Etcd3Py(Gateway):
             raise self._dialer.refusal(endpoint, error) from error
 
     async def _imported(self) -> type[Session]:
-        """What uses etcd3-py. Importing it takes up to a second, for which other tasks do not wait."""
+        """Return the session class. The import takes up to a second, so it runs in a thread."""
         if self._session is None:
             try:
                 self._session = await trio.to_thread.run_sync(_import, abandon_on_cancel=True, limiter=self._importing)
@@ -128,10 +126,9 @@ class Etcd3Py(Gateway):
 
 
 class _Connection(Connection):
-    """A connection that a thread uses while it carries a call. To `Gateway` it is what an `HttpConnection` is.
+    """A connection whose I/O runs in a worker thread.
 
-    Trio's side has a descriptor of its own, by which it shuts the connection down: that ends whatever the thread waits
-    for.
+    Trio keeps a duplicate file descriptor and shuts it down to interrupt the thread.
     """
 
     def __init__(self, stream: trio.SocketStream, session: Session) -> None:
@@ -142,7 +139,7 @@ class _Connection(Connection):
         self.sent: bool = False
 
     async def secure(self, context: ssl.SSLContext) -> None:
-        """Make the TLS handshake. Raises OSError."""
+        """Perform the TLS handshake. Raises OSError, including ssl.SSLError."""
         await self._in_thread(self._session.secure, context)
 
     async def call(self, path: str, body: bytes, token: str | None) -> bytes:
@@ -152,7 +149,7 @@ class _Connection(Connection):
         await self._ask(self._session.open, path, body, token)
 
     async def receive(self) -> bytes:
-        # Nothing is shut down if this is cancelled: its thread reads on, and what it finds is for the next call.
+        # If canceled, the thread keeps reading and the next call gets its result.
         await self._in_thread(self._session.read)
         return self._session.take()
 
@@ -160,7 +157,7 @@ class _Connection(Connection):
         return self._stream.socket.fileno() < 0 or self._stream.socket.is_readable()
 
     async def aclose(self) -> None:
-        """Close at once; when this returns, the thread has ended."""
+        """Shut down the connection and wait for its thread to finish."""
         self.reusable = False
         with suppress(OSError):
             self._stream.socket.shutdown(socket.SHUT_RDWR)
@@ -186,7 +183,7 @@ class _Connection(Connection):
 
 
 async def _blocking(stream: trio.SocketStream) -> socket.socket:
-    """The same connection for a thread: a socket that blocks, with a descriptor of its own."""
+    """Return a blocking duplicate of the stream's socket."""
     ours = stream.socket
     try:
         theirs = socket.fromfd(ours.fileno(), ours.family, ours.type)

@@ -1,8 +1,7 @@
-"""What a thread does: calls by etcd3-py, over one connection.
+"""The blocking side of the etcd3-py transport. Importing it is slow.
 
-Importing this module imports etcd3-py, which takes a while. Only its client is used, for calls of bytes, and the
-`requests` session of that client is given a connection that is there already. So nothing is sent twice, what has left
-is known, and neither the environment nor a redirect leads elsewhere.
+Only the library's raw RPC call is used, and its `requests` session is pinned to an existing connection. This prevents
+hidden retries, redirects and proxy settings, and reveals whether a request was sent.
 
 This is the only module that uses private names of etcd3-py (see `_Client`), which is why its version is pinned.
 """
@@ -34,14 +33,13 @@ if TYPE_CHECKING:
 _HTTP = b"HTTP/"
 _PIECE = 64 << 10
 _PREFIX = "/v3"
-_FAILURES = (OSError, http.client.HTTPException, ValueError)  # those of requests and of TLS are OSErrors
+_FAILURES = (OSError, http.client.HTTPException, ValueError)  # Errors from requests and ssl are OSErrors.
 
 
 class Session:
-    """etcd3-py with one connection, whose socket blocks. One thread at a time may use it; it waits for nothing but that
-    socket, and no longer once the connection is shut down.
+    """An etcd3-py client on one blocking socket, for one thread at a time. Shutting down the socket unblocks it.
 
-    `sent` says whether bytes of the present call may have left, `reusable` whether another may follow it.
+    `sent` is true if any of the current request may have been sent, and `reusable` if another request can follow.
     """
 
     def __init__(self, sock: socket.socket, endpoint: Endpoint, answer_limit: int) -> None:
@@ -53,7 +51,7 @@ class Session:
         self._endpoint: Endpoint = endpoint
         self._limit: int = answer_limit
         self._endless: http.client.HTTPResponse | None = None
-        self._piece: bytes | CallFailed | None = None  # of that answer, read and not taken
+        self._piece: bytes | CallFailed | None = None  # Read from the stream but not yet taken.
         self._calls: int = 0
         self.reusable: bool = True
 
@@ -62,17 +60,19 @@ class Session:
         return self._wire.sent
 
     def begin(self) -> None:
-        """Another call follows, of which nothing has left."""
+        """Reset the state for a new request."""
         self._wire.begin()
         self.reusable = False
 
     def secure(self, context: ssl.SSLContext) -> None:
-        """Make the TLS handshake. Raises OSError, of which ssl.SSLError is one."""
+        """Perform the TLS handshake. Raises OSError, including ssl.SSLError."""
         self._wire.socket = context.wrap_socket(self._wire.socket, server_hostname=self._endpoint.host)
 
     def call(self, path: str, body: bytes, token: str | None) -> tuple[int, bytes]:
-        """Make a call; the status and the body of its answer. That of an error is cut at its limit. Raises NotSent,
-        SentUnanswered."""
+        """Send a request and return the status and body.
+
+        Error bodies are truncated. Raises NotSent or SentUnanswered.
+        """
         with self._failures():
             answer = self._ask(path, body, token)
             good = 200 <= answer.status < 300
@@ -89,7 +89,7 @@ class Session:
             return answer.status, found
 
     def open(self, path: str, body: bytes, token: str | None) -> tuple[int, bytes]:
-        """The same if the answer has no end: `read` gives the body of a good one."""
+        """Start a streaming request, and return the status and any error body. Use `read` for a successful body."""
         with self._failures():
             answer = self._ask(path, body, token)
             if 200 <= answer.status < 300:
@@ -98,7 +98,7 @@ class Session:
             return answer.status, answer.read(ERROR_LIMIT)
 
     def read(self) -> None:
-        """Have the next piece of that body ready for `take`. One that nobody took is ready already."""
+        """Buffer the next chunk for `take`, unless one is already buffered."""
         if self._piece is None and self._endless is not None:
             try:
                 with self._failures():
@@ -110,7 +110,7 @@ class Session:
                 self._piece = failure
 
     def take(self) -> bytes:
-        """What `read` has found, empty at the end. Raises SentUnanswered if the connection ended before, each time."""
+        """Return the buffered chunk, which is empty at the end. Raises SentUnanswered if the connection broke."""
         piece = self._piece
         if isinstance(piece, CallFailed):
             raise piece
@@ -118,16 +118,16 @@ class Session:
         return piece or b""
 
     def close(self) -> None:
-        """Close the socket. Only when no thread uses it."""
+        """Close the socket. No thread may be using it."""
         self._wire.socket.close()
 
     def _ask(self, path: str, body: bytes, token: str | None) -> http.client.HTTPResponse:
-        """Make a call, up to the head of its answer."""
+        """Send a request and read the response headers."""
         self._client.token = token
         method = path.removeprefix(_PREFIX)
         call_rpc: Callable[..., requests.Response] = cast("Any", self._client).call_rpc
         answer: http.client.HTTPResponse = call_rpc(method, body or b"{}", stream=True, raw=True).raw
-        if answer.status < 200 or self._wire.ended:  # to http.client these are answers; the second was cut in its head
+        if answer.status < 200 or self._wire.ended:  # http.client accepts 1xx responses and truncated headers.
             raise http.client.BadStatusLine("")
         return answer
 
@@ -136,10 +136,11 @@ class Session:
         try:
             yield
         except _FAILURES as error:
-            raise self._failure(error) from (error if self.sent else None)  # before that it may show the token
+            # An error raised before sending may contain the token.
+            raise self._failure(error) from (error if self.sent else None)
 
     def _failure(self, error: Exception) -> CallFailed:
-        """What an exception means for the call."""
+        """Translate a library exception into a transport failure."""
         opening = self._wire.opening
         if not self.sent:
             return NotSent("the path or token contains characters that are invalid in HTTP")
@@ -156,13 +157,13 @@ class Session:
 
 
 class _Client(Client):  # type: ignore[misc]
-    """That of etcd3-py, but it asks no server for its version, and takes no answer for an error."""
+    """The etcd3-py client without its version probe and error handling."""
 
     def __init__(self, endpoint: Endpoint, adapter: requests.adapters.BaseAdapter) -> None:
-        host = endpoint.authority.rpartition(":")[0]  # an IPv6 address in brackets
+        host = endpoint.authority.rpartition(":")[0]  # Keeps the brackets around an IPv6 address.
         scheme = "https" if endpoint.tls else "http"
         super().__init__(host, endpoint.port, scheme)  # pyright: ignore[reportUnknownMemberType]
-        self.user_agent = None  # that goes into a header of another name
+        self.user_agent = None  # etcd3-py would send it under the wrong header name.
         self._session.trust_env = False
         self._session.headers = CaseInsensitiveDict({"User-Agent": "tenure", "Content-Type": "application/json"})
         self._session.adapters.clear()
@@ -180,8 +181,7 @@ class _Client(Client):  # type: ignore[misc]
 
 
 class _Adapter(requests.adapters.BaseAdapter):
-    """Has a `requests` session use one connection. The session sees no headers of answers, which could redirect it or
-    set cookies."""
+    """A `requests` adapter for one connection. It hides response headers to prevent redirects and cookies."""
 
     def __init__(self, connection: http.client.HTTPConnection) -> None:
         super().__init__()
@@ -198,10 +198,9 @@ class _Adapter(requests.adapters.BaseAdapter):
 
 
 class _Wire(io.RawIOBase):
-    """A socket as `http.client` wants it: something that takes calls, and a file that answers are read from. A call
-    leaves in one piece, when its answer is read.
+    """A socket wrapper for `http.client` that buffers a request and sends it on the first read.
 
-    `opening` are the first bytes of the answer; `ended` says that nothing more will come.
+    `response_start` holds the first bytes of the response, and `ended` is true at EOF.
     """
 
     def __init__(self, sock: socket.socket) -> None:
@@ -215,12 +214,12 @@ class _Wire(io.RawIOBase):
         self._file: _File = _File(self)
 
     def begin(self) -> None:
-        """Nothing of the next call has left, or was answered."""
+        """Reset the state for a new request."""
         self.sent = False
         self.opening = b""
 
     def idle(self) -> bool:
-        """Whether nothing came after the answer."""
+        """Return whether no extra bytes followed the response."""
         self._asking = False
         try:
             return not self._file.peek()
@@ -250,9 +249,9 @@ class _Wire(io.RawIOBase):
         return count
 
     def close(self) -> None:
-        """Nothing: `http.client` would close it with each answer."""
+        """Do nothing, because `http.client` calls this after each response."""
 
 
 class _File(io.BufferedReader):
     def close(self) -> None:
-        """Nothing, for the same reason."""
+        """Do nothing, because `http.client` calls this after each response."""

@@ -1,4 +1,4 @@
-"""Which endpoint is asked, and which are left alone for a while. No I/O: a plain object that is told the time."""
+"""Sans-I/O endpoint selection and failover."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from .._net._endpoint import Endpoint
 
 DOWN_LEAST = 0.2
-"""Seconds that an endpoint is left alone after its first failure; each further one after that doubles them."""
+"""Initial backoff for a failed endpoint, in seconds. It doubles with each failure."""
 
 DOWN_MOST = 5.0
-"""The most seconds of it."""
+"""Maximum backoff in seconds."""
 
 
 @attrs.define
@@ -28,9 +28,9 @@ class _State:
 
 
 class EndpointSelector:
-    """The endpoints of one store. Calls stay with one until it fails, and then stay with another.
+    """A sticky failover policy: requests use one endpoint until it fails.
 
-    Endpoints that failed are left alone for a while, unless all have: then the one comes first whose time is up first.
+    Failed endpoints are tried last, in the order in which their backoff ends.
     """
 
     def __init__(self, endpoints: Sequence[Endpoint], rng: random.Random) -> None:
@@ -42,18 +42,18 @@ class EndpointSelector:
         self._preferred: int = 0
 
     def order(self, now: float) -> list[Endpoint]:
-        """All endpoints, in the order in which to try them."""
+        """Return all endpoints in the order in which to try them."""
         turned = self.endpoints[self._preferred :] + self.endpoints[: self._preferred]
         return sorted(turned, key=lambda endpoint: max(self._states[endpoint].until - now, 0.0))
 
     def down(self, now: float) -> tuple[Endpoint, ...]:
-        """Those that are left alone now."""
+        """Return the endpoints that are in backoff."""
         return tuple(endpoint for endpoint in self.endpoints if self._states[endpoint].until > now)
 
     def failed(self, endpoint: Endpoint, now: float) -> None:
-        """An endpoint could not be reached, did not answer, or is not able to."""
+        """Record an endpoint's failure and start its backoff."""
         state = self._states[endpoint]
-        if now >= state.until:  # else it is another call that was under way
+        if now >= state.until:  # Concurrent requests count as one failure.
             state.failures += 1
             delay = backoff_delay(state.failures, DOWN_LEAST, DOWN_MOST)
             state.until = now + delay * self._rng.uniform(0.5, 1.0)
@@ -61,6 +61,6 @@ class EndpointSelector:
             self._preferred = self.endpoints.index(self.order(now)[0])
 
     def succeeded(self, endpoint: Endpoint) -> None:
-        """An endpoint answered as a store does, be it with an error."""
+        """Clear an endpoint's backoff after any valid response, including an error."""
         state = self._states[endpoint]
         state.failures, state.until = 0, 0.0

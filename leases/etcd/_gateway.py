@@ -1,4 +1,4 @@
-"""The Trio-native transport: HTTP/1.1 to etcd's JSON gateway, over connections that are kept."""
+"""The Trio-native transport: pooled HTTP/1.1 connections to etcd's JSON gateway."""
 
 from __future__ import annotations
 
@@ -22,34 +22,37 @@ if TYPE_CHECKING:
     from ._http import Connection
     from ._protocol import CallKind, Chunks
 
-_SILENT = 0.5  # seconds without an answer after which a connection is held to be dead
+_SILENT = 0.5  # Seconds without a response before a connection is presumed dead.
 
 
 @attrs.define
 class _Pool:
-    """The connections of one endpoint that carry calls. `generation` counts the resets; `silent` is when the last call
-    began that was not answered: what was idle then may be as dead, since what is between forgets all at once."""
+    """The connection pool of one endpoint. `generation` counts resets.
+
+    `silent` is the start time of the last unanswered request. Connections that were idle then are discarded, because a
+    NAT or proxy usually drops all its connections together.
+    """
 
     slots: trio.Semaphore
-    idle: list[tuple[Connection, float]] = attrs.field(factory=list)  # the latest used last, with when
+    idle: list[tuple[Connection, float]] = attrs.field(factory=list)  # With the time of last use, oldest first.
     generation: int = 0
     silent: float = -math.inf
 
 
 class Gateway:
-    """A transport that needs no thread. See `Transport` for its methods.
+    """A `Transport` that runs on Trio without threads.
+
+    It never retries. A connection is closed if its request fails or is canceled, and idle connections are checked
+    before reuse.
 
     Args:
-        tls: the certificate files, for endpoints with TLS.
-        connections: how many connections to one endpoint carry calls. More calls wait, as long as they may.
-        streams: how many answers without an end may be open in all. More wait likewise.
-        connect: how many seconds making a connection may take.
-        idle: a connection that carried nothing for so many seconds is not used again.
-        answer_limit: the most bytes of one answer.
-        dial: makes a connection, in place of TCP and TLS.
-
-    A connection whose call failed or was cancelled is closed. One that the server closed while it was idle is noticed
-    before it is used. No call is repeated.
+        tls: Certificate files for TLS endpoints.
+        connections: Maximum concurrent requests per endpoint. Others wait until their deadline.
+        streams: Maximum open streaming responses in total. Others wait until their deadline.
+        connect: The connection timeout in seconds.
+        idle: Seconds after which an idle connection is discarded.
+        answer_limit: Maximum response size in bytes.
+        dial: A connection factory to use instead of TCP and TLS.
     """
 
     def __init__(
@@ -124,14 +127,13 @@ class Gateway:
 
     async def aclose(self) -> None:
         self._closed = True
-        with trio.CancelScope(shield=True):  # it does not wait, and one that is cancelled must close them all
+        with trio.CancelScope(shield=True):  # Never blocks, and must finish even if canceled.
             while self._open:
                 await trio.aclose_forcefully(self._open.pop())
         await trio.lowlevel.checkpoint()
 
     async def _idle_one(self, pool: _Pool) -> Connection | None:
-        """A kept connection that can still be used, the latest used first. Those that were idle for too long go, and
-        those from before a silence."""
+        """Return the most recently used healthy connection, closing expired and suspect ones."""
         latest = max(trio.current_time() - self._idle, pool.silent)
         while pool.idle and pool.idle[0][1] <= latest:
             await self._close(pool.idle.pop(0)[0])
@@ -152,7 +154,7 @@ class Gateway:
         return connection
 
     async def _make(self, endpoint: Endpoint) -> Connection:
-        """A new connection, known to `_open`."""
+        """Open a connection and track it for `aclose`."""
         connection = HttpConnection(await self._dial(endpoint), endpoint, answer_limit=self._answer_limit)
         self._open.add(connection)
         return connection

@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection to an endpoint: calls one after another, or one answer without an end."""
+"""An h11 client connection for sequential requests or one streaming response."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ if TYPE_CHECKING:
     from .._net._endpoint import Endpoint
 
 ANSWER_LIMIT = 64 << 20
-"""Bytes of one answer; a longer one ends the call and its connection."""
+"""Maximum response size in bytes. A larger response fails the request and closes the connection."""
 
 ERROR_LIMIT = 64 << 10
-"""Bytes that are kept of the body of an error."""
+"""Error bodies are truncated to this many bytes."""
 
 _HEAD_LIMIT = 32 << 10
 _INTERIM_LIMIT = 8
@@ -29,8 +29,8 @@ _PIECE = 64 << 10
 
 _Event = h11.Response | h11.Data | h11.EndOfMessage
 
-# Alerts by which a server refuses this client's certificate. Under TLS 1.3 they come after the handshake, in place of
-# the answer: the server has read nothing of the call then. The names are OpenSSL's, not a text.
+# OpenSSL's names for alerts that reject the client certificate. In TLS 1.3 they arrive after the handshake, in place of
+# the first response, and the server has not read the request.
 _REFUSING_ALERTS = frozenset(
     {
         "SSLV3_ALERT_BAD_CERTIFICATE",
@@ -48,7 +48,7 @@ _REFUSING_ALERTS = frozenset(
 
 
 def certificate_refusal(endpoint: Endpoint, error: BaseException | None) -> NotSent | None:
-    """What the first call on a connection has met, if it is the server's refusal of this client's certificate."""
+    """Return NotSent if the error on a connection's first request is a rejection of the client certificate."""
     if not isinstance(error, ssl.SSLError) or error.reason not in _REFUSING_ALERTS:
         return None
     problem = "the server rejected the client certificate"
@@ -56,7 +56,7 @@ def certificate_refusal(endpoint: Endpoint, error: BaseException | None) -> NotS
 
 
 class Connection(trio.abc.AsyncResource):
-    """What `Gateway` keeps: see `HttpConnection`."""
+    """The interface of a pooled connection; see `HttpConnection`."""
 
     __slots__ = ()
 
@@ -77,10 +77,10 @@ class Connection(trio.abc.AsyncResource):
 
 
 class HttpConnection(Connection):
-    """A connection over any Trio stream. One call at a time; a call that fails or is cancelled leaves it unusable.
+    """An HTTP/1.1 connection on a Trio stream. A failed or canceled request makes it unusable.
 
-    `reusable` says whether another call may be made on it, `sent` whether bytes of the present call may have left,
-    `calls` how many were answered. All that is read is bounded: heads, interim answers, bodies.
+    `reusable` is true if another request can follow, and `sent` if any of the current one may have been sent. `calls`
+    counts completed requests. Headers, 1xx responses and bodies are all bounded.
     """
 
     __slots__ = (
@@ -104,14 +104,14 @@ class HttpConnection(Connection):
         self._endpoint: Endpoint = endpoint
         self._limit: int = answer_limit
         self._h11: h11.Connection = h11.Connection(h11.CLIENT, max_incomplete_event_size=_HEAD_LIMIT)
-        self._opening: bytes = b""  # the first bytes of the present call's answer
-        self._ended: bool = False  # the peer will send nothing more
+        self._opening: bytes = b""  # The first bytes of the current response.
+        self._ended: bool = False  # EOF was received.
         self.sent: bool = False
         self.reusable: bool = True
         self.calls: int = 0
 
     async def call(self, path: str, body: bytes, token: str | None) -> bytes:
-        """The whole body of a 2xx answer. Raises HttpAnswer, SentUnanswered, NotSent."""
+        """Send a request and return the body of a 2xx response. Raises `HttpAnswer`, SentUnanswered or NotSent."""
         self.reusable = False
         status = await self._ask(path, body, token)
         good = 200 <= status < 300
@@ -121,14 +121,17 @@ class HttpConnection(Connection):
         return answer
 
     async def open(self, path: str, body: bytes, token: str | None) -> None:
-        """Make a call whose answer has no end; returns at the head of a 2xx answer. Then `receive`."""
+        """Start a streaming request and wait for 2xx response headers. Read the body with `receive`."""
         self.reusable = False
         status = await self._ask(path, body, token)
         if not 200 <= status < 300:
             raise HttpAnswer(status, await self._body(ERROR_LIMIT, cut=True))
 
     async def receive(self) -> bytes:
-        """The next bytes of such an answer, empty at its end. Cancellation loses nothing."""
+        """Return the next bytes of the body, or empty bytes at its end.
+
+        Raises SentUnanswered if the connection breaks. Cancellation loses nothing.
+        """
         if self._h11.their_state is h11.DONE:
             await trio.lowlevel.checkpoint()
             return b""
@@ -136,18 +139,18 @@ class HttpConnection(Connection):
         return bytes(event.data) if isinstance(event, h11.Data) else b""
 
     def stale(self) -> bool:
-        """Whether the peer has closed a connection that carries no call, or has sent what nobody asked for."""
+        """Return whether an idle connection was closed by the peer or received unexpected data."""
         if not isinstance(self._socket, trio.SocketStream):
             return False
         return self._socket.socket.fileno() < 0 or self._socket.socket.is_readable()
 
     async def aclose(self) -> None:
-        """Close at once, without a farewell."""
+        """Close immediately, without a TLS shutdown."""
         self.reusable = False
         await trio.aclose_forcefully(self._stream)
 
     async def _ask(self, path: str, body: bytes, token: str | None) -> int:
-        """Send a call; the status of its answer."""
+        """Send a request and return the response status."""
         self.sent = False
         self._opening = b""
         headers = [
@@ -175,7 +178,7 @@ class HttpConnection(Connection):
         return event.status_code
 
     async def _body(self, limit: int, *, cut: bool) -> bytes:
-        """The body up to its end. One over the limit is cut, or refused; the connection is spent in both cases."""
+        """Read the body. One over `limit` is truncated if `cut`, or else rejected, and prevents connection reuse."""
         parts: list[bytes] = []
         left = limit
         while isinstance(event := await self._next(), h11.Data):
@@ -190,7 +193,7 @@ class HttpConnection(Connection):
         return b"".join(parts)
 
     def _finish(self) -> None:
-        """The answer is whole: make the connection ready for the next call, if the peer keeps it and sent no more."""
+        """Mark the connection as reusable if the peer keeps it open and sent no extra data."""
         self.calls += 1
         connection = self._h11
         if connection.our_state is h11.DONE and connection.their_state is h11.DONE:
@@ -231,7 +234,7 @@ class HttpConnection(Connection):
         return refusal or self._unanswered("the connection broke before the end of the response")
 
     def _garbled(self) -> SentUnanswered:
-        """What came is no HTTP answer, or ended too early."""
+        """Return the error for a malformed or truncated response."""
         if not self.calls and not self._opening.startswith(_HTTP[: len(self._opening)]):
             refusal = NotAStore(str(self._endpoint), "the server does not speak HTTP/1.1")
             return SentUnanswered(refusal.problem, error=refusal)

@@ -1,4 +1,4 @@
-"""JSON objects one after another, as the gateway answers calls that have streams below: one a line."""
+"""Splitting of the gateway's streaming responses into JSON objects."""
 
 from __future__ import annotations
 
@@ -6,27 +6,27 @@ import json
 import re
 
 _DECODER = json.JSONDecoder()
-_SEAM = re.compile(rb"}\s*{")  # not within one object, except in a text
-_UNENDED = 64 << 10  # bytes up to which a line without its end is looked at
+_SEAM = re.compile(rb"}\s*{")  # Occurs only between objects or inside a string.
+_UNENDED = 64 << 10  # Maximum size of an unterminated line to try parsing.
 
 
 class NotObjects(ValueError):
-    """What came is no sequence of JSON objects, or one of them is over the limit."""
+    """The input is not a valid sequence of JSON objects."""
 
 
 class TooLong(NotObjects):
-    """An object is over the limit."""
+    """A JSON object exceeds the size limit."""
 
 
 class JsonSplitter:
-    """Cuts a stream of bytes into objects, wherever its pieces begin and end. At most `limit` bytes are kept."""
+    """An incremental splitter of JSON objects that buffers at most `limit` bytes."""
 
     def __init__(self, limit: int) -> None:
         self._limit: int = limit
         self._rest: bytearray = bytearray()
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The objects that are whole with these bytes. Raises NotObjects."""
+        """Add data and return the objects that it completes. Raises `NotObjects`."""
         rest = self._rest
         looked_at = len(rest)
         rest += data
@@ -37,11 +37,11 @@ class JsonSplitter:
                 found += _objects(line)
             del rest[:end]
         if rest[-4:].rstrip().endswith(b"}") and len(rest) <= _UNENDED:
-            # Not every program that answers ends its lines.
+            # Some servers omit the trailing newline.
             try:
                 found += _objects(bytes(rest), whole=False)
             except NotObjects:
-                pass  # it ends within an object
+                pass  # The last object is incomplete.
             else:
                 rest.clear()
         if len(rest) > self._limit:
@@ -50,7 +50,7 @@ class JsonSplitter:
 
 
 def objects_of(body: bytes) -> list[bytes]:
-    """The objects of a whole body. Raises NotObjects."""
+    """Split a complete body into objects. Raises `NotObjects`."""
     found: list[bytes] = []
     for line in body.split(b"\n"):
         found += _objects(line)
@@ -58,8 +58,7 @@ def objects_of(body: bytes) -> list[bytes]:
 
 
 def _objects(line: bytes, *, whole: bool = True) -> list[bytes]:
-    """The objects in a line: nearly always one, and then the caller sees what is in it. If `whole` is false, it is not
-    known whether the last one ends here."""
+    """Split a line into objects. The usual single object is not validated here, unless `whole` is false."""
     line = line.strip()
     if not line:
         return []

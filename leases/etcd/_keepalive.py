@@ -1,4 +1,4 @@
-"""Keeping many leases alive with few calls: several in one body, and one read as a proof for all of them."""
+"""Batched lease renewal, confirmed by one quorum read."""
 
 from __future__ import annotations
 
@@ -20,11 +20,13 @@ if TYPE_CHECKING:
     from ._rpc_client import RpcClient
 
 BODY_LIMIT = 512
-"""Bytes of one body. Of a longer one etcd's gateway silently loses leases: it reads the rest of a body only until it
-has begun to answer (etcd #8237)."""
+"""Maximum request size in bytes.
+
+The gateway stops reading once it starts to respond, and would silently drop leases from a larger request (etcd #8237).
+"""
 
 IN_FLIGHT = 4
-"""How many bodies of one `keep_alive` are under way at a time."""
+"""Maximum concurrent requests per `keep_alive` call."""
 
 _KEEPALIVE = "/v3/lease/keepalive"
 _RANGE = "/v3/kv/range"
@@ -38,7 +40,7 @@ class _Kept(msgspec.Struct):
 
 
 class _Failure(msgspec.Struct):
-    """The error that ends a stream of answers. Its code decides nothing: what was not answered is asked again."""
+    """An error that ends the response stream. Its code is ignored, because unanswered leases are always retried."""
 
 
 class _Answer(msgspec.Struct):
@@ -51,15 +53,13 @@ _PROOF = msgspec.json.Decoder(RangeResponse, strict=False)
 
 
 async def keep_alive(calls: RpcClient, ids: Collection[int], *, quorum_key: bytes) -> dict[int, float]:
-    """Give leases their whole TTL again: `LeaseBackend.keep_alive` for an etcd, over any transport.
+    """Implement `LeaseBackend.keep_alive` for etcd.
 
-    Each answer counts only with a proof that came after it: a read of `quorum_key` through the same endpoint that
-    needs a quorum, in the term in which the lease was renewed. Without it a member that is cut off would renew leases
-    that others have long seen expire. A lease is said to be gone (0) if that was answered twice, since a new leader
-    may not have heard of a young lease yet.
+    A renewal counts only if a later linearizable read of `quorum_key` succeeds on the same endpoint in the same Raft
+    term. Otherwise a partitioned member could renew leases that the cluster has expired. A lease is reported missing
+    only after two such replies, because a new leader may not know a recent grant yet.
 
-    Leases that one endpoint did not renew are asked of the next. Raises StoreUnavailable if nothing was answered, and
-    what else a call raises. A checkpoint.
+    Unanswered leases fail over to the next endpoint. Raises a store error if none was answered.
     """
     await trio.lowlevel.checkpoint()
     left: list[int] = sorted(set(ids))
@@ -73,7 +73,7 @@ async def keep_alive(calls: RpcClient, ids: Collection[int], *, quorum_key: byte
             try:
                 kept.update(await beat.run(left))
             except ENDPOINT_FAILED as error:
-                last = last if isinstance(last, StoreUnavailable) else error  # that gets better by waiting
+                last = last if isinstance(last, StoreUnavailable) else error  # Prefer the retryable error.
             left = [lease for lease in left if lease not in kept]
     if ids and not kept:
         raise last or StoreUnavailable(calls.store, _OPERATION, "timed out before any lease was renewed")
@@ -81,7 +81,7 @@ async def keep_alive(calls: RpcClient, ids: Collection[int], *, quorum_key: byte
 
 
 def bodies(ids: Sequence[int]) -> Iterator[tuple[frozenset[int], bytes]]:
-    """The bodies that ask for leases, none over `BODY_LIMIT`, each with the ids in it."""
+    """Yield the lease IDs and body of each request, within `BODY_LIMIT`."""
     body, asked = bytearray(), list[int]()
     for lease in ids:
         piece = b'{"ID":%d}' % lease
@@ -96,7 +96,7 @@ def bodies(ids: Sequence[int]) -> Iterator[tuple[frozenset[int], bytes]]:
 
 @attrs.define
 class _Beat:
-    """One attempt at one endpoint."""
+    """One renewal attempt on one endpoint."""
 
     calls: RpcClient
     endpoint: Endpoint
@@ -105,7 +105,7 @@ class _Beat:
     _error: StoreError | None = attrs.field(default=None, init=False)
 
     async def run(self, ids: Sequence[int]) -> dict[int, float]:
-        """What is proved to be renewed, or to be gone. Raises the first error if that is nothing."""
+        """Return the confirmed TTLs, with 0 for missing leases. Raises the first error if no lease was answered."""
         await self._ask_all(ids)
         if not self._kept:
             raise self._error or StoreUnavailable(
@@ -120,7 +120,7 @@ class _Beat:
             for lease in gone:
                 again = self._kept.get(lease)
                 if again is None or again.ttl > 0 or again.header.raft_term != term:
-                    del proved[lease]  # not known
+                    del proved[lease]  # Inconclusive; the caller retries.
         return {lease: float(max(ttl, 0)) for lease, ttl in proved.items()}
 
     async def _ask_all(self, ids: Sequence[int]) -> None:
@@ -156,14 +156,14 @@ class _Beat:
                         raise NotObjects("the response names an unexpected lease")
                     kept[lease] = message.result
         except (msgspec.MsgspecError, NotObjects):
-            # What came over this connection cannot be trusted, nor can what will.
+            # The connection may be out of sync, so discard it along with this response.
             await self.calls.reset(self.endpoint)
             self._fail("the keepalive response does not match the request")
             return
         self._kept.update(kept)
 
     async def _prove(self) -> int:
-        """The term in which a quorum was there, after all that was answered before."""
+        """Make a linearizable read and return its Raft term."""
         body = msgspec.json.encode({"key": self.quorum_key, "limit": 1, "keys_only": True})
         answer = await self.calls.at(self.endpoint, _RANGE, body, kind="keepalive", operation=_OPERATION)
         try:

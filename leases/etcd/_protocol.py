@@ -1,8 +1,7 @@
-"""What carries calls to an etcd: the protocol of a transport, and the ways in which a call may fail.
+"""The interface and failure types of etcd transports.
 
-A transport knows nothing of etcd but HTTP: it sends a body to a path of one endpoint and gives back the body of the
-answer. It repeats nothing and chooses nothing; `RpcClient` does. What it must tell exactly is whether bytes of a call
-have left, since only that decides whether a write may be repeated.
+A transport only sends an HTTP request to one endpoint; `RpcClient` handles retries and failover. It must report
+accurately whether any bytes were sent, because that decides whether a write can be retried.
 """
 
 from __future__ import annotations
@@ -18,13 +17,15 @@ if TYPE_CHECKING:
     from .._net._endpoint import Endpoint
 
 CallKind = Literal["write", "commit", "read", "keepalive", "admin"]
-"""The class of a call. Each has its own limit of calls at a time, so that a renewal never waits behind a put. A
-*commit* is a write in which others are gathered. Reads and keepalives may be repeated, the others only if they had no
-effect."""
+"""The category of a request.
+
+Each has its own concurrency limit, so a renewal never waits behind a put. A *commit* is a batched write. Only reads and
+keepalives are always safe to retry.
+"""
 
 
 class HttpAnswer(CallFailed):
-    """The endpoint answered with a status that is no 2xx. `body` is all of its answer, as far as the limit goes."""
+    """A non-2xx response. `body` may be truncated."""
 
     def __init__(self, status: int, body: bytes) -> None:
         super().__init__(status)
@@ -33,11 +34,10 @@ class HttpAnswer(CallFailed):
 
 
 class SentUnanswered(CallFailed):
-    """Bytes of the call have left, and no whole answer came: it was done, was not, or is done later.
+    """The request was at least partly sent but got no complete response, so its outcome is unknown.
 
-    `reused` is True if the connection had carried calls before and ended without a byte of an answer, as one does that
-    the server closed meanwhile: it says little about the endpoint. `error` as with `NotSent`, for calls that may be
-    repeated: what answered is no store, or its answer is over the limit.
+    `reused` is true if a pooled connection closed before any response byte, which does not imply an unhealthy endpoint.
+    See `NotSent` for `error`.
     """
 
     def __init__(self, problem: str, *, reused: bool = False, error: StoreError | None = None) -> None:
@@ -48,7 +48,7 @@ class SentUnanswered(CallFailed):
 
 
 class AnswerTooLarge(SentUnanswered):
-    """The answer is over the limit, in bytes. Asking again gives the same."""
+    """The response exceeds `limit` bytes. Retrying does not help."""
 
     def __init__(self, limit: int) -> None:
         super().__init__(f"the response exceeds {limit} bytes")
@@ -56,38 +56,41 @@ class AnswerTooLarge(SentUnanswered):
 
 
 class Chunks(Protocol):
-    """The body of an answer that has no end of its own."""
+    """The body of a streaming response."""
 
     async def receive(self) -> bytes:
-        """The next bytes, empty at the end of the body. Raises SentUnanswered if the connection ended before. A
-        checkpoint; cancellation loses nothing if it is called again."""
+        """Return the next bytes of the body, or empty bytes at its end.
+
+        Raises SentUnanswered if the connection breaks. Cancellation loses nothing.
+        """
         ...
 
 
 class Transport(Protocol):
-    """Calls to one endpoint. Both of its methods raise HttpAnswer, NotSent and SentUnanswered, and nothing else but
-    Cancelled. `path` begins with `/v3/`; `kind` is the class of the call; `token` goes into the `Authorization` header
-    as it is; `deadline` is a time of `trio.current_time`, by which the call has failed if it was not answered."""
+    """An HTTP client for etcd endpoints. Requests raise only `HttpAnswer`, NotSent, SentUnanswered or Cancelled.
+
+    `path` starts with `/v3/`, `token` is sent verbatim as the `Authorization` header, and `deadline` is a Trio time.
+    """
 
     async def call(
         self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, token: str | None, deadline: float
     ) -> bytes:
-        """POST a body; the whole body of a 2xx answer. A checkpoint. Cancellation ends the call at once, and leaves
-        open whether it was done."""
+        """POST `body` and return the 2xx response body. Cancellation is immediate and leaves the outcome unknown."""
         ...
 
     def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
     ) -> AbstractAsyncContextManager[Chunks]:
-        """POST a body on a connection of its own; entered when the head of a 2xx answer is there, until `deadline`.
-        After that there is no limit. Leaving the block closes the connection at once."""
+        """POST `body` on a dedicated connection and yield the response stream.
+
+        `deadline` applies only to the headers. Leaving the block closes the connection.
+        """
         ...
 
     async def reset(self, endpoint: Endpoint) -> None:
-        """Use none of the connections to an endpoint for another call: what came over one of them was not what was
-        asked for. Calls under way go on."""
+        """Stop reusing an endpoint's current connections. Requests in flight continue."""
         ...
 
     async def aclose(self) -> None:
-        """Close all connections, and end all threads. Calls under way fail. May be repeated."""
+        """Close all connections and stop all threads, failing requests in flight. This is idempotent."""
         ...

@@ -1,4 +1,4 @@
-"""Calls to an etcd: which endpoint, how long, how often, with which login, and what a failure means to the caller."""
+"""Timeouts, retries, failover and authentication for etcd requests."""
 
 from __future__ import annotations
 
@@ -29,31 +29,30 @@ if TYPE_CHECKING:
     from ._protocol import CallKind, Chunks, Transport
 
 _AUTHENTICATE = "/v3/auth/authenticate"
-_SILENT = 0.5  # seconds without an answer after which a caller's deadline speaks against the endpoint
-_RENEWALS = 3  # logins for one call: each change of a user or a role, too, makes etcd refuse writes under way
+_SILENT = 0.5  # Minimum wait, in seconds, for a caller's timeout to count as an endpoint failure.
+_RENEWALS = 3  # Logins per call. Any user or role change makes etcd reject writes in flight.
 _REPEATABLE: frozenset[CallKind] = frozenset({"read", "keepalive"})
 
 _Tried = NotSent | SentUnanswered | StoreUnavailable | NotAStore
 _TRIED = (NotSent, SentUnanswered, StoreUnavailable, NotAStore)
-"""How an attempt fails after which another may follow: nothing was done, or doing it twice does no harm."""
+"""Failures after which a retry is safe."""
 
 ENDPOINT_FAILED = (StoreUnavailable, NotAStore, CertificateRefused)
-"""What `at` and `stream` raise if it is the endpoint that fails: another one may do better."""
+"""Errors from single-endpoint requests after which the caller should fail over."""
 
 
 @attrs.frozen
 class CallSettings:
-    """Limits of calls. Times in seconds.
+    """Timeouts and concurrency limits for etcd requests. Times are in seconds.
 
     Attributes:
-        timeout: the time limit of one call, including retries. Waiting behind other calls does not count while the
-            server keeps replying to them.
-        attempt: the most that one attempt of a read takes while there are other endpoints to ask; less, half of what
-            is left of the call.
-        beat: the same for a keepalive.
-        writes, commits, reads, keepalives, admins: the maximum number of calls of each class in flight; more wait.
-        rounds: how often each endpoint is tried at most, as far as that is safe.
-        pause: what is waited, with jitter, after all endpoints were tried; it doubles with each round.
+        timeout: The timeout of one call, including retries. Waiting behind other calls does not count while the server
+            keeps replying to them.
+        attempt: The timeout of one read attempt if there are other endpoints, capped at half the remaining time.
+        beat: The corresponding timeout of one keepalive attempt.
+        writes, commits, reads, keepalives, admins: The maximum calls of each kind in flight. Others wait.
+        rounds: Maximum attempts per endpoint, where retrying is safe.
+        pause: The initial backoff delay between rounds. It doubles each round, with jitter.
     """
 
     timeout: float = 5.0
@@ -69,7 +68,7 @@ class CallSettings:
 
 
 def concurrency(settings: CallSettings) -> dict[CallKind, int]:
-    """The maximum number of calls in flight for each class."""
+    """Return the concurrency limit for each kind of call."""
     return {
         "write": settings.writes,
         "commit": settings.commits,
@@ -81,7 +80,7 @@ def concurrency(settings: CallSettings) -> dict[CallKind, int]:
 
 @attrs.frozen
 class _Call:
-    """What is asked, wherever: `operation` names it in errors, and without a `login` it goes without a token."""
+    """An endpoint-independent request. `operation` names it in errors; without `login`, no token is sent."""
 
     path: str
     body: bytes
@@ -91,21 +90,20 @@ class _Call:
 
     @property
     def repeatable(self) -> bool:
-        """Whether doing it twice does no harm."""
+        """Whether the request is idempotent."""
         return self.kind in _REPEATABLE
 
 
 class RpcClient:
-    """Calls to the endpoints of one store, through a transport.
+    """A client that sends requests to a cluster and fails over between its endpoints.
 
-    A call goes to the endpoint that answered last. If it fails there, the endpoint is left alone for a while, and the
-    call goes to the next if that is safe: a read or keepalive always, a write only if nothing of it was sent or the
-    store says that it did nothing. A write that was sent and not answered is an `OutcomeUnknown`.
+    Reads and keepalives are always retried. A write is retried only if it was not sent or etcd guarantees that it had
+    no effect; otherwise it raises `OutcomeUnknown`.
 
     Args:
-        store: the store's name in errors and logs, without secrets.
-        credentials: who logs in, None if nobody does.
-        seed: of the jitter.
+        store: The store's name in errors and logs, without secrets.
+        credentials: The login, if any.
+        seed: Random seed for jitter.
     """
 
     def __init__(
@@ -129,7 +127,7 @@ class RpcClient:
         self._log: RateLimitedLog = RateLimitedLog("tenure.leases.etcd", store=store)
 
     def endpoints(self) -> list[Endpoint]:
-        """All endpoints, in the order in which they are tried now."""
+        """Return all endpoints in the order in which to try them."""
         return self._rotation.order(trio.current_time())
 
     def slot(self, kind: CallKind, operation: str) -> AbstractAsyncContextManager[float]:
@@ -139,20 +137,20 @@ class RpcClient:
     async def invoke(
         self, path: str, body: bytes, *, kind: CallKind, operation: str, deadline: float | None = None
     ) -> bytes:
-        """The body of the answer to one call. `operation` names it in errors, with its key, never with a value.
+        """Send a request with failover and return the response body.
 
-        Raises typed errors (see `CoordinationStore`), and none of a transport. A checkpoint. Cancellation ends it at
-        once; a write may have been done then.
+        `operation` appears in errors, so it may contain a key but never a value. Raises the errors listed in
+        `CoordinationStore`. A canceled write may have been applied.
         """
         async with self.slot(kind, operation) if deadline is None else nullcontext(deadline) as until:
             until = min(until, trio.current_effective_deadline())
             if self.login is not None:
-                await self._token(self.login, until)  # its failure is not one of an endpoint: not to be repeated
+                # Log in first, so that a login failure is not blamed on an endpoint.
+                await self._token(self.login, until)
             return await self._rounds(_Call(path, body, kind, operation, self.login), until)
 
     async def at(self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, operation: str) -> bytes:
-        """The same at one endpoint and no other, tried once: for what must be asked of the member that answered before.
-        A read takes at most `attempt` seconds, a keepalive `beat`."""
+        """Send a request to one endpoint without failover, using the `attempt` or `beat` timeout."""
         async with self.slot(kind, operation) as deadline:
             deadline = self._until(kind, min(deadline, trio.current_effective_deadline()))
             try:
@@ -165,8 +163,10 @@ class RpcClient:
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, operation: str
     ) -> AsyncGenerator[Chunks, None]:
-        """An answer without an end from one endpoint, entered when its head is there, within `attempt` seconds. Its
-        `receive` raises SentUnanswered; opening it raises typed errors."""
+        """Open a streaming response within the `attempt` timeout.
+
+        Opening raises store errors, and reading raises SentUnanswered.
+        """
         deadline = self._deadline(min(self.settings.attempt, self.settings.timeout))
         async with AsyncExitStack() as stack:
             chunks = await self._open(stack, endpoint, path, body, operation, deadline)
@@ -174,7 +174,7 @@ class RpcClient:
             yield chunks
 
     def failed(self, endpoint: Endpoint, problem: str) -> None:
-        """An endpoint does not do what it should: leave it alone for a while."""
+        """Record an endpoint's failure and start its backoff."""
         self._rotation.failed(endpoint, trio.current_time())
         where = str(endpoint)
         self._log.warning(
@@ -182,17 +182,17 @@ class RpcClient:
         )
 
     async def reset(self, endpoint: Endpoint) -> None:
-        """Use none of the present connections to an endpoint again: an answer was not what was asked for."""
+        """Stop reusing an endpoint's current connections. Requests in flight continue."""
         await self._transport.reset(endpoint)
 
     async def aclose(self) -> None:
         """Close the transport."""
         await self._transport.aclose()
 
-    # ---------------------------------------------------------------- attempts
+    # Attempts
 
     async def _rounds(self, call: _Call, deadline: float) -> bytes:
-        """A call at one endpoint after the other, as long as that is safe."""
+        """Try each endpoint in turn while retrying is safe."""
         failures: dict[Endpoint, _Tried] = {}
         for number in range(self.settings.rounds):
             if number:
@@ -201,18 +201,18 @@ class RpcClient:
                 try:
                     return await self._one(endpoint, call, self._until(call.kind, deadline))
                 except _TRIED as failure:
-                    failures.pop(endpoint, None)  # the latest last
+                    failures.pop(endpoint, None)  # Keep the most recent failure last.
                     failures[endpoint] = failure
                 if trio.current_time() >= deadline:
                     break
             if trio.current_time() >= deadline:
                 break
         if call.login is not None and all(isinstance(failure, SentUnanswered) for failure in failures.values()):
-            call.login.forget()  # some versions of etcd close the connection if they do not know a token (etcd #15256)
+            call.login.forget()  # Some etcd versions drop the connection on an unknown token (etcd #15256).
         raise self._given_up(call.operation, failures)
 
     async def _one(self, endpoint: Endpoint, call: _Call, deadline: float) -> bytes:
-        """One attempt, of which the rotation is told. Raises one of `_Tried` if another may follow."""
+        """Make one attempt and update the endpoint's health. Raises `_Tried` if a retry is safe."""
         started = trio.current_time()
         try:
             answer = await self._sent(endpoint, call, deadline)
@@ -234,13 +234,13 @@ class RpcClient:
                 raise ServerError(self.store, call.operation, None, failure.problem) from failure
             raise
         except Exception:
-            self._rotation.succeeded(endpoint)  # it answered
+            self._rotation.succeeded(endpoint)  # An error response shows that the endpoint is up.
             raise
         self._rotation.succeeded(endpoint)
         return answer
 
     async def _sent(self, endpoint: Endpoint, call: _Call, deadline: float) -> bytes:
-        """One call, made again if its token had expired, and if it met a connection that had just been closed."""
+        """Send a request, retrying after an expired token or, if idempotent, a stale pooled connection."""
         login, renewals, reset = call.login, 0, not call.repeatable
         while True:
             token = None if login is None else await self._token(login, deadline)
@@ -263,7 +263,7 @@ class RpcClient:
     async def _open(
         self, stack: AsyncExitStack, endpoint: Endpoint, path: str, body: bytes, operation: str, deadline: float
     ) -> Chunks:
-        """Open a stream into a stack, and once more if the token had expired."""
+        """Open a stream on `stack`, retrying once after an expired token."""
         renewed, login = False, self.login
         while True:
             token = None if login is None else await self._token(login, deadline)
@@ -285,7 +285,7 @@ class RpcClient:
             self.failed(endpoint, failure.problem)
             raise self._given_up(operation, {endpoint: failure})
 
-    # ---------------------------------------------------------------- login
+    # Authentication
 
     async def _token(self, login: Login, deadline: float) -> str | None:
         with trio.CancelScope(deadline=deadline):
@@ -296,13 +296,13 @@ class RpcClient:
         deadline = self._deadline(self.settings.timeout)
         return await self._rounds(_Call(_AUTHENTICATE, body, "read", "the login", None), deadline)
 
-    # ---------------------------------------------------------------- limits and failures
+    # Deadlines and errors
 
     def _deadline(self, limit: float) -> float:
         return min(trio.current_effective_deadline(), trio.current_time() + limit)
 
     def _until(self, kind: CallKind, deadline: float) -> float:
-        """The end of one attempt: what may be repeated leaves other endpoints half of the time, if there are any."""
+        """Return an attempt's deadline. Idempotent requests reserve half the time for other endpoints."""
         if kind not in _REPEATABLE or len(self._rotation.endpoints) == 1:
             return deadline
         now = trio.current_time()
@@ -317,7 +317,7 @@ class RpcClient:
         return error_of(answer.status, answer.body, store=self.store, operation=operation, user=self.user, write=write)
 
     def _given_up(self, operation: str, failures: Mapping[Endpoint, _Tried]) -> StoreError:
-        """What the caller is told when no attempt succeeded: what is wrong with the endpoints, if it is with all."""
+        """Return the final error: a permanent one if all endpoints gave one, or else StoreUnavailable."""
         last = list(failures.values())[-1]
         finals = [_final(failure) for failure in failures.values()]
         if finals[-1] is not None and None not in finals:

@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from ._watch import EtcdWatch
 
 ETCD_LIMITS = StoreLimits(min_ttl=5)
-"""What an etcd takes as it is configured by default; the least TTL is Tenure's, since an etcd takes two seconds."""
+"""Limits for etcd's default configuration. Tenure's minimum TTL is higher than etcd's own two seconds."""
 
 _OLDEST_SUPPORTED = (3, 4, 23)
 
@@ -69,14 +69,16 @@ _Answer = TypeVar("_Answer", bound=msgspec.Struct)
 
 
 class EtcdStore(StoreBase):
-    """A `CoordinationStore` on an etcd cluster, 3.4.23 or newer, by its JSON gateway. Use it in an `async with` block.
+    """A `CoordinationStore` on etcd 3.4.23 or newer. Use it in an `async with` block.
 
-    See `EtcdUrl` for the URL. Entering the block asks the cluster for a decision, and so raises what is wrong with the
-    URL's endpoints, files or user: StoreUnavailable within the URL's `timeout`, NotAStore, CertificateRefused,
-    LoginRefused, PermissionRefused. Leaving it closes all connections and ends all threads; it can be entered again.
+    Entering makes a linearizable read, which raises StoreUnavailable (within the URL's `timeout`), NotAStore,
+    CertificateRefused, LoginRefused or PermissionRefused. Leaving closes all connections and threads. The store can be
+    entered again.
 
-    `limits` are for a server with other limits than etcd's own (`--max-request-bytes`, `--max-txn-ops`); `settings` for
-    the number of calls at a time, and their attempts.
+    Args:
+        url: The cluster and key prefix; see `EtcdUrl`.
+        limits: Limits that match a server with a custom `--max-request-bytes` or `--max-txn-ops`.
+        settings: Concurrency and retry settings.
     """
 
     def __init__(
@@ -96,19 +98,21 @@ class EtcdStore(StoreBase):
 
     @property
     def uid(self) -> str:
-        """Names the cluster by its endpoints; the same for all its clients that are given the same ones."""
-        return self._uid  # asked for with each record that is read
+        """The cluster's identifier: its sorted endpoints. It omits the prefix because leases are cluster-wide."""
+        return self._uid  # Cached because it is needed for every record read.
 
     @property
     def limits(self) -> StoreLimits:
         """The store's TTL and size limits."""
         return self._limits
 
-    # ---------------------------------------------------------------- keys
+    # Keys
 
     async def status(self) -> StoreStatus:
-        """Where the store stands; proves that it can take decisions. `version` is that of the member which was asked
-        when the store was opened, or empty if it does not tell this user."""
+        """Return the cluster ID and revision, using a linearizable read.
+
+        `version` is that of the member contacted when the store was opened, or empty if this user may not read it.
+        """
         found = await self._range({"key": self._names.root, "limit": 1, "keys_only": True}, "status")
         return StoreStatus(found.header.cluster_id, found.header.revision, self._version)
 
@@ -143,8 +147,10 @@ class EtcdStore(StoreBase):
     async def _counted(
         self, page: Mapping[str, object], whole: Mapping[str, object], operation: str, revision: int
     ) -> Page:
-        """A page, and how many keys its whole prefix has: that takes a second call, at the revision of the first. Both
-        are made again if it was compacted in between, unless the caller had asked for it."""
+        """Read a page, then count its whole prefix at the same revision.
+
+        Both are retried after an intervening compaction, unless the caller chose the revision.
+        """
         async with self._open().slot("read", operation) as deadline:
             while trio.current_time() < deadline:
                 found = await self._range(page, operation, revision, deadline)
@@ -185,12 +191,12 @@ class EtcdStore(StoreBase):
         return TransactionResult(done.succeeded, done.header.revision, answers)
 
     async def _read(self, operation: str, action: Get | List) -> TransactionResult:
-        """A transaction that is one read."""
+        """Execute a transaction with a single read as a range request."""
         found = await self._range(self._names.reading(action), operation)
         return TransactionResult(True, found.header.revision, (self._names.answer(action, Response(found)),))
 
     async def _missing(self, actions: Sequence[Action]) -> int:
-        """Which lease a write was refused for: etcd does not say."""
+        """Find the lease that made a write fail, since etcd does not report it."""
         leases = list(dict.fromkeys(put.lease for put in actions if isinstance(put, Put) and put.lease != NO_LEASE))
         for lease in leases[:-1]:
             try:
@@ -200,8 +206,10 @@ class EtcdStore(StoreBase):
         return leases[-1]
 
     async def compact(self, revision: int) -> None:
-        """Forget what was before a revision, for all who use the cluster. Raises Compacted if that was done already,
-        RevisionNotReached."""
+        """Discard history before `revision` for the whole cluster.
+
+        Raises RevisionNotReached, or Compacted if already done.
+        """
         check_revision(revision, 1)
         body = msgspec.json.encode({"revision": revision})
         try:
@@ -229,15 +237,19 @@ class EtcdStore(StoreBase):
         return LeaseGrant(granted.id, granted.ttl)
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
-        """Give leases their whole TTL again: see `LeaseBackend.keep_alive`. One call for about 20 leases, and one read
-        that proves that a quorum was there."""
+        """Renew leases; see `LeaseBackend.keep_alive`.
+
+        This takes one request per about 20 leases, plus one quorum read.
+        """
         ids = tuple(lease_ids)
         check_lease_ids(ids)
         return await keep_alive(self._open(), ids, quorum_key=self._names.root)
 
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
-        """What is left of a lease, in whole seconds (0 is less than one), and with `keys` which keys of this store are
-        bound to it. Raises LeaseNotFound."""
+        """Return a lease's remaining TTL, rounded down to seconds, and with `keys` its keys under this store's prefix.
+
+        Raises LeaseNotFound.
+        """
         check_lease_id(lease_id)
         body = msgspec.json.encode({"ID": lease_id, "keys": keys})
         answer = await self._open().invoke("/v3/lease/timetolive", body, kind="read", operation="time_to_live")
@@ -258,13 +270,15 @@ class EtcdStore(StoreBase):
                 raise LeaseNotFound(self.uid, lease_id) from error
             raise
 
-    # ---------------------------------------------------------------- watches
+    # Watches
 
     @asynccontextmanager
     async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[EtcdWatch, None]:
-        """A stream of all changes under a prefix with revisions greater than `after`: see `CoordinationStore.watch`.
-        Of an etcd that was made anew it is noticed by its id, if this store has watched the prefix before; of several
-        watches of one prefix only the next to be opened is told."""
+        """Open a stream of changes after revision `after`; see `CoordinationStore.watch`.
+
+        If the cluster ID has changed since this store last watched `prefix`, the next watch of it, and only that one,
+        raises RevisionNotReached.
+        """
         check_prefix(prefix, self._limits)
         check_revision(after)
         first, end = self._names.span(prefix)
@@ -273,7 +287,7 @@ class EtcdStore(StoreBase):
         ) as watch:
             yield watch
 
-    # ---------------------------------------------------------------- the connection
+    # Opening and closing
 
     async def __aenter__(self) -> Self:
         if self._calls is None:
@@ -304,22 +318,25 @@ class EtcdStore(StoreBase):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        with trio.CancelScope(shield=True):  # short; and a cancellation must not take the place of what was raised
+        with trio.CancelScope(shield=True):  # Cancellation must not replace the body's exception.
             await self.aclose()
 
     async def aclose(self) -> None:
-        """Close all connections and end all threads. Calls under way fail, watches are lost, further calls raise
-        StoreClosed. Nothing that is stored changes. May be repeated."""
+        """Close all connections and threads.
+
+        Calls in flight fail, watches are lost, and later calls raise StoreClosed. This is idempotent and does not
+        change stored data.
+        """
         calls, self._calls = self._calls, None
         if calls is not None:
             await calls.aclose()
         else:
             await trio.lowlevel.checkpoint()
 
-    # ---------------------------------------------------------------- inside
+    # Helpers
 
     async def _asked_version(self) -> str:
-        """The version of a member; empty if only an administrator may ask for it, as in 3.6 and since 3.5.28."""
+        """Return a member's version, or an empty string if that needs admin rights (3.5.28 and later)."""
         try:
             answer = await self._open().invoke("/v3/maintenance/status", b"{}", kind="read", operation="status")
         except PermissionRefused:
@@ -350,6 +367,6 @@ class EtcdStore(StoreBase):
             raise NotAStore(self.uid, f"the response to {operation} is not a valid etcd response") from None
         if (
             isinstance(found, (RangeResponse, TxnResponse)) and not found.header.cluster_id
-        ):  # other programs answer in JSON too
+        ):  # Other programs also respond with JSON.
             raise NotAStore(self.uid, f"the response to {operation} is not a valid etcd response")
         return found

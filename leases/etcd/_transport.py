@@ -1,4 +1,4 @@
-"""Which transport carries which calls."""
+"""Selection of the transport for each kind of request."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from ._url import EtcdUrl
 
 HOT: frozenset[CallKind] = frozenset({"keepalive", "commit"})
-"""What comes often: there etcd3-py costs two to three times the CPU (see `docs/operations/etcd.md`)."""
+"""Frequent requests, which use the native transport to save CPU (see `docs/performance.md`)."""
 
 
 async def open_transport(url: EtcdUrl, limits: Mapping[CallKind, int]) -> Transport:
-    """The transport that the URL selects, or by default both. Raises Etcd3PyMissing.
+    """Return the transport that the URL selects, by default the hybrid. Raises Etcd3PyMissing.
 
     Its imports are complete and it has capacity for `limits`, so no call spends its timeout waiting for either.
     """
@@ -37,7 +37,7 @@ async def open_transport(url: EtcdUrl, limits: Mapping[CallKind, int]) -> Transp
 
 @attrs.frozen
 class HybridTransport:
-    """Control calls by etcd3-py; watches, keepalives and gathered commits by the native gateway client."""
+    """A transport that uses the native client for watches, keepalives and commits, and etcd3-py for the rest."""
 
     control: Transport
     native: Transport

@@ -1,4 +1,4 @@
-"""The URL of a store on etcd."""
+"""Parsing of etcd store URLs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 Rpc = Literal["gateway", "etcd3py"]
-"""A transport: see `EtcdUrl`."""
+"""The name of a transport; see `EtcdUrl`."""
 
 DEFAULT_PORT = 2379
 DEFAULT_PREFIX = "tenure"
@@ -24,18 +24,16 @@ _RPCS: Mapping[str, Rpc] = {"gateway": "gateway", "etcd3py": "etcd3py"}
 
 @attrs.frozen
 class EtcdUrl:
-    """`etcd://[user@]host:port,host:port/prefix?option=value&...`, read and checked.
+    """A parsed `etcd://[user@]host:port,host:port/prefix?option=value&...` URL.
 
-    All endpoints are members of one cluster; a port that is not named is 2379. All keys of the store are below the
-    `prefix`, which is *tenure* if none is named. Options:
+    All endpoints must belong to one cluster. The default port is 2379, and the default key prefix is *tenure*.
 
-    - `rpc=gateway` or `rpc=etcd3py`: use one transport for all calls (see `docs/operations/etcd.md`); without it, each for what it
-      does best.
-    - `tls=true`, or any of `ca=`, `cert=`, `key=`: TLS, with PEM files.
-    - `password-file=` or `password-env=`: where the password of `user` is read from. A URL never holds one.
-    - `timeout=`: seconds that one call may take, 5 if nothing is said.
+    - `rpc=gateway` or `rpc=etcd3py`: use one transport for all calls instead of both.
+    - `tls=true`, or any of the PEM files `ca=`, `cert=` and `key=`: use TLS.
+    - `password-file=` or `password-env=`: the source of the password. Inline passwords are not supported.
+    - `timeout=`: the timeout per call in seconds (default 5).
 
-    As text it is without its files: it may be logged.
+    `str(url)` omits the options and is safe to log.
     """
 
     endpoints: tuple[Endpoint, ...]
@@ -51,8 +49,7 @@ class EtcdUrl:
 
     @property
     def uid(self) -> str:
-        """Names the cluster: its endpoints in order, whatever order they are given in. The prefix is no part of it,
-        since leases belong to the cluster."""
+        """The cluster's identifier: its sorted endpoints. It omits the prefix because leases are cluster-wide."""
         return f"etcd://{','.join(sorted(map(str, self.endpoints)))}"
 
     @classmethod

@@ -1,4 +1,4 @@
-"""A watch: the changes under a prefix after a revision, over an answer of the gateway that does not end."""
+"""Watches over the gateway's streaming responses."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ if TYPE_CHECKING:
     from ._rpc_client import RpcClient
 
 MESSAGE_LIMIT = 64 << 20
-"""Bytes of one message of a watch. A longer one ends it, as changes do that can no longer be had."""
+"""Maximum size of a watch message in bytes. A larger one raises Compacted, which forces a relist."""
 
 _WATCH = "/v3/watch"
 _RANGE = "/v3/kv/range"
 _PREFIXES = 1024
 
-# A canceled watch has its gRPC code only in the text, where gRPC itself writes it in this form.
+# A canceled watch reports its gRPC code only inside the message.
 _CODE = re.compile(r"rpc error: code = (\w+) desc = ")
 _CODES = {"InvalidArgument": 3, "PermissionDenied": 7, "Unavailable": 14, "Unauthenticated": 16}
 
@@ -58,7 +58,7 @@ class _Result(msgspec.Struct):
 
 class _Error(msgspec.Struct):
     grpc_code: int = 0
-    code: int = 0  # its name since 3.6
+    code: int = 0  # Replaces grpc_code in etcd 3.6.
     message: str = ""
 
 
@@ -73,8 +73,10 @@ _READ = msgspec.json.Decoder(RangeResponse, strict=False)
 
 @attrs.frozen
 class Watched:
-    """What a watch is of. `key` and `end` are etcd's: the first key, and the first that is not watched any more.
-    The first `strip` bytes of each key are the store's own prefix; `shown` is the prefix in errors."""
+    """A watch of the raw key range [`key`, `end`).
+
+    `strip` is the length of the store's prefix, and `shown` is the prefix to name in errors.
+    """
 
     key: bytes
     end: bytes
@@ -84,13 +86,13 @@ class Watched:
 
 
 class Clusters:
-    """Which cluster answered the last watch of a prefix. An etcd that was made anew may have reached any revision."""
+    """The last cluster ID seen per prefix. Revisions alone cannot reveal a recreated cluster."""
 
     def __init__(self) -> None:
         self._seen: OrderedDict[bytes, str] = OrderedDict()
 
     def changed(self, prefix: bytes, cluster: str) -> bool:
-        """Whether another cluster than before answers for a prefix. Remembers it."""
+        """Record the cluster ID for `prefix` and return whether it changed."""
         before = self._seen.pop(prefix, cluster)
         self._seen[prefix] = cluster
         if len(self._seen) > _PREFIXES:
@@ -100,11 +102,10 @@ class Clusters:
 
 @asynccontextmanager
 async def open_watch(calls: RpcClient, watched: Watched, clusters: Clusters) -> AsyncGenerator[EtcdWatch, None]:
-    """A stream of changes, entered when etcd has said that it watches. See `CoordinationStore.watch`.
+    """Yield a stream once etcd confirms the watch; see `CoordinationStore.watch`.
 
-    A read through the same endpoint goes before: it needs a quorum and a valid token, neither of which a watch does,
-    and its answer tells whether the store has reached `after` at all. Raises RevisionNotReached if it has not, or is
-    another cluster than at the last watch of this prefix.
+    A read on the same endpoint comes first, because a watch checks neither the quorum nor the token. Raises
+    RevisionNotReached if the cluster is behind `after` or its ID has changed.
     """
     async with AsyncExitStack() as stack:
         yield await _opened(stack, calls, watched, clusters)
@@ -117,7 +118,7 @@ async def _opened(stack: AsyncExitStack, calls: RpcClient, watched: Watched, clu
             try:
                 watch = await _open_at(endpoint, attempt, calls, watched, clusters)
             except ENDPOINT_FAILED as error:
-                last = last if isinstance(last, StoreUnavailable) else error  # that gets better by waiting
+                last = last if isinstance(last, StoreUnavailable) else error  # Prefer the retryable error.
                 continue
             await stack.enter_async_context(attempt.pop_all())
             return watch
@@ -154,21 +155,19 @@ async def _open_at(
 
 
 class EtcdWatch:
-    """The `WatchStream` of an etcd. All events of a revision are in one batch, since etcd takes revisions apart only
-    for those who ask it to."""
+    """An etcd `WatchStream`. Fragmentation is not requested, so a revision is never split across batches."""
 
     def __init__(self, chunks: Chunks, calls: RpcClient, watched: Watched, operation: str) -> None:
         self._chunks: Chunks = chunks
         self._calls: RpcClient = calls
         self._watched: Watched = watched
         self._operation: str = operation
-        self._revision: int = watched.after  # the last that was received
+        self._revision: int = watched.after  # The last revision received.
         self._objects: JsonSplitter = JsonSplitter(MESSAGE_LIMIT)
         self._waiting: deque[bytes] = deque()
 
     async def begun(self) -> None:
-        """Wait until etcd says that the watch is there. The revision it says it at is its own, not that of a change: it
-        moves nothing. Raises what `receive` does, and StoreUnavailable if it is refused for another reason."""
+        """Wait for the creation message. Its revision is the server's, so it must not advance the stream's position."""
         while True:
             result = await self._message()
             if result.created:
@@ -184,7 +183,7 @@ class EtcdWatch:
                     return batch
 
     async def _message(self) -> _Result:
-        """The next message that is not an error."""
+        """Return the next message, raising an exception for an error or a server-side cancellation."""
         await trio.lowlevel.checkpoint()
         while not self._waiting:
             try:
@@ -194,7 +193,7 @@ class EtcdWatch:
                 self._waiting.extend(self._objects.feed(data))
             except SentUnanswered as failure:
                 raise self._lost(failure.problem) from failure
-            except TooLong:  # it would be as long each time: what it tells can only be seen by a new list
+            except TooLong:  # Reopening would hit the same message, so force a relist.
                 raise Compacted(self._calls.store, self._revision + 1, 0) from None
             except NotObjects as failure:
                 raise self._lost(str(failure)) from None
@@ -231,8 +230,10 @@ class EtcdWatch:
         return self._refused(_CODES.get(code[1], 0) if code else 0, result.cancel_reason)
 
     def _refused(self, code: int, message: str) -> LeasesError:
-        """What the caller is told about an error of the stream: that it may not watch, or else that the watch is lost.
-        Opened again it says what is wrong, or nothing is: a token that has expired is then renewed."""
+        """Map a stream error to PermissionRefused or WatchLost.
+
+        Reopening the watch then refreshes an expired token or reports the real cause.
+        """
         body = msgspec.json.encode({"code": code, "message": message})
         error = error_of(
             403, body, store=self._calls.store, operation=self._operation, user=self._calls.user, write=False

@@ -1,6 +1,6 @@
-"""Requests and answers of etcd's JSON gateway, and the keys of one store among all others.
+"""The JSON messages of etcd's gateway, and key prefixing.
 
-Bytes are base64 there, and whole numbers may be texts: msgspec does both.
+The gateway encodes bytes as base64 and may encode integers as strings. msgspec handles both.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ _TARGETS = {
 _RESULTS = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 
 _NOTHING: Mapping[str, object] = {"request_txn": {}}
-"""An empty transaction: as an action of another it does nothing, and etcd no longer takes the other for a read."""
+"""An empty nested transaction. It has no effect, but stops etcd from treating the outer one as read-only."""
 
 
 class Header(msgspec.Struct):
-    """Of every answer: which cluster, its revision, and the term of its leader."""
+    """The header of every response."""
 
     cluster_id: str = ""
     revision: int = 0
@@ -39,7 +39,7 @@ class Header(msgspec.Struct):
 
 
 class Item(msgspec.Struct):
-    """A key as etcd tells it; fields that are 0 or empty are left out."""
+    """An etcd key-value pair. The gateway omits zero and empty fields."""
 
     key: bytes = b""
     value: bytes = b""
@@ -50,8 +50,6 @@ class Item(msgspec.Struct):
 
 
 class RangeResponse(msgspec.Struct):
-    """The answer to a range."""
-
     header: Header = msgspec.field(default_factory=Header)
     kvs: list[Item] = msgspec.field(default_factory=list[Item])
     more: bool = False
@@ -59,35 +57,29 @@ class RangeResponse(msgspec.Struct):
 
 
 class DeleteRangeResponse(msgspec.Struct):
-    """The answer to a deletion."""
-
     deleted: int = 0
 
 
 class Response(msgspec.Struct):
-    """The answer to one operation of a transaction; a put has none worth reading."""
+    """The result of one transaction operation. Put results are ignored."""
 
     response_range: RangeResponse | None = None
     response_delete_range: DeleteRangeResponse | None = None
 
 
 class TxnResponse(msgspec.Struct):
-    """The answer to a transaction."""
-
     header: Header = msgspec.field(default_factory=Header)
     succeeded: bool = False
     responses: list[Response] = msgspec.field(default_factory=list[Response])
 
 
 class Granted(msgspec.Struct):
-    """The answer to a grant."""
-
     id: int = msgspec.field(name="ID", default=0)
     ttl: int = msgspec.field(name="TTL", default=0)
 
 
 class LeaseTimeToLiveResponse(msgspec.Struct):
-    """What is left of a lease: a `ttl` below 0 if there is none."""
+    """A lease's remaining time. `ttl` is negative if it does not exist."""
 
     ttl: int = msgspec.field(name="TTL", default=0)
     granted: int = msgspec.field(name="grantedTTL", default=0)
@@ -95,73 +87,72 @@ class LeaseTimeToLiveResponse(msgspec.Struct):
 
 
 class Version(msgspec.Struct):
-    """Of a member's status, its version."""
+    """The only field used from a member's status."""
 
     version: str = ""
 
 
 class Namespace:
-    """The keys of a store: those below its prefix. A key of the store is text; one of etcd is bytes, prefix included.
+    """The mapping between a store's string keys and etcd's prefixed byte keys.
 
-    UTF-8 has no byte 0xff, so the first key after all that begin with a text ends in its last byte and one.
+    UTF-8 never contains 0xff, so incrementing a prefix's last byte always gives the end of its range.
     """
 
     def __init__(self, prefix: str) -> None:
         self.root: bytes = f"{prefix}/".encode()
 
     def key(self, key: str) -> bytes:
-        """The key as etcd has it."""
+        """Encode a key and add the store's prefix."""
         return self.root + key.encode()
 
     def span(self, prefix: str) -> tuple[bytes, bytes]:
-        """The first key that can begin so, and the first after all that do."""
+        """Return the half-open key range for `prefix`."""
         first = self.key(prefix)
         return first, first[:-1] + bytes([first[-1] + 1])
 
     def name(self, key: bytes) -> str:
-        """The key as the store has it."""
+        """Remove the store's prefix and decode the key."""
         return key[len(self.root) :].decode("utf-8", "surrogateescape")
 
     def item(self, item: Item) -> KeyValue:
-        """What a key holds."""
         return KeyValue(
             self.name(item.key), item.value, item.create_revision, item.mod_revision, item.version, item.lease
         )
 
     def page(self, found: RangeResponse, revision: int = 0) -> Page:
-        """What a prefix holds, at the revision that was asked for, if one was."""
+        """Convert a range response. `revision` is the requested revision, if any."""
         items = tuple(self.item(item) for item in found.kvs)
         return Page(items, found.more, found.count, revision or found.header.revision)
 
-    # ---------------------------------------------------------------- transactions
+    # Transactions
 
     def transaction(
         self, compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action], most: int
     ) -> bytes:
-        """The body of a transaction, of which a branch may have at most so many actions.
+        """Encode a transaction whose branches may each have up to `most` actions.
 
-        etcd 3.5.0 to 3.5.6 can crash if the caller of a transaction that only reads goes away (etcd #14110, #14891).
-        What is decided by the log of all members does not know its caller, so such a one is made to go there. That is
-        not possible if both branches are full.
+        etcd 3.5.0 to 3.5.6 can crash if a client disconnects during a read-only transaction (etcd #14110, #14891).
+        Adding a no-op routes it through the Raft log, which avoids the crash. This is not possible if both branches are
+        full.
         """
         success = [self._operation(action) for action in then]
         failure = [self._operation(action) for action in otherwise]
         shorter = min(failure, success, key=len)
         reads = ["request_range" in operation for operation in (*success, *failure)]
         if reads and all(reads) and len(shorter) < most:
-            shorter.append(_NOTHING)  # the last, so that its answer, if there is one, is left over
+            shorter.append(_NOTHING)  # Last, so that its result is ignored.
         conditions = [self._compare(compare) for compare in compares]
         return msgspec.json.encode({"compare": conditions, "success": success, "failure": failure})
 
     def reading(self, action: Get | List) -> Mapping[str, object]:
-        """The same read as a call of its own."""
+        """Encode a read action as a range request."""
         if isinstance(action, Get):
             return {"key": self.key(action.key)}
         first, end = self.span(action.prefix)
         return {"key": first, "range_end": end, "limit": action.limit, "keys_only": action.keys_only}
 
     def answer(self, action: Action, response: Response) -> Answer:
-        """What an action of it is answered by."""
+        """Decode the result of one action."""
         if isinstance(action, (Delete, DeletePrefix)):
             return 0 if response.response_delete_range is None else response.response_delete_range.deleted
         found = response.response_range or RangeResponse()

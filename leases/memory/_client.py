@@ -1,4 +1,4 @@
-"""One process's view of the store."""
+"""A client of the embedded store."""
 
 from __future__ import annotations
 
@@ -41,16 +41,15 @@ if TYPE_CHECKING:
 
 
 ROOM = 8 * 1024**2
-"""Bytes: if there is less room, a writer has to see for each write whether there is some."""
+"""Free bytes required before writers may skip per-write quota checks."""
 
 
 class MemoryClient(StoreBase):
-    """A `CoordinationStore` on the data of a `MemoryStore`, which plays a process of its own: it has its own watches,
-    its own faults, and can be cut off from the store. Made by `MemoryStore.client`.
+    """A `CoordinationStore` client that simulates a separate process. Created by `MemoryStore.client`.
 
-    Each call is a checkpoint and has its effect at one moment after it: a call that is cancelled there has none. It
-    waits only if a fault or a partition makes it wait. `async with client:` closes it at the end; the block is not
-    needed, and can be entered again.
+    It has its own watches, faults and partitions. Each call takes effect atomically after its first checkpoint, so
+    cancellation there has no effect. Calls block only because of a fault or partition. `async with client` is optional;
+    it closes the client on exit and can be entered again.
     """
 
     def __init__(self, server: Server, name: str, faults: MemoryFaults) -> None:
@@ -60,7 +59,7 @@ class MemoryClient(StoreBase):
 
     @property
     def uid(self) -> str:
-        """Names the store; the same for all its clients, also after it was made empty."""
+        """The store's identifier, shared by all its clients and unchanged by restarts."""
         return self._server.uid
 
     @property
@@ -70,20 +69,20 @@ class MemoryClient(StoreBase):
 
     @property
     def name(self) -> str:
-        """Names the client."""
+        """The client's name in error messages."""
         return self._name
 
     @property
     def payloads(self) -> MemoryPayloads:
-        """A payload store that all clients of the store share. It has no faults, and is never cut off."""
+        """The payload store shared by all clients. Faults and partitions do not affect it."""
         return self._server.payloads
 
     @property
     def faults(self) -> MemoryFaults:
-        """What goes wrong for this client."""
+        """This client's fault injector."""
         return self._link.faults
 
-    # ---------------------------------------------------------------- keys
+    # Keys
 
     async def status(self) -> StoreStatus:
         """Return the cluster ID, revision and version, using a linearizable read."""
@@ -123,15 +122,17 @@ class MemoryClient(StoreBase):
         check_transaction(compares, then, otherwise, self._server.limits)
         fault = self._link.begin(operation)
         await trio.lowlevel.checkpoint()
-        if fault is None and self._link.is_free():  # nearly always, and messages need it to be quick
+        if fault is None and self._link.is_free():  # Fast path for the usual case.
             return self._server.engine.transact(operation, compares, then, otherwise)
         return await self._link.finish(self._transaction(operation, compares, then, otherwise), fault)
 
     def commit_now(
         self, compares: Sequence[Compare], actions: Sequence[Action], otherwise: Sequence[Get | List] = ()
     ) -> TransactionResult | None:
-        """What `commit` does, at once, without a checkpoint; see `InstantStore`. None also if something is planned to
-        go wrong on the way, or does."""
+        """Commit synchronously; see `InstantStore`.
+
+        Returns None if faults are configured or the store is unreachable.
+        """
         if not self._link.is_whole or not self._link.is_free():
             return None
         result = self._server.engine.transact("commit", compares, actions, otherwise)
@@ -191,8 +192,10 @@ class MemoryClient(StoreBase):
         return await self._link.call(Call("grant", effect, write=True))
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
-        """Give leases their whole TTL again. For each lease: its TTL in seconds, or 0 if the store has no such lease.
-        All are answered, unless a fault makes the answer short."""
+        """Renew leases and return each one's TTL in seconds, or 0 if it does not exist.
+
+        Only a *short_answer* fault omits leases.
+        """
         asked = tuple(lease_ids)
         check_lease_ids(asked)
 
@@ -217,17 +220,18 @@ class MemoryClient(StoreBase):
         check_lease_id(lease_id)
         await self._link.call(Call("revoke", lambda _: self._engine.revoke(lease_id), write=True))
 
-    # ---------------------------------------------------------------- watches
+    # Watches
 
     def watch(self, prefix: str, *, after: int) -> MemoryWatch:
-        """A stream of all changes under a prefix with revisions greater than `after`. Raises, at entry, Compacted,
-        and RevisionNotReached if the store has not come so far: it was made empty since. A stream that does not read
-        for longer than the store keeps its past raises Compacted; one that waits loses nothing."""
+        """Open a stream of changes after revision `after`; see `CoordinationStore.watch`.
+
+        A reader that falls behind the retained history gets Compacted; one that is waiting in `receive` misses nothing.
+        """
         check_prefix(prefix, self.limits)
         check_revision(after)
         return MemoryWatch(self._link, prefix, after)
 
-    # ---------------------------------------------------------------- the connection
+    # Opening and closing
 
     async def __aenter__(self) -> Self:
         await trio.lowlevel.checkpoint()
@@ -239,28 +243,33 @@ class MemoryClient(StoreBase):
     ) -> None:
         self._server.catch_up()
         self._link.close()
-        await trio.lowlevel.cancel_shielded_checkpoint()  # a cancellation must not take the place of what was raised
+        await trio.lowlevel.cancel_shielded_checkpoint()  # Cancellation must not replace the body's exception.
 
     async def aclose(self) -> None:
-        """End the watches of this client and refuse further calls with StoreClosed; nothing that is stored changes,
-        and other clients go on. May be repeated. A checkpoint, done even if it is cancelled."""
+        """End this client's watches and make later calls raise StoreClosed.
+
+        Stored data and other clients are unaffected. This is an idempotent checkpoint that takes effect even if
+        canceled.
+        """
         self._link.close()
         await trio.lowlevel.checkpoint()
 
     def partition(self, *, lasting: float = inf, patience: float = 0.0) -> None:
-        """Cut this client off from the store until `heal`, or for `lasting` seconds. Its watches end, its calls raise
-        StoreUnavailable after `patience` seconds, unless the link is whole again before. Leases run on meanwhile."""
+        """Simulate a network partition until `heal` is called or `lasting` seconds pass.
+
+        Watches end, and calls wait up to `patience` seconds before raising StoreUnavailable. Leases continue to expire.
+        """
         check_span("lasting", lasting)
         check_span("patience", patience)
         self._server.catch_up()
         self._link.partition(lasting=lasting, patience=patience)
 
     def heal(self) -> None:
-        """End a partition. Calls that still wait go through."""
+        """End a partition. Waiting calls proceed."""
         self._link.heal()
 
     def lose_watches(self) -> None:
-        """End the watches of this client, as if their connections broke: they raise WatchLost."""
+        """Make this client's watches raise WatchLost, as if their connections broke."""
         self._link.lose_watches("the connection was closed")
 
     @property

@@ -1,4 +1,4 @@
-"""Where the watches stand in the log of changes."""
+"""The positions of watches in the change log."""
 
 from __future__ import annotations
 
@@ -15,12 +15,11 @@ if TYPE_CHECKING:
 
     from ._keyspace import Keyspace
 
-_MOST = 1000  # changes in one batch, unless one revision has more
+_MOST = 1000  # Soft limit: a revision is never split.
 
 
 class Cursor:
-    """A place in the log, for the changes under a prefix. It keeps none of them: what it has not read is in the log,
-    and is lost to a compaction that comes first. One that has read everything has nothing to lose."""
+    """A watch's position in the log. It buffers nothing, so compaction can overtake it unless it is caught up."""
 
     def __init__(self, space: Keyspace, name: str, prefix: str, after: int, wake: Callable[[], None]) -> None:
         if after > space.revision:
@@ -31,10 +30,10 @@ class Cursor:
         self.wake: Callable[[], None] = wake
         self._space = space
         self._name = name
-        self._next = after + 1 if after < space.revision else 0  # the revision to read from; 0: nothing to read
+        self._next = after + 1 if after < space.revision else 0  # The next revision to read; 0 if caught up.
 
     def offer(self, revision: int) -> bool:
-        """A revision has changes for it; whether it is to be woken for them, since it had nothing to read before."""
+        """Record that `revision` has matching changes. Return True if the cursor was caught up and needs waking."""
         if self._next:
             return False
         self._next = revision
@@ -42,11 +41,11 @@ class Cursor:
 
     @property
     def compacted(self) -> bool:
-        """Whether what is to be read next is gone."""
+        """Whether the next unread revision was compacted."""
         return 0 < self._next < self._space.compacted
 
     def read(self) -> Batch | None:
-        """The next changes; None if there are none yet. Raises Compacted."""
+        """Return the next batch, or None if caught up. Raises Compacted."""
         if not self._next:
             return None
         if self.compacted:
@@ -61,11 +60,11 @@ class Cursor:
 
 
 class Cursors:
-    """All cursors of a store, by their prefixes: those that a change does not concern cost it nothing."""
+    """Cursors indexed by prefix, so that a write only visits matching ones."""
 
     def __init__(self) -> None:
         self._groups: dict[str, dict[Cursor, None]] = {}
-        self._lengths: list[int] = []  # of the prefixes, sorted
+        self._lengths: list[int] = []  # Distinct prefix lengths, sorted.
 
     def add(self, cursor: Cursor) -> None:
         if cursor.prefix not in self._groups:
@@ -74,7 +73,6 @@ class Cursors:
         self._groups[cursor.prefix][cursor] = None
 
     def remove(self, cursor: Cursor) -> None:
-        """It is no more. May be repeated."""
         group = self._groups.get(cursor.prefix)
         if group is not None:
             group.pop(cursor, None)
@@ -83,7 +81,7 @@ class Cursors:
                 self._measure()
 
     def offer(self, revision: int, changes: Sequence[Change]) -> None:
-        """The changes of a new revision. All are offered them before one is woken, which may do anything."""
+        """Notify matching cursors. All are updated before any is woken, because callbacks may reenter the store."""
         if not self._lengths:
             return
         woken: list[Cursor] = []

@@ -1,4 +1,4 @@
-"""The store without any waiting: every call takes what it needs, and the time where it matters."""
+"""The sans-I/O database of the embedded store."""
 
 from __future__ import annotations
 
@@ -33,10 +33,9 @@ _RELATIONS: dict[str, Callable[[Any, Any], bool]] = {
 
 
 class Engine:
-    """Keys, leases and watches with etcd's meaning.
+    """Keys, leases and watches with etcd's semantics. `name` appears in errors.
 
-    Call `advance` with the time before anything else: leases end there, each with its keys at a revision of its own.
-    `name` goes into errors. No call that raises has changed anything.
+    Call `advance` before any other method. A method that raises changes no keys or leases.
     """
 
     def __init__(self, name: str, *, random: Random, retention: Retention, quota: int) -> None:
@@ -49,10 +48,10 @@ class Engine:
         self._leases = LeaseTable()
         self._cursors = Cursors()
 
-    # ---------------------------------------------------------------- time
+    # Expiry
 
     def advance(self, now: float) -> None:
-        """End the leases whose time has come, in the order of their ends."""
+        """Expire due leases in order, each in its own revision."""
         while (lease := self._leases.due(now)) is not None:
             self._end(lease)
 
@@ -64,7 +63,7 @@ class Engine:
         """Reset every lease to its full TTL, as etcd does after a restart."""
         self._leases.renew_all(now)
 
-    # ---------------------------------------------------------------- keys
+    # Keys
 
     @property
     def revision(self) -> int:
@@ -73,12 +72,12 @@ class Engine:
 
     @property
     def compacted(self) -> int:
-        """The oldest revision that can be read; 0 if nothing was forgotten."""
+        """The oldest readable revision, or 0 before the first compaction."""
         return self._space.compacted
 
     @property
     def size(self) -> int:
-        """What all versions of all keys count for."""
+        """The size of all retained keys and values, which counts toward the quota."""
         return self._space.size
 
     @property
@@ -87,7 +86,7 @@ class Engine:
 
     @property
     def leases(self) -> tuple[int, ...]:
-        """The ids of the leases that have not ended."""
+        """The IDs of the live leases."""
         return tuple(lease.id for lease in self._leases)
 
     def get(self, key: str, revision: int = 0) -> KeyValue | None:
@@ -96,14 +95,14 @@ class Engine:
         return self._space.get(key, revision)
 
     def page(self, prefix: str, *, limit: int, after: str, keys_only: bool, revision: int) -> Page:
-        """What a prefix holds at a revision. Raises Compacted, RevisionNotReached."""
+        """Return a page of keys at a revision. Raises Compacted or RevisionNotReached."""
         self._space.check_revision(revision)
         return self._space.page(prefix, limit=limit, after=after, keys_only=keys_only, revision=revision)
 
     def transact(
         self, operation: str, compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action]
     ) -> TransactionResult:
-        """Do one of the branches. Raises LeaseNotFound, StoreFull."""
+        """Execute a transaction. Raises LeaseNotFound or StoreFull."""
         held = self._hold(compares)
         actions = then if held else otherwise
         self._check_puts(operation, actions)
@@ -116,13 +115,13 @@ class Engine:
         self._full = self._full and self._space.size >= self._quota
 
     def has_room(self, size: int) -> bool:
-        """Whether so many bytes can be written."""
+        """Return whether `size` more bytes fit in the quota."""
         return not self._full and self._space.size + size <= self._quota
 
     # Leases
 
     def grant(self, ttl: int, lease_id: int, now: float) -> LeaseGrant:
-        """A new lease. Raises LeaseExists, StoreFull."""
+        """Create a lease. Raises LeaseExists or StoreFull."""
         if self._full:
             raise StoreFull(self._name, "grant")
         if lease_id and self._leases.get(lease_id) is not None:
@@ -133,7 +132,7 @@ class Engine:
         return LeaseGrant(lease.id, lease.ttl)
 
     def keep_alive(self, lease_ids: Collection[int], now: float) -> dict[int, float]:
-        """Renew leases: the TTL of each, or 0."""
+        """Renew leases and return each one's TTL in seconds, or 0 if it does not exist."""
         return {lease_id: float(self._leases.renew(lease_id, now)) for lease_id in lease_ids}
 
     def time_to_live(self, lease_id: int, now: float, *, keys: bool) -> LeaseInfo:
@@ -146,20 +145,18 @@ class Engine:
         """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
         self._end(self._lease(lease_id))
 
-    # ---------------------------------------------------------------- watches
+    # Watches
 
     def watch(self, prefix: str, after: int, wake: Callable[[], None]) -> Cursor:
-        """Look at the changes under a prefix; `wake` is called when there is something to read where there was
-        nothing. Raises Compacted, RevisionNotReached."""
+        """Create a cursor that calls `wake` when it becomes readable. Raises Compacted or RevisionNotReached."""
         cursor = Cursor(self._space, self._name, prefix, after, wake)
         self._cursors.add(cursor)
         return cursor
 
     def unwatch(self, cursor: Cursor) -> None:
-        """Take it back. May be repeated."""
         self._cursors.remove(cursor)
 
-    # ---------------------------------------------------------------- inside
+    # Helpers
 
     def _hold(self, compares: Sequence[Compare]) -> bool:
         items = self._space.items
@@ -219,15 +216,17 @@ class Engine:
             lease.keys.discard(item.key)
 
     def _end(self, lease: Lease) -> None:
-        """End a lease, and delete what is bound to it: what was rebound since is bound to it no more."""
+        """Remove a lease and delete the keys that are still attached to it."""
         self._leases.remove(lease.id)
         for key in sorted(lease.keys):
             self._delete(key)
         self._commit()
 
     def _commit(self) -> int:
-        """Make it a revision; which. The watches come last, since whoever is told may look at the store, and so make
-        the next revision."""
+        """Commit pending writes and return the revision.
+
+        Watches are notified last, because listeners may create further revisions.
+        """
         changes, revision = self._space.commit(), self._space.revision
         if changes:
             self._full = self._full and self._space.size >= self._quota

@@ -1,4 +1,4 @@
-"""Faults of a client: planted for its next call, or by rates and a seed."""
+"""Scripted and random fault injection for embedded store clients."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ Operation = Literal[
     "receive",
     "any",
 ]
-"""A call of a store, `receive` of its watches, or *any* call; `receive` is meant only where it is named."""
+"""A store method, a watch's `receive`, or *any*, which matches everything except `receive`."""
 
 FaultKind = Literal[
     "slow",
@@ -47,14 +47,18 @@ FaultKind = Literal[
     "partition",
     "restart",
 ]
-"""What goes wrong, with the delay of the fault, in seconds:
+"""The type of an injected fault.
 
-*slow* waits before the effect, and *slow_reply* after it; *error* waits, and raises StoreUnavailable (or the error that
-was planted) without effect. The next three raise OutcomeUnknown of a write and StoreUnavailable of a read or a
-keepalive: *lost_request* and *lost_reply* after the delay, without effect and with it, and *late* at once, with the
-effect after the delay. *short_answer* leaves out about half of the leases of a keepalive, which are not renewed.
-*lost_watch* ends the watches of the client, and the call goes on. *partition* cuts the client off for the delay, and
-*restart* restarts the store, which is down for the delay; the call fails without effect."""
+*slow* delays the request and *slow_reply* the reply. *error* waits, then raises StoreUnavailable or a given error, with
+no effect.
+
+*lost_request* fails after the delay with no effect. *lost_reply* takes effect, then fails after the delay. *late* fails
+immediately and takes effect after the delay. All three raise OutcomeUnknown for writes and StoreUnavailable otherwise.
+
+*short_answer* skips about half the leases of a keepalive. *lost_watch* ends the client's watches but lets the call
+succeed. *partition* disconnects the client, and *restart* stops the store, for the delay; the call fails with no
+effect.
+"""
 
 _ALL: frozenset[str] = frozenset(get_args(FaultKind))
 _KINDS: dict[str, frozenset[str]] = {name: _ALL - {"short_answer"} for name in get_args(Operation)} | {
@@ -68,7 +72,7 @@ _REMEMBERED = 1000
 
 @attrs.frozen
 class Fault:
-    """One fault: what goes wrong, how long it takes in seconds, and for *error* what is raised instead."""
+    """A fault with its delay in seconds and, for *error*, an optional exception to raise."""
 
     kind: FaultKind
     delay: float = 0.0
@@ -77,7 +81,7 @@ class Fault:
 
 @attrs.frozen
 class InjectedFault:
-    """A fault that a call met: which call, what went wrong, and the delay in seconds."""
+    """A record of an injected fault. `delay` is in seconds."""
 
     operation: Operation
     kind: FaultKind
@@ -92,10 +96,10 @@ class _Rate:
 
 
 class MemoryFaults:
-    """What goes wrong for one client, decided when it calls.
+    """The fault injector of one client. Do not share it between clients.
 
-    Each operation has a sequence of random numbers of its own, made of the seed and its name: the same seed, the same
-    rates and the same calls meet the same faults, whatever the other operations do. Give each client its own object.
+    Each operation has its own random sequence, derived from `seed`. The same seed, rates and calls therefore produce
+    the same faults, regardless of other operations.
     """
 
     def __init__(self, seed: int = 0) -> None:
@@ -116,9 +120,11 @@ class MemoryFaults:
         error: Exception | None = None,
         times: int = 1,
     ) -> None:
-        """Plant a fault for the next call of an operation, or for as many. What is planted goes before what the rates
-        say, and first what was planted first; a call takes what names it before what is for *any*. Raises
-        ArgumentRefused if the operation cannot have this fault."""
+        """Inject a fault into the next `times` calls of `operation`.
+
+        Scripted faults apply in order and override random ones; those for a specific operation precede those for *any*.
+        Raises ArgumentRefused if the operation does not support the fault.
+        """
         _check(operation, kind, (delay, delay))
         if error is not None and kind != "error":
             raise ArgumentRefused("fault", f"`error` is only valid for the fault kind 'error' (got {kind!r})")
@@ -134,8 +140,11 @@ class MemoryFaults:
         *,
         delay: tuple[float, float] = (0.0, 0.0),
     ) -> None:
-        """Let a part of the calls of an operation meet a fault, with a delay between the two given. It takes the place
-        of what was said before of the two; 0 is never. A call meets one fault at most."""
+        """Inject a fault at random, with a delay in the given range of seconds.
+
+        This replaces any earlier rate for the same operation and kind, and 0 disables it. A call gets at most one
+        fault.
+        """
         _check(operation, kind, delay)
         if not 0.0 <= probability <= 1.0:
             raise ArgumentRefused("probability", f"{probability} is not between 0 and 1")
@@ -143,26 +152,26 @@ class MemoryFaults:
         self._rates[operation, kind] = _Rate(kind, probability, delay)
 
     def clear(self) -> None:
-        """Let nothing go wrong from now on: what is planted and all rates are gone."""
+        """Remove all scripted faults and rates."""
         self._planted.clear()
         self._rates.clear()
 
     @property
     def injected(self) -> tuple[InjectedFault, ...]:
-        """What the calls met, in order: the last 1000."""
+        """The last 1,000 injected faults, oldest first."""
         return tuple(self._injected)
 
-    # ---------------------------------------------------------------- for the client
+    # Called by the client
 
     @property
     def none(self) -> bool:
-        """Whether nothing can go wrong, as long as no more is said."""
+        """Whether no faults are configured."""
         return not self._planted and not self._rates
 
     def draw(self, operation: Operation) -> Fault | None:
-        """What the call that begins now meets."""
+        """Return the fault for a call that is starting, if any."""
         random = self._randoms.get(operation) or self._sequence(operation)
-        chance, span = random.random(), random.random()  # always both: a rate shifts nothing that comes later
+        chance, span = random.random(), random.random()  # Always draw both, so that rates do not shift the sequence.
         if not self._planted and not self._rates:
             return None
         fault = self._by_rate(operation, chance, span)
@@ -178,7 +187,7 @@ class MemoryFaults:
         return fault
 
     def some(self, ids: Iterable[int]) -> tuple[int, ...]:
-        """About half of them, never all."""
+        """Return a random subset of about half the IDs, never all of them."""
         ids, random = tuple(ids), self._sequence("some")
         answered = tuple(lease_id for lease_id in ids if random.random() < 0.5)
         return answered if len(answered) < len(ids) else answered[1:]
@@ -200,7 +209,7 @@ class MemoryFaults:
 
 
 def check_span(what: str, seconds: float) -> None:
-    """Raises ArgumentRefused if it is no length of time."""
+    """Raise ArgumentRefused if `seconds` is negative or NaN."""
     if not seconds >= 0.0:
         raise ArgumentRefused(what, f"must be at least 0 seconds (got {seconds})")
 

@@ -1,4 +1,4 @@
-"""What keys held before, as long as it can be read."""
+"""Old versions of keys, for reads at past revisions."""
 
 from __future__ import annotations
 
@@ -13,32 +13,33 @@ if TYPE_CHECKING:
     from leases._store._values import KeyValue
 
 _Version = tuple[int, "KeyValue"]
-"""What a key held, behind the revision at which that ended: it was written over, or deleted."""
+"""The revision that overwrote or deleted a version, and the version itself."""
 
 
 class VersionHistory:
-    """The versions of keys that are no longer so. `size` is what they count for.
+    """Superseded key versions, totaling `size` bytes.
 
-    They are kept as they ended, and found by their keys only once somebody has asked for the past: few do.
+    They are stored in the order they were superseded. The index by key is built lazily, since historical reads are
+    rare.
     """
 
     def __init__(self) -> None:
         self.size: int = 0
         self._versions: deque[_Version] = deque()
-        self._found: int = 0  # how many of them, from the oldest on, are in _by_key
+        self._found: int = 0  # The number of oldest versions that are in _by_key.
         self._by_key: dict[str, list[_Version]] = {}
-        self._names = KeyIndex()  # of _by_key
+        self._names = KeyIndex()
 
     def __len__(self) -> int:
         return len(self._versions)
 
     def add(self, item: KeyValue, until: int) -> None:
-        """What a key held until a revision."""
+        """Record a version that was superseded at revision `until`."""
         self.size += len(item.key) + len(item.value)
         self._versions.append((until, item))
 
     def get(self, key: str, revision: int) -> KeyValue | None:
-        """What a key held at a revision, if it is no longer so."""
+        """Return the superseded version that was current at `revision`, if any."""
         self._find()
         versions = self._by_key.get(key, ())
         place = bisect_right(versions, revision, key=_end)
@@ -47,12 +48,12 @@ class VersionHistory:
         return versions[place][1]
 
     def names(self, prefix: str) -> list[str]:
-        """The keys that begin so and held something else before, in order."""
+        """Return the sorted keys under `prefix` that have old versions."""
         self._find()
         return self._names.under(prefix)
 
     def forget(self, revision: int) -> int:
-        """Forget what ended by a revision; what that counted for."""
+        """Drop versions superseded at or before `revision`, and return the bytes freed."""
         before = self.size
         while self._versions and self._versions[0][0] <= revision:
             _, item = self._versions.popleft()

@@ -1,41 +1,40 @@
-"""Keys in their order."""
+"""A lazily sorted set of keys."""
 
 from __future__ import annotations
 
 from bisect import bisect_left, insort
 
-_FEW = 64  # changes that are made one by one: each moves what is behind it
+_FEW = 64  # Above this many changes, sorting again beats individual inserts.
 
 
 class KeyIndex:
-    """Distinct keys. What comes and goes is only noted, and put in its place when somebody looks: messages are written
-    and deleted far more often than listed."""
+    """A set of keys that is sorted on demand, because writes are far more frequent than listings."""
 
     def __init__(self) -> None:
         self._sorted: list[str] = []
         self._new: dict[str, None] = {}  # not in _sorted yet
-        self._gone: set[str] = set()  # still in _sorted; one that came again since is in both
+        self._gone: set[str] = set()  # Removed but still in _sorted. A key added again is also in _new.
 
     def __len__(self) -> int:
         return len(self._sorted) + len(self._new) - len(self._gone)
 
     def add(self, name: str) -> None:
-        """One that is not there."""
+        """Add a key, which must be absent."""
         self._new[name] = None
 
     def remove(self, name: str) -> None:
-        """One that is there."""
+        """Remove a key, which must be present."""
         if name in self._new:
             del self._new[name]
         else:
             self._gone.add(name)
 
     def sorted(self) -> list[str]:
-        """All of them, in order: good until the next change, and not to be changed."""
+        """Return the internal sorted list. Do not modify it or keep it across changes."""
         if len(self._new) + len(self._gone) > _FEW:
             self._sorted = [name for name in self._sorted if name not in self._gone]
             self._sorted += self._new
-            self._sorted.sort()  # quick, since most of it is in order
+            self._sorted.sort()  # Fast on mostly sorted input.
         else:
             for name in self._gone:
                 del self._sorted[bisect_left(self._sorted, name)]
@@ -46,13 +45,13 @@ class KeyIndex:
         return self._sorted
 
     def under(self, prefix: str) -> list[str]:
-        """Those that begin so, in order."""
+        """Return the sorted keys under `prefix`."""
         names = self.sorted()
         return names[slice(*bounds(names, prefix))]
 
 
 def bounds(names: list[str], prefix: str) -> tuple[int, int]:
-    """Where the names that begin so stand in a sorted list."""
+    """Return the slice bounds of the names under `prefix` in a sorted list."""
     start = bisect_left(names, prefix)
     head = prefix.rstrip("\U0010ffff")
     if not head:

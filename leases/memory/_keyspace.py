@@ -1,4 +1,4 @@
-"""Keys at every revision that is kept, and the log of changes. No time, no leases, no waiting."""
+"""Multi-version key storage and the change log."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class Retention:
-    """How much of the past a store keeps before it compacts by itself.
+    """The automatic compaction policy of a `MemoryStore`.
 
-    At least the last `revisions` revisions can be read and watched, unless the versions that were overwritten or
-    deleted take more than `size` bytes: then the oldest go, down to the present if need be.
+    At least the last `revisions` revisions stay readable and watchable. If old versions exceed `size` bytes, the oldest
+    revisions are compacted regardless.
     """
 
     revisions: int = 10_000
@@ -35,9 +35,9 @@ class Retention:
 
 
 class Keyspace:
-    """The state at every revision that is kept. Writes gather until `commit`, which makes them one revision.
+    """The keys at every retained revision. `commit` turns pending writes into one revision.
 
-    Text sorts by code points, and UTF-8 sorts in the same order: so keys are kept as text.
+    Keys are stored as strings, because code point order equals UTF-8 byte order.
     """
 
     def __init__(self, name: str, retention: Retention) -> None:
@@ -46,35 +46,35 @@ class Keyspace:
         self.size: int = 0
         self._name = name
         self._retention = retention
-        self._longest = retention.revisions + retention.revisions // 8 + 1  # of the log
-        self.items: dict[str, KeyValue] = {}  # the present; others only read it
-        self._names = KeyIndex()  # of the items
+        self._longest = retention.revisions + retention.revisions // 8 + 1  # The log length that triggers compaction.
+        self.items: dict[str, KeyValue] = {}  # Current versions. Read-only outside this class.
+        self._names = KeyIndex()
         self._past = VersionHistory()
         self._pending: list[Change] = []
-        self._log: list[tuple[Change, ...]] = []  # of every revision from _first on
+        self._log: list[tuple[Change, ...]] = []  # One entry per revision, starting at _first.
         self._first: int = 2
 
-    # ---------------------------------------------------------------- reading
+    # Reads
 
     def __len__(self) -> int:
         return len(self.items)
 
     def check_revision(self, revision: int) -> None:
-        """Raises RevisionNotReached or Compacted; 0 is the present."""
+        """Raise RevisionNotReached or Compacted if `revision` is unreadable. 0 means the latest."""
         if revision > self.revision:
             raise RevisionNotReached(self._name, revision)
         if 0 < revision < self.compacted:
             raise Compacted(self._name, revision, self.compacted)
 
     def get(self, key: str, revision: int = 0) -> KeyValue | None:
-        """What a key holds at a revision."""
+        """Return a key at `revision`, or None."""
         item = self.items.get(key)
         if not revision or (item is not None and item.mod_revision <= revision):
             return item
         return self._past.get(key, revision)
 
     def page(self, prefix: str, *, limit: int = 0, after: str = "", keys_only: bool = False, revision: int = 0) -> Page:
-        """A part of what a prefix holds at a revision. Inside a transaction, the present is the revision being made."""
+        """Return a page of keys at `revision`. With 0, it includes pending writes."""
         shown = revision or (self.revision + 1 if self._pending else self.revision)
         if shown < self.revision:
             names = self._names_at(prefix, shown)
@@ -90,17 +90,16 @@ class Keyspace:
         return Page(tuple(found), end < last, last - first, shown)
 
     def names(self, prefix: str) -> list[str]:
-        """The keys that a prefix has now, in order."""
         return self._names.under(prefix)
 
     def changes(self, revision: int) -> tuple[Change, ...]:
-        """What changed at a revision; nothing at the first one."""
+        """Return the changes made by `revision`. Revision 1 has none."""
         return self._log[revision - self._first] if revision >= self._first else ()
 
-    # ---------------------------------------------------------------- writing
+    # Writes
 
     def put(self, key: str, value: bytes, lease: int) -> KeyValue | None:
-        """Write a key at the revision being made; what it was before."""
+        """Write a key in the pending revision and return its previous version."""
         revision, previous = self.revision + 1, self.items.get(key)
         if previous is None:
             item = KeyValue(key, value, revision, revision, 1, lease)
@@ -114,7 +113,7 @@ class Keyspace:
         return previous
 
     def delete(self, key: str) -> KeyValue | None:
-        """Delete a key at the revision being made; what it was before."""
+        """Delete a key in the pending revision and return its previous version."""
         previous = self.items.pop(key, None)
         if previous is not None:
             self._names.remove(key)
@@ -124,7 +123,7 @@ class Keyspace:
         return previous
 
     def commit(self) -> tuple[Change, ...]:
-        """Make the gathered writes one revision; they. None makes no revision."""
+        """Commit the pending writes, if any, as one revision and return them."""
         if not self._pending:
             return ()
         changes = tuple(self._pending)
@@ -135,7 +134,7 @@ class Keyspace:
             self._retain()
         return changes
 
-    # ---------------------------------------------------------------- forgetting
+    # Compaction
 
     def compact(self, revision: int) -> None:
         """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
@@ -146,14 +145,14 @@ class Keyspace:
         self._forget(revision)
 
     def _retain(self) -> None:
-        if len(self._log) > self._longest:  # in strokes: each takes time for what is in the log
+        if len(self._log) > self._longest:  # Compact in batches, because each one shifts the whole log.
             self._forget(max(self.revision - self._retention.revisions + 1, self.compacted))
         while self._past.size > self._retention.size and self.compacted < self.revision:
             oldest = max(self.compacted, self._first)
             self._forget(min(oldest + len(self._log) // 8 + 1, self.revision))
 
     def _forget(self, revision: int) -> None:
-        """What ended up to this revision is read no more; the changes that it made stay in the log."""
+        """Drop history before `revision`, keeping that revision's own changes in the log."""
         self.compacted = revision
         self.size -= self._past.forget(revision)
         if revision > self._first:

@@ -1,4 +1,4 @@
-"""The way from one client to the store, and everything that can happen on it."""
+"""The simulated network between a client and the embedded store."""
 
 from __future__ import annotations
 
@@ -23,8 +23,7 @@ _Result = TypeVar("_Result")
 
 
 class Call(Struct, Generic[_Result], frozen=True):
-    """A call: what it does to the store at a time, whether it changes anything, and for some what it does when the
-    answer is to be short."""
+    """A request. `effect` applies it at a given time, and `shortened` replaces it for a *short_answer* fault."""
 
     operation: Operation
     effect: Callable[[float], _Result]
@@ -33,8 +32,7 @@ class Call(Struct, Generic[_Result], frozen=True):
 
 
 class SimulatedNetwork:
-    """Carries calls to the store. A call has its effect at one moment after its first checkpoint: one that is
-    cancelled before has none."""
+    """A connection that injects faults. A request takes effect atomically after its first checkpoint."""
 
     def __init__(self, server: Server, name: str, faults: MemoryFaults) -> None:
         self.server: Server = server
@@ -49,31 +47,31 @@ class SimulatedNetwork:
         self._watches: dict[MemoryWatch, None] = {}
 
     async def call(self, call: Call[_Result]) -> _Result:
-        """Ask the store. Raises what the effect raises, StoreClosed, StoreUnavailable and OutcomeUnknown."""
+        """Execute a request. Raises its own error, StoreClosed, StoreUnavailable or OutcomeUnknown."""
         fault = self.begin(call.operation)
         await trio.lowlevel.checkpoint()
         return await self.finish(call, fault)
 
     def begin(self, operation: Operation) -> Fault | None:
-        """A call begins: what it will meet. Its checkpoint is next. Raises StoreClosed."""
+        """Choose a request's fault before its checkpoint. Raises StoreClosed."""
         if self.closed:
             raise StoreClosed(self.label)
         return self.faults.draw(operation)
 
     @property
     def is_whole(self) -> bool:
-        """Whether calls reach the store, as far as the link goes, and nothing is planned to go wrong."""
+        """Whether the client is open, with no partition or configured faults."""
         return not self.closed and self._cut_until == -inf and self.faults.none
 
     def is_free(self) -> bool:
-        """Whether a call that meets nothing can have its effect at once: then the store is up to date."""
+        """Return whether a request can run immediately. If so, the store has been advanced to the current time."""
         if self.closed or self._cut_until != -inf:
             return False
         self.server.now()
         return self.server.running
 
     async def finish(self, call: Call[_Result], fault: Fault | None) -> _Result:
-        """The rest of a call, after its checkpoint."""
+        """Complete a request after its checkpoint."""
         if fault is None:
             return call.effect(await self._arrive(call))
         if fault.kind in ("slow_reply", "lost_request", "lost_reply", "late"):
@@ -81,7 +79,7 @@ class SimulatedNetwork:
         return await self._request_hindered(call, fault)
 
     async def hinder_receive(self) -> None:
-        """What a watch meets when it asks for changes."""
+        """Apply any fault for a watch's `receive` call. Always a checkpoint."""
         fault = self.faults.draw("receive")
         if fault is None:
             await trio.lowlevel.checkpoint()
@@ -100,15 +98,15 @@ class SimulatedNetwork:
         if self.closed:
             raise StoreClosed(self.label)
 
-    # ---------------------------------------------------------------- the state of the link
+    # Connection state
 
     def close(self) -> None:
-        """Let no call through any more, and end the watches."""
+        """Reject further requests and end all watches."""
         self.closed = True
         self.lose_watches("the client was closed")
 
     def partition(self, *, lasting: float = inf, patience: float = 0.0) -> None:
-        """Cut the link for a time; each call waits for so long before it gives up."""
+        """Disconnect for `lasting` seconds. Each request waits up to `patience` seconds before failing."""
         self._cut_until = trio.current_time() + lasting
         self._patience = patience
         self._cuts += 1
@@ -128,13 +126,12 @@ class SimulatedNetwork:
         self._watches[watch] = None
 
     def drop_watch(self, watch: MemoryWatch) -> None:
-        """It has ended. May be repeated."""
         self._watches.pop(watch, None)
 
-    # ---------------------------------------------------------------- a call on its way
+    # Request delivery
 
     async def _arrive(self, call: Call[_Result]) -> float:
-        """Reach the store: the time there. No checkpoint unless the link is cut."""
+        """Deliver a request and return its arrival time. Blocks only during a partition."""
         if self._cut_off():
             patience = min(self._cut_until, trio.current_time() + self._patience)
             with trio.move_on_at(patience):
@@ -162,7 +159,8 @@ class SimulatedNetwork:
             case "short_answer":
                 return (call.shortened or call.effect)(await self._arrive(call))
             case _:
-                result = call.effect(await self._arrive(call))  # first, so that a watch is lost that it opens
+                # First, so that a watch opened by this request is lost too.
+                result = call.effect(await self._arrive(call))
                 self.lose_watches("the connection was closed")
                 return result
         return call.effect(await self._arrive(call))

@@ -1,4 +1,4 @@
-"""The one store that all clients talk to: its clock, whether it runs, and what is still to be done."""
+"""The embedded store's shared state: clock, restarts and delayed requests."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _Result = TypeVar("_Result")
 
 
 class Server:
-    """An engine and the time. Nothing runs by itself: whoever calls, or wakes from a wait, brings it up to date."""
+    """An engine on Trio's clock. It has no task: clients advance it by calling `now`."""
 
     def __init__(
         self,
@@ -49,13 +49,13 @@ class Server:
         self._late: list[tuple[float, int, Callable[[float], object]]] = []
         self._order: int = 0
         self._watches: dict[MemoryWatch, None] = {}
-        self._ahead: list[Callable[[], None]] = []  # what is to be done before anybody looks
+        self._ahead: list[Callable[[], None]] = []  # Callbacks from `before_next`.
         self._payloads: MemoryPayloads | None = None
         self.engine: Engine = self._new()
 
     @property
     def payloads(self) -> MemoryPayloads:
-        """The payload store that goes with it."""
+        """The payload store shared by all clients. Faults and partitions do not affect it."""
         if self._payloads is None:
             from ..payload import MEMORY_PAYLOAD_LIMITS, MemoryPayloads
 
@@ -63,7 +63,7 @@ class Server:
         return self._payloads
 
     def now(self) -> float:
-        """The time, and the store is up to date with it."""
+        """Apply deferred writes, delayed requests and lease expiry, then return the current time."""
         if self._ahead:
             self.catch_up()
         now = trio.current_time()
@@ -73,7 +73,7 @@ class Server:
             while self._late and self._late[0][0] <= now:
                 time, _, effect = heappop(self._late)
                 self.engine.advance(time)
-                attempt(effect, time)  # nobody waits for its answer any more
+                attempt(effect, time)  # The caller has already received an error.
             self.engine.advance(now)
         return now
 
@@ -89,27 +89,27 @@ class Server:
         return bool(ahead)
 
     def next_event(self) -> float:
-        """When `now` has something to do next."""
+        """Return the time of the next expiry, delayed request or restart."""
         if not self.running:
             return self._start_at
         return min(self.engine.next_expiry(), self._late[0][0] if self._late else inf)
 
     def later(self, delay: float, effect: Callable[[float], object]) -> None:
-        """Do something after a time; it is given the time. What is due while the store is down is not done."""
+        """Schedule `effect(time)` after `delay` seconds. It is dropped if the store is down then."""
         self._order += 1
         heappush(self._late, (trio.current_time() + delay, self._order, effect))
         self.planned()
 
     def planned(self) -> None:
-        """Something is to happen that may be earlier than what the watches wait for."""
+        """Update the wake-up times of watches after scheduling an event."""
         time = self.next_event()
         for watch in self._watches:
             watch.wake_by(time)
 
-    # ---------------------------------------------------------------- up and down
+    # Stopping and starting
 
     def stop(self) -> None:
-        """Go down, and end all watches: no lease ends while the store is down. May be repeated."""
+        """Simulate an outage: calls raise StoreUnavailable, watches end, and leases do not expire."""
         self.now()
         self._start_at = inf
         if self.running:
@@ -119,20 +119,20 @@ class Server:
                 watch.lose("the store went down")
 
     def start(self, *, after: float = 0.0) -> None:
-        """Come up again, now or after a time: every lease has its whole TTL from then on."""
+        """Start after `after` seconds, resetting every lease to its full TTL."""
         if not self.running:
             self._start_at = trio.current_time() + after
             self.now()
 
     def restart(self, *, empty: bool = False, down: float = 0.0) -> None:
-        """Go down, and come up after a time."""
+        """Stop, then start after `down` seconds."""
         self.stop()
         if empty:
             self.empty()
         self.start(after=down)
 
     def empty(self) -> None:
-        """Forget everything: a new cluster, whose revisions begin again."""
+        """Replace the database with a new, empty cluster."""
         self.engine = self._new()
         self._late.clear()
 
@@ -146,7 +146,7 @@ class Server:
     def _new(self) -> Engine:
         return Engine(self.uid, random=self._random, retention=self._retention, quota=self._quota)
 
-    # ---------------------------------------------------------------- watches
+    # Watches
 
     @property
     def watches(self) -> int:
@@ -156,12 +156,11 @@ class Server:
         self._watches[watch] = None
 
     def drop_watch(self, watch: MemoryWatch) -> None:
-        """It has ended. May be repeated."""
         self._watches.pop(watch, None)
 
 
 def attempt(effect: Callable[[float], _Result], now: float) -> Callable[[], _Result]:
-    """Do something to the store now, and hold its answer: what is returned gives the result, or raises the refusal."""
+    """Run `effect` now, and return a function that returns its result or raises its StoreError."""
     try:
         result = effect(now)
     except StoreError as error:

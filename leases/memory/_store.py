@@ -16,8 +16,11 @@ from ._server import Server
 
 @attrs.frozen
 class MemoryState:
-    """What a store holds at a moment: `revision` and `compacted` as in etcd, `keys` and `leases` that are there,
-    `watches` that are open, the bytes of all versions that are kept, and whether it is up."""
+    """A snapshot of a `MemoryStore`.
+
+    `revision` and `compacted` are as in etcd, `keys` and `watches` are counts, `leases` lists the IDs, and `size` is
+    the bytes of all retained versions.
+    """
 
     running: bool
     revision: int
@@ -29,19 +32,18 @@ class MemoryState:
 
 
 class MemoryStore(MemoryClient):
-    """A coordination store in this process, with etcd's meaning, on Trio's clock.
+    """An in-process `CoordinationStore` with etcd's semantics, on Trio's clock.
 
-    It is a `CoordinationStore` itself, and `client` gives others on the same data. It needs no task: what is due by the
-    time, such as the end of a lease, happens when a client calls, and a waiting watch wakes for it. It belongs to one
-    `trio.run`, and is not safe to be used from other threads.
+    Use it directly, or simulate several processes with `client`. It needs no background task, belongs to one
+    `trio.run`, and is not thread-safe. It is stricter than etcd: leases expire exactly on time, and watching from a
+    future revision raises `RevisionNotReached` instead of waiting.
 
-    `seed` makes the ids of leases the same in each run, and the faults that its clients are given rates for.
-    `retention` says how much of the past is kept, and `quota` how many bytes of keys and values there may be, versions
-    of the past included: a write beyond it raises StoreFull, and so do further writes and grants until something was
-    deleted or compacted away.
-
-    Where etcd is looser, this is strict: a lease ends exactly when its TTL is over, and a watch from a revision that
-    the store has not reached is refused (`RevisionNotReached`) where etcd waits silently.
+    Args:
+        limits: TTL and size limits.
+        seed: Random seed for lease IDs and injected faults.
+        retention: The amount of history to keep.
+        quota: Maximum bytes of keys and values, including old versions. Once a write exceeds it, writes and grants
+            raise StoreFull until data is deleted or compacted.
     """
 
     def __init__(
@@ -63,26 +65,31 @@ class MemoryStore(MemoryClient):
         super().__init__(server, "store", self._faults_of("store"))
 
     def client(self, name: str, faults: MemoryFaults | None = None) -> MemoryClient:
-        """Another client on the same data, with the same `uid`. `name` goes into errors; it need not be unique.
-        Without `faults` nothing goes wrong, until something is planted in `client.faults`."""
+        """Create another client with the same data and `uid`.
+
+        `name` appears in errors and need not be unique. No faults are injected unless set in `faults` or
+        `client.faults`.
+        """
         return MemoryClient(self._server, name, faults or self._faults_of(name))
 
     def stop(self) -> None:
-        """Take the store down: calls raise StoreUnavailable, watches end. Leases do not run out meanwhile."""
+        """Simulate an outage: calls raise StoreUnavailable, watches end, and leases do not expire."""
         self._server.stop()
 
     def start(self) -> None:
-        """Bring the store up again: every lease has its whole TTL from now on, as in etcd."""
+        """End an outage. As in etcd, every lease is reset to its full TTL."""
         self._server.start()
 
     def restart(self, *, empty: bool = False, down: float = 0.0) -> None:
-        """Take the store down and up again, at once or after `down` seconds. With `empty` it comes up as a new cluster
-        without keys and leases, whose revisions begin again."""
+        """Stop the store and start it after `down` seconds.
+
+        With `empty`, it returns as a new cluster with no keys, leases or history.
+        """
         check_span("down", down)
         self._server.restart(empty=empty, down=down)
 
     def state(self) -> MemoryState:
-        """What the store holds now."""
+        """Return a snapshot of the store's state."""
         self._server.now()
         engine = self._engine
         return MemoryState(

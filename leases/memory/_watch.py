@@ -1,4 +1,4 @@
-"""A stream of changes: a cursor, and the waiting for what it will find."""
+"""Watch streams of the embedded store."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class MemoryWatch:
-    """An open watch of a client. It waits for the next change or for the next lease to end, whichever is first."""
+    """A `WatchStream` that wakes for the next change or lease expiry, whichever comes first."""
 
     def __init__(self, link: SimulatedNetwork, prefix: str, after: int) -> None:
         self._link = link
@@ -33,7 +33,7 @@ class MemoryWatch:
         self._scope: trio.CancelScope | None = None
         self._receiving = False
         self._listener: Callable[[Batch], None] | None = None
-        self._listening = False  # the listener is being called
+        self._listening = False  # Guards against reentering the listener.
         self._mistake: Exception | None = None
 
     async def __aenter__(self) -> MemoryWatch:
@@ -48,9 +48,7 @@ class MemoryWatch:
         self.lose("its `async with` block has exited")
 
     async def receive(self) -> Batch:
-        """The next changes. Raises WatchLost if the stream ended, Compacted if changes after the last received one
-        can no longer be had. A checkpoint; cancellation loses nothing if it is called again. One task at a time:
-        another gets trio.BusyResourceError."""
+        """Wait for the next batch; see `WatchStream.receive`. A concurrent call raises trio.BusyResourceError."""
         if self._receiving:
             raise trio.BusyResourceError("Another task is already receiving from this watch")
         self._receiving = True
@@ -70,18 +68,17 @@ class MemoryWatch:
             self._receiving = False
 
     def on_batch(self, listener: Callable[[Batch], None]) -> None:
-        """While `receive` waits, call `listener(batch)` for changes instead: at the moment they are made, in the task
-        that makes them, before its call returns. What comes at other times, or while faults are planned, `receive`
-        returns. Each batch goes one of the two ways, and all in their order.
+        """Deliver batches to `listener`, in the writer's task, while `receive` is waiting.
 
-        The listener must not wait. What it raises ends the stream, and comes out of `receive`.
+        At other times, or if faults are configured, `receive` returns them. Each batch is delivered once, in order. The
+        listener must not block. If it raises, the stream ends and `receive` raises that exception.
         """
         self._listener = listener
 
-    # ---------------------------------------------------------------- called by the store
+    # Called by the store
 
     def lose(self, problem: str) -> None:
-        """End it. May be repeated: the first problem is told."""
+        """End the stream. Only the first `problem` is reported."""
         if self._problem is None and self._cursor is not None:
             self._problem = problem
             self._server.engine.unwatch(self._cursor)
@@ -90,7 +87,7 @@ class MemoryWatch:
             self._woken.set()
 
     def wake_by(self, time: float) -> None:
-        """Look again at this time, if it is earlier than what is waited for."""
+        """Wake no later than `time`."""
         if self._scope is not None and self._scope.deadline > time:
             self._scope.deadline = time
 
@@ -117,13 +114,13 @@ class MemoryWatch:
         try:
             self._tell(self._listener)
         except Exception as error:
-            self._mistake = error  # of whoever receives, not of the task that has made the change
+            self._mistake = error  # Raise it in the receiver, not in the writer.
             self.lose("its listener failed")
         finally:
             self._listening = False
 
     def _tell(self, listener: Callable[[Batch], None]) -> None:
-        """Hand over all that there is, also what the listener itself has brought about."""
+        """Deliver all pending batches, including those that the listener causes."""
         while self._cursor is not None and self._problem is None and not self._cursor.compacted:
             batch = self._cursor.read()
             if batch is None:

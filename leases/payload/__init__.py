@@ -1,4 +1,8 @@
-"""Payload stores: large values under leases, beside the small keys of a coordination store."""
+"""Stores for large values, such as message bodies, that expire with a lease.
+
+They keep bulk data out of the coordination store. `PayloadStore` is the interface, and `open_payloads` selects a
+backend by URL. Puts, gets and deletes are idempotent, so they can be retried after any failure.
+"""
 
 from __future__ import annotations
 

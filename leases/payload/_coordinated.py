@@ -1,4 +1,4 @@
-"""Payloads as keys of a coordination store: for small values, where there is no other store."""
+"""A payload store that keeps small values in a coordination store."""
 
 from __future__ import annotations
 
@@ -41,17 +41,16 @@ PAYLOAD_KEYS: Final = KeyTable(
 """The keys that `CoordinatedPayloads` writes."""
 
 _PLACE = len("payloads/0123456789abcdef/")
-_READ_AT_ONCE = 16  # values in one answer
+_READ_AT_ONCE = 16  # Limits the response size.
 
 _Taken = TypeVar("_Taken")
 
 
 class CoordinatedPayloads:
-    """A `PayloadStore` whose values are keys of a `CoordinationStore`, under its leases. For an etcd: a few hundred
-    small values in a second, and nothing larger than its limit of 1 MiB.
+    """A `PayloadStore` backed by a `CoordinationStore`.
 
-    Its `uid` and its leases are those of the store, which stays the caller's: closing this closes nothing else. Values
-    are put in as few transactions as the limits allow, each of which is done at one moment or not at all.
+    On etcd, it suits a few hundred small values per second, each under 1 MiB. It shares the underlying store's `uid`
+    and leases, and does not close it. A put uses as few transactions as the limits allow, and each one is atomic.
     """
 
     def __init__(self, store: CoordinationStore) -> None:
@@ -68,10 +67,8 @@ class CoordinatedPayloads:
 
     @property
     def limits(self) -> StoreLimits:
-        """What the store takes, less what its keys need. A few bytes more are needed for each part of a value."""
+        """The underlying store's limits, less the key prefix. Each part of a value adds a few bytes of overhead."""
         return attrs.evolve(self._store.limits, max_key=self._store.limits.max_key - _PLACE)
-
-    # ---------------------------------------------------------------- values
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
         """Store values. Raises LeaseNotFound, StoreFull, ValueTooLarge, KeyRefused."""
@@ -92,8 +89,10 @@ class CoordinatedPayloads:
             await self._write("put", some)
 
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
-        """Values by their names. Those that are not there, or whose lease is gone, are missing in the answer. Raises
-        RecordDamaged for what another program has written."""
+        """Return values by name, omitting missing and expired ones.
+
+        Raises RecordDamaged or NewerFormat for an unreadable value.
+        """
         store = self._open()
         check_lease_id(lease_id)
         check_names(names, self.limits)
@@ -107,7 +106,7 @@ class CoordinatedPayloads:
         return found
 
     async def delete(self, lease_id: int, names: Collection[str]) -> int:
-        """Delete values; how many were there."""
+        """Delete values and return how many existed."""
         store = self._open()
         check_lease_id(lease_id)
         check_names(names, self.limits)
@@ -119,22 +118,22 @@ class CoordinatedPayloads:
         return deleted
 
     async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
-        """What there is under a lease, or under names that begin so. It reads the values."""
+        """Return the count and size of a lease's values under `prefix`. This reads all the values."""
         sizes = await self._scan(lease_id, prefix, lambda item: sum(map(len, self._parts(item))))
         return PayloadUsage(len(sizes), sum(sizes))
 
     async def names(self, lease_id: int, prefix: str = "") -> Sequence[str]:
-        """The names under a lease that begin so, in order."""
+        """Return the sorted names of a lease's values under `prefix`."""
         return await self._scan(lease_id, prefix, lambda item: item.key[_PLACE:], keys_only=True)
 
     # Leases
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
-        """A new lease: see `CoordinationStore.grant`."""
+        """Create a lease; see `CoordinationStore.grant`."""
         return await self._open().grant(ttl, lease_id=lease_id)
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
-        """Give leases their whole TTL again: see `LeaseBackend.keep_alive`."""
+        """Renew leases; see `LeaseBackend.keep_alive`."""
         return await self._open().keep_alive(lease_ids)
 
     async def time_to_live(self, lease_id: int) -> LeaseInfo:
@@ -146,11 +145,11 @@ class CoordinatedPayloads:
         await self._open().revoke(lease_id)
 
     async def aclose(self) -> None:
-        """Refuse further calls with StoreClosed. The store is not closed. May be repeated."""
+        """Make later calls raise StoreClosed. This is idempotent and leaves the underlying store open."""
         self._closed = True
         await trio.lowlevel.checkpoint()
 
-    # ---------------------------------------------------------------- inside
+    # Helpers
 
     def _open(self) -> CoordinationStore:
         if self._closed:
@@ -158,7 +157,7 @@ class CoordinatedPayloads:
         return self._store
 
     async def _write(self, operation: str, actions: Sequence[Action]) -> TransactionResult:
-        """To write twice is to write once here, so an unknown outcome is no more than a missing answer."""
+        """Commit idempotent writes, reporting an unknown outcome as the retryable StoreSilent."""
         try:
             return await self._open().commit((), actions)
         except OutcomeUnknown as error:
@@ -167,7 +166,7 @@ class CoordinatedPayloads:
     async def _scan(
         self, lease_id: int, prefix: str, take: Callable[[KeyValue], _Taken], *, keys_only: bool = False
     ) -> list[_Taken]:
-        """What is taken of each value, page by page."""
+        """Apply `take` to each item under `prefix`, page by page."""
         check_lease_id(lease_id)
         taken: list[_Taken] = []
         after, more = "", True

@@ -1,4 +1,4 @@
-"""The parts of a value in one: a line with their sizes, and then all of them in a row."""
+"""Framing of multipart values: a header line with the part sizes, then the concatenated parts."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ if TYPE_CHECKING:
     from ._store import Parts
 
 FORMAT = 1
-"""The format of all that payload stores write."""
+"""The format version of stored payloads."""
 
 _SIZES = re.compile(rb"(?:[0-9]{1,15}(?:,[0-9]{1,15})*)?")
 
 
 class Unreadable(ValueError):
-    """What is stored is no value; the text says why, without what is stored. `newer` is its format if that is one of a
-    later version."""
+    """A stored payload cannot be parsed. `newer` is its format version, if that is the reason."""
 
     def __init__(self, problem: str, newer: int = 0) -> None:
         super().__init__(problem)
@@ -27,20 +26,20 @@ class Unreadable(ValueError):
 
 
 def read_sizes(written: bytes) -> tuple[int, ...]:
-    """Sizes with commas between them. Raises Unreadable."""
+    """Parse comma-separated sizes. Raises Unreadable."""
     if not _SIZES.fullmatch(written):
         raise Unreadable("its list of part sizes is invalid")
     return tuple(map(int, written.split(b","))) if written else ()
 
 
 def framed(parts: Sequence[bytes | memoryview]) -> bytes:
-    """The parts, which are flat, in one."""
+    """Join contiguous byte buffers into one frame."""
     head = f"{FORMAT} {','.join([str(len(part)) for part in parts])}\n"
     return b"".join([head.encode(), *parts])
 
 
 def unframed(value: bytes) -> Parts:
-    """The parts again, each copied once. Raises Unreadable."""
+    """Split a frame into its parts, copying each once. Raises Unreadable."""
     end = value.find(b"\n")
     version, _, written = value[: max(end, 0)].partition(b" ")
     check_format(version)
@@ -52,7 +51,7 @@ def unframed(value: bytes) -> Parts:
 
 
 def check_format(version: bytes) -> None:
-    """Raises Unreadable if it is another format than this version writes."""
+    """Raise Unreadable unless `version` is the supported format."""
     if not version.isdigit() or len(version) > 9:
         raise Unreadable("it was not written by a payload store")
     if int(version) != FORMAT:

@@ -24,23 +24,22 @@ if TYPE_CHECKING:
     from ._store import Parts
 
 MEMORY_PAYLOAD_LIMITS = StoreLimits(max_value=2**40)
-"""What an embedded payload store takes. Values have no limit of their own: all have one together."""
+"""Default limits of `MemoryPayloads`. In practice only `max_bytes` limits the size of a value."""
 
-_BESIDE = 250  # bytes that a value costs beside its name and content, and a lease too, so that nothing is free
+_BESIDE = 250  # Bytes charged per value and per lease, so that empty ones also count.
 
 
 class MemoryPayloads:
-    """A payload store in this process, on Trio's clock. Given to several clients, it plays what processes share.
+    """An in-process `PayloadStore` on Trio's clock. Share it between clients to simulate several processes.
 
-    `max_bytes` is how much there may be in all, names included and some bytes for each value: what would go beyond it
-    raises StoreFull. `bytes` are kept as they are, not copied; other buffers are copied once.
+    `max_bytes` limits the total size, including names and overhead; exceeding it raises StoreFull. `bytes` objects are
+    stored without copying, and other buffers are copied once. `seed` makes lease IDs reproducible.
 
-    It needs no task: a lease ends exactly when its TTL is over, and its values are freed by the next call. It belongs
-    to one `trio.run`, and is not safe to be used from other threads. `seed` makes the ids of leases the same in each
-    run. The block `async with payloads:` closes it at the end; it is not needed, and can be entered again.
+    Leases expire exactly on time, and the next call frees their values. The store belongs to one `trio.run` and is not
+    thread-safe. `async with` is optional; it closes the store on exit and can be entered again.
 
-    It is an `InstantPayloads` too: `put_now`, `get_now` and `delete_now` do what `put`, `get` and `delete` do, with the
-    same errors, and are no checkpoints. The others do it at one moment after a checkpoint: cancelled, they do nothing.
+    Async methods take effect atomically after a checkpoint, so canceled calls have no effect. The store also implements
+    `InstantPayloads`.
     """
 
     def __init__(self, *, max_bytes: int = 2**30, limits: StoreLimits | None = None, seed: int | None = None) -> None:
@@ -50,9 +49,9 @@ class MemoryPayloads:
         self._random = Random(seed)
         self._closed = False
         self._leases = LeaseTable()
-        self._values: dict[int, dict[str, tuple[bytes, ...]]] = {}  # by lease
+        self._values: dict[int, dict[str, tuple[bytes, ...]]] = {}
         self._size = 0
-        self._next_expiry = inf  # no lease ends before
+        self._next_expiry = inf  # A lower bound.
 
     def __repr__(self) -> str:
         state = "closed" if self._closed else f"{len(self._values)} leases, {self._size} of {self._max_bytes} bytes"
@@ -68,10 +67,10 @@ class MemoryPayloads:
         """The store's TTL and size limits."""
         return self._limits
 
-    # ---------------------------------------------------------------- values, at once
+    # Synchronous access
 
     def put_now(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """What `put` does, at once: all values are stored, or none."""
+        """Store values atomically, like `put` but without a checkpoint."""
         held = self._held(lease_id)
         if held is None:
             raise LeaseNotFound(self._uid, lease_id)
@@ -89,13 +88,13 @@ class MemoryPayloads:
         self._size += added
 
     def get_now(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
-        """What `get` does, at once."""
+        """Return values like `get`, without a checkpoint."""
         held = self._held(lease_id)
         check_names(names, self._limits)
         return {} if held is None else {name: held[name] for name in names if name in held}
 
     def delete_now(self, lease_id: int, names: Collection[str]) -> int:
-        """What `delete` does, at once."""
+        """Delete values like `delete`, without a checkpoint."""
         held = self._held(lease_id)
         check_names(names, self._limits)
         deleted = 0
@@ -107,25 +106,25 @@ class MemoryPayloads:
                     self._size -= _cost(name, parts)
         return deleted
 
-    # ---------------------------------------------------------------- values
+    # Values
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values: all, or none. Raises LeaseNotFound, StoreFull, ValueTooLarge, KeyRefused."""
+        """Store values atomically. Raises LeaseNotFound, StoreFull, ValueTooLarge or KeyRefused."""
         await trio.lowlevel.checkpoint()
         self.put_now(lease_id, values)
 
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
-        """Values by their names. Those that are not there, or whose lease is gone, are missing in the answer."""
+        """Return values by name, omitting missing and expired ones."""
         await trio.lowlevel.checkpoint()
         return self.get_now(lease_id, names)
 
     async def delete(self, lease_id: int, names: Collection[str]) -> int:
-        """Delete values; how many were there."""
+        """Delete values and return how many existed."""
         await trio.lowlevel.checkpoint()
         return self.delete_now(lease_id, names)
 
     async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
-        """What there is under a lease, or under names that begin so."""
+        """Return the count and size of a lease's values under `prefix`. For diagnostics: it may scan all names."""
         check_prefix(prefix, self._limits)
         await trio.lowlevel.checkpoint()
         held = self._held(lease_id) or {}
@@ -133,7 +132,7 @@ class MemoryPayloads:
         return PayloadUsage(len(sizes), sum(sizes))
 
     async def names(self, lease_id: int, prefix: str = "") -> Sequence[str]:
-        """The names under a lease that begin so, in no order."""
+        """Return the names of a lease's values under `prefix`, in any order. For diagnostics and tests."""
         check_prefix(prefix, self._limits)
         await trio.lowlevel.checkpoint()
         return [name for name in self._held(lease_id) or () if name.startswith(prefix)]
@@ -162,7 +161,7 @@ class MemoryPayloads:
         return LeaseGrant(lease_id, ttl)
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
-        """Give leases their whole TTL again. For each lease: its TTL in seconds, or 0 if there is no such lease."""
+        """Renew leases and return each one's TTL in seconds, or 0 if it does not exist."""
         asked = tuple(lease_ids)
         check_lease_ids(asked)
         await trio.lowlevel.checkpoint()
@@ -188,7 +187,7 @@ class MemoryPayloads:
             raise LeaseNotFound(self._uid, lease_id)
         self._end(lease_id)
 
-    # ---------------------------------------------------------------- the block
+    # Opening and closing
 
     async def __aenter__(self) -> Self:
         await trio.lowlevel.checkpoint()
@@ -199,18 +198,20 @@ class MemoryPayloads:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._closed = True
-        await trio.lowlevel.cancel_shielded_checkpoint()  # a cancellation must not take the place of what was raised
+        await trio.lowlevel.cancel_shielded_checkpoint()  # Cancellation must not replace the body's exception.
 
     async def aclose(self) -> None:
-        """Refuse further calls with StoreClosed; nothing that is stored changes. May be repeated. A checkpoint, done
-        even if it is cancelled."""
+        """Make later calls raise StoreClosed, keeping the stored data.
+
+        This is an idempotent checkpoint that takes effect even if canceled.
+        """
         self._closed = True
         await trio.lowlevel.checkpoint()
 
-    # ---------------------------------------------------------------- the time
+    # Expiry
 
     def _held(self, lease_id: int) -> dict[str, tuple[bytes, ...]] | None:
-        """What is stored under a lease; None if there is no such lease."""
+        """Return a lease's values, or None if the lease does not exist."""
         self._now()
         held = self._values.get(lease_id)
         if held is None:
@@ -218,7 +219,7 @@ class MemoryPayloads:
         return held
 
     def _now(self) -> float:
-        """The time, and no lease is there that has ended by now. Raises StoreClosed."""
+        """Expire due leases and return the current time. Raises StoreClosed."""
         if self._closed:
             raise StoreClosed(self._uid)
         now = trio.current_time()

@@ -1,4 +1,4 @@
-"""What a payload store is: the protocol that every backend fulfils, and that the conformance suite proves."""
+"""The protocols that payload store backends implement."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
 Parts = tuple[bytes | memoryview, ...]
-"""A stored value: any number of buffers, which come back as they were, in number and content."""
+"""A stored value: a tuple of buffers whose boundaries and content are preserved."""
 
 
 @attrs.frozen
 class PayloadUsage:
-    """How many values there are, and how many bytes they have in all."""
+    """The number of stored values and their total size in bytes."""
 
     count: int
     bytes: int
@@ -25,40 +25,42 @@ class PayloadUsage:
 
 @runtime_checkable
 class PayloadStore(LeaseStore, Protocol):
-    """Values under leases: each goes with its lease, and all of a lease go at once.
+    """A store for values that expire together with their lease.
 
-    A value is found by the lease that it was put under and its name, which is text of at least one character. What is
-    put is as it was at that moment: buffers that may change later are copied, `bytes` need not be. What is got is
-    read-only.
+    A value is identified by a lease ID and a non-empty name. `put` copies mutable buffers, and `get` returns read-only
+    ones. Every call is a cancellable checkpoint and also has its own timeout.
 
-    Every call is a checkpoint, ends with the caller's cancel scope and has a limit of its own besides. Any call raises
-    StoreUnavailable if the store could not be asked, or did not answer, and StoreClosed; PermissionRefused,
-    LoginRefused, StoreBusy, ServerError; KeyRefused and ArgumentRefused for what cannot be a name or a lease. Putting,
-    getting and deleting may be repeated: to do it twice is to do it once. So there is no unknown outcome, except of
-    `grant` and `revoke`, which raise OutcomeUnknown if they were sent and not answered.
+    Any call can raise StoreUnavailable, StoreClosed, PermissionRefused, LoginRefused, StoreBusy or ServerError, and
+    KeyRefused or ArgumentRefused for an invalid name or lease ID. `put`, `get` and `delete` are idempotent. Only
+    `grant` and `revoke` raise OutcomeUnknown after a lost reply.
     """
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values. Raises LeaseNotFound, and never brings a lease back; StoreFull if there is no room (nothing
-        else is pushed out); ValueTooLarge and KeyRefused before anything is stored. After another error, or
-        cancelled, some may be stored."""
+        """Store values under an existing lease.
+
+        Raises LeaseNotFound (the lease is never recreated) or StoreFull (nothing is evicted). ValueTooLarge and
+        KeyRefused are raised before anything is stored. After any other error or cancellation, some values may have
+        been stored.
+        """
         ...
 
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
-        """Values by their names. Those that are not there, or whose lease is gone, are missing in the answer. Raises
-        RecordDamaged, and NewerFormat, for a value that this version did not write."""
+        """Return values by name, omitting missing and expired ones.
+
+        Raises RecordDamaged or NewerFormat for an unreadable value.
+        """
         ...
 
     async def delete(self, lease_id: int, names: Collection[str]) -> int:
-        """Delete values; how many were there. Asked again after a lost answer, it counts what was left."""
+        """Delete values and return how many existed. A retry after a lost reply counts only those that remained."""
         ...
 
     async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
-        """What there is under a lease, or under names that begin so. For people and metrics: it may read all names."""
+        """Return the count and size of a lease's values under `prefix`. For diagnostics: it may scan all names."""
         ...
 
     async def names(self, lease_id: int, prefix: str = "") -> Sequence[str]:
-        """The names under a lease that begin so, in no order. For people and tests."""
+        """Return the names of a lease's values under `prefix`, in any order. For diagnostics and tests."""
         ...
 
     async def aclose(self) -> None:
@@ -68,17 +70,16 @@ class PayloadStore(LeaseStore, Protocol):
 
 @runtime_checkable
 class InstantPayloads(Protocol):
-    """What a payload store has besides if it can answer at once: the same calls, with the same errors, that are no
-    checkpoints. `isinstance(store, InstantPayloads)` tells."""
+    """Synchronous versions of the `PayloadStore` methods, with the same errors. Test for support with `isinstance`."""
 
     def put_now(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """What `put` does."""
+        """Store values like `put`, without a checkpoint."""
         ...
 
     def get_now(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
-        """What `get` does."""
+        """Return values like `get`, without a checkpoint."""
         ...
 
     def delete_now(self, lease_id: int, names: Collection[str]) -> int:
-        """What `delete` does."""
+        """Delete values like `delete`, without a checkpoint."""
         ...

@@ -1,4 +1,4 @@
-"""What every backend checks before anything is stored: names, and the parts of values."""
+"""Validation of names and values, shared by all payload stores."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ if TYPE_CHECKING:
 
 
 def check_name(name: str, limits: StoreLimits) -> None:
-    """Raises KeyRefused if it cannot name a value: it is text of at least one character, within the limit of keys."""
+    """Raise KeyRefused unless `name` is a non-empty string within the key limit."""
     try:
         if 0 < len(name) <= limits.max_key and name.isascii():
             return
     except (AttributeError, TypeError):
-        pass  # it is no text
+        pass  # Not a string; check_key reports it.
     check_key(name, limits)
 
 
 def check_names(names: Collection[str], limits: StoreLimits) -> None:
-    """The same for several. Raises ArgumentRefused for one text, whose characters would be taken for names."""
+    """Validate each name. A bare string raises ArgumentRefused instead of being split into characters."""
     if isinstance(names, str):
         raise ArgumentRefused("collection of names", f"got the single string {names[:80]!r}; wrap it in a list")
     for name in names:
@@ -35,7 +35,7 @@ def check_names(names: Collection[str], limits: StoreLimits) -> None:
 
 
 def check_values(lease_id: int, values: Mapping[str, Parts], limits: StoreLimits) -> dict[str, int]:
-    """The size of each value in bytes, all parts together. Raises what `put` raises before anything is stored."""
+    """Validate the arguments of `put` and return each value's size in bytes."""
     check_lease_id(lease_id)
     sizes: dict[str, int] = {}
     for name, parts in values.items():
@@ -45,8 +45,10 @@ def check_values(lease_id: int, values: Mapping[str, Parts], limits: StoreLimits
 
 
 def size_of(name: str, parts: Parts, limits: StoreLimits) -> int:
-    """The size of a value in bytes. Raises ArgumentRefused if it is no tuple, ValueRefused if a part of it is no
-    buffer, ValueTooLarge."""
+    """Return a value's size in bytes.
+
+    Raises ArgumentRefused if it is not a tuple, ValueRefused if a part is not a buffer, or ValueTooLarge.
+    """
     if not isinstance(parts, tuple):  # pyright: ignore[reportUnnecessaryIsInstance]  # For untyped callers.
         raise ArgumentRefused(f"value of {name!r}", f"must be a tuple of buffers, not {type(parts).__name__}")
     size = 0
@@ -63,8 +65,7 @@ def size_of(name: str, parts: Parts, limits: StoreLimits) -> int:
 
 
 def kept(name: str, parts: Parts, limits: StoreLimits) -> tuple[tuple[bytes, ...], int]:
-    """A value as it can be kept in this process, and its size: `bytes` as they are, other buffers copied. Raises what
-    `size_of` raises."""
+    """Validate a value and return its parts as `bytes`, copying only other buffers, with its size."""
     size = 0
     if type(parts) is tuple:
         for part in parts:
@@ -79,7 +80,7 @@ def kept(name: str, parts: Parts, limits: StoreLimits) -> tuple[tuple[bytes, ...
 
 
 def flat(part: bytes | memoryview) -> bytes | memoryview:
-    """The bytes of a part in a row, not copied unless they lie scattered: its length is its size."""
+    """Return a one-dimensional byte buffer, copying only if `part` is not contiguous."""
     if type(part) is bytes:
         return part
     view = memoryview(part)

@@ -1,4 +1,5 @@
 """A durable coordination and payload store in a SQLite file, shared by the processes of one machine."""
+
 from __future__ import annotations
 
 from ._store import SqliteStore

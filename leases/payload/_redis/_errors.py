@@ -29,7 +29,7 @@ WRONG_MODE = {
     b"cluster": "Redis Cluster is not supported; use a standalone Redis, optionally with Sentinel",
     b"sentinel": "it is a Sentinel; use 'redis+sentinel://host:port/service'",
 }
-"""Why a server cannot store payloads, by the mode in its reply to HELLO."""
+"""The reason a server cannot store payloads, by the mode in its reply to HELLO."""
 
 # coredis removes the code from the message of an error that has its own class.
 _CODES = (
@@ -62,7 +62,7 @@ class Unanswered(Exception):
 
 
 def error_code(error: Exception) -> str:
-    """The code of an error reply, such as "OOM"; empty if it has none."""
+    """Return the code of an error reply, such as "OOM", or an empty string."""
     for kind, code in _CODES:
         if isinstance(error, kind):
             return code
@@ -73,12 +73,12 @@ def error_code(error: Exception) -> str:
 
 
 def is_from_replica(error: Exception) -> bool:
-    """Whether an error reply shows that the server is not the primary."""
+    """Return whether an error reply shows that the server is not the primary."""
     return error_code(error) in ("READONLY", "MASTERDOWN", "UNBLOCKED")
 
 
 def reply_error(url: RedisUrl, operation: str, error: Exception, key: str = "") -> StoreError:
-    """The public error for an error reply to a command on `key`."""
+    """Return the public error for an error reply to a command on `key`."""
     user = None if url.credentials is None else url.credentials.user
     match error_code(error):
         case "WRONGPASS":
@@ -102,7 +102,7 @@ def reply_error(url: RedisUrl, operation: str, error: Exception, key: str = "") 
 
 
 def connect_error(url: RedisUrl, operation: str, error: Unsent) -> LeasesError:
-    """The public error for a failure to connect or log in."""
+    """Return the public error for a failure to connect or log in."""
     cause = error.__cause__
     while cause is not None:
         if isinstance(cause, LeasesError):

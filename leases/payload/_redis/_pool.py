@@ -26,12 +26,12 @@ if TYPE_CHECKING:
     from ._url import RedisUrl
 
 CONNECTING = 0.5
-"""The part of a call's time that may go into making a connection."""
+"""The fraction of a call's timeout that connecting may use."""
 
 
 @attrs.define(eq=False)
 class _Attempt:
-    """A connection that is being made."""
+    """A connection attempt in progress."""
 
     done: trio.Event = attrs.field(factory=trio.Event)
     connection: RedisConnection | None = None
@@ -39,7 +39,7 @@ class _Attempt:
 
 
 class _Started:
-    """What `coredis` calls when a connection is ready."""
+    """The task status object that coredis notifies when a connection is ready."""
 
     def __init__(self, call: Callable[[], None]) -> None:
         self._call = call
@@ -59,14 +59,14 @@ class ConnectionPool:
         self._locator = locator
         self._dial = Dialer(url.tls or Dialer().tls, limit=url.timeout * CONNECTING)
         self._idle: list[RedisConnection] = []
-        self._left: list[_Attempt] = []  # those that nobody waits for any more
+        self._left: list[_Attempt] = []  # Attempts whose callers were canceled.
         self._logins: set[AnyioStream] = set()
         self._nursery: trio.Nursery | None = None
         self._running = trio.Event()
         self._closed = False
 
     async def run(self) -> None:
-        """Hold the connections. Never returns; cancelled, it closes them."""
+        """Run the connections' tasks until canceled or closed."""
         try:
             async with trio.open_nursery() as self._nursery:
                 self._running.set()
@@ -80,7 +80,7 @@ class ConnectionPool:
             self._idle.clear()
 
     def close(self) -> None:
-        """End `run`, and with it all connections: who waits for an answer is told at once."""
+        """Stop `run` and close all connections. Calls in flight fail immediately."""
         self._closed = True
         if self._nursery is not None:
             self._nursery.cancel_scope.cancel()
@@ -137,7 +137,10 @@ class ConnectionPool:
         return replies
 
     async def _confirm_primary(self, connection: RedisConnection) -> None:
-        """A demoted primary serves stale reads without an error, and callers would take a miss for lost data."""
+        """Verify that a miss came from the primary.
+
+        A demoted one serves stale reads, which would look like data loss.
+        """
         (hello,) = await connection.execute([(b"HELLO", 3)])
         if isinstance(hello, Exception):
             if not isinstance(hello, AuthorizationError):  # Early Redis 6 releases apply ACLs to HELLO.
@@ -151,7 +154,7 @@ class ConnectionPool:
         return self._locator is not None and connection.endpoint != self._locator.primary
 
     async def _connected(self) -> RedisConnection:
-        """A new connection. A canceled caller leaves its attempt to the next one, which bounds the attempts."""
+        """Return a new connection. A canceled caller leaves its attempt to the next one, which bounds the attempts."""
         self._check_open()
         await self._running.wait()
         assert self._nursery is not None
@@ -175,7 +178,7 @@ class ConnectionPool:
             raise Unsent from StoreClosed(self.url.uid)
 
     async def _connect(self, attempt: _Attempt) -> None:
-        """Make a connection, and carry it until it ends."""
+        """Open a connection and run it until it closes."""
         deadline = trio.current_time() + self.url.timeout
         try:
             password = await self._password()
@@ -213,8 +216,10 @@ class ConnectionPool:
         attempt.done.set()
 
     def _check_certificate(self, connection: RedisConnection, error: Exception) -> None:
-        """Raises NotSent if a server with TLS ended the connection without a word: since TLS 1.3 it looks at the
-        client's certificate when the client has done its handshake."""
+        """Raise a certificate error if a TLS server disconnected without replying.
+
+        In TLS 1.3, the server checks the client certificate after the client's handshake has completed.
+        """
         endpoint, wire = connection.endpoint, connection.wire
         if endpoint.tls and wire.silent and trio.current_time() < wire.deadline:
             refusal = self._dial.refusal(endpoint, wire.failure)
@@ -224,7 +229,7 @@ class ConnectionPool:
             raise refusal from error
 
     async def _password(self) -> str | None:
-        """What is said at the login. It is read each time, so that it may be replaced while the process runs."""
+        """Read the password. It is not cached, so it can be rotated without a restart."""
         credentials = self.url.credentials
         if credentials is None:
             return None
@@ -236,5 +241,5 @@ class ConnectionPool:
 
 
 def _reports_missing(reply: object) -> bool:
-    """Whether a reply may mean that a lease or value does not exist: it is, or contains, nil, zero or nothing."""
+    """Return whether a reply may indicate a missing lease or value: it is, or contains, nil, zero or empty."""
     return not reply or (isinstance(reply, list) and not all(cast("list[object]", reply)))

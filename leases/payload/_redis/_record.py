@@ -1,8 +1,7 @@
-"""How a value stands in the hash of its lease.
+"""The layout of a value in its lease's Redis hash.
 
-Three kinds of fields, told apart by their first character: `+name` says how the value is made up, `=name` is its
-content if that is small, and `.mark:number` are the pieces of a large one. The mark is another one at each write, so
-that nobody puts together pieces of two values; pieces keep replies small, and with them the memory that a reader needs.
+`+name` describes the value, `=name` holds small content, and `.nonce:number` holds the chunks of large content. The
+nonce changes on every write, so a reader cannot mix chunks of two versions. Chunking bounds reply sizes and memory use.
 """
 
 from __future__ import annotations
@@ -23,17 +22,17 @@ if TYPE_CHECKING:
     from leases.payload._store import Parts
 
 INLINE = 2 * 1024**2
-"""Bytes up to which the content of a value is read together with what describes it."""
+"""Maximum bytes of content that are read together with the descriptor."""
 
 PIECE = 4 * 1024**2
-"""Bytes of one piece of a larger one."""
+"""The chunk size for larger values, in bytes."""
 
 _PLACE = re.compile(rb"(?P<mark>[0-9a-f]{16}) (?P<pieces>[0-9]{1,3})")
 
 
 @attrs.frozen
 class Record:
-    """How a value is made up: the sizes of its parts, and how many pieces hold its content (0: it is inline)."""
+    """A value's descriptor: its nonce, number of chunks (0 if inline) and part sizes."""
 
     mark: str
     pieces: int
@@ -41,14 +40,14 @@ class Record:
 
     @classmethod
     def of(cls, parts: Parts, mark: str) -> Record:
-        """What is to be written for a value, whose parts are flat."""
+        """Create the descriptor for contiguous `parts`."""
         sizes = tuple(map(len, parts))
         total = sum(sizes)
         return cls(mark, 0 if total <= INLINE else -(-total // PIECE), sizes)
 
     @property
     def size(self) -> int:
-        """Bytes of all parts."""
+        """The total size in bytes."""
         return sum(self.sizes)
 
     def written(self) -> bytes:
@@ -57,7 +56,7 @@ class Record:
 
     @classmethod
     def read(cls, written: bytes) -> Record:
-        """From what is stored. Raises Unreadable."""
+        """Parse a stored descriptor. Raises Unreadable."""
         version, _, rest = written.partition(b" ")
         check_format(version)
         place, _, sizes = rest.rpartition(b" ")
@@ -67,7 +66,7 @@ class Record:
         return cls(found["mark"].decode(), int(found["pieces"]), read_sizes(sizes))
 
     def fields(self, name: bytes) -> list[bytes]:
-        """The fields that hold the content, in order."""
+        """Return the names of the content fields, in order."""
         if not self.pieces:
             return [b"=" + name]
         return [f".{self.mark}:{number}".encode() for number in range(1, self.pieces + 1)]
@@ -75,27 +74,27 @@ class Record:
 
 @attrs.frozen
 class Written:
-    """A value as it is to be written. Buffers that may change later are copied, `bytes` are not."""
+    """A value prepared for writing. Mutable buffers are copied, but `bytes` are not."""
 
     name: bytes
     record: Record
     content: Sequence[Parts]
-    """What each field of `record` holds."""
+    """The content of each field of `record`."""
 
     @classmethod
     def of(cls, name: bytes, parts: Parts) -> Written:
-        """A value under a mark that nobody else has."""
+        """Prepare a value with a new nonce."""
         parts = tuple([kept_as_is(part) for part in parts])
         record = Record.of(parts, token_hex(8))
         return cls(name, record, list(cut(parts)) if record.pieces else [parts])
 
     def fields(self) -> Iterator[tuple[bytes, Parts]]:
-        """All hash fields, each with its content."""
+        """Yield every hash field with its content."""
         yield b"+" + self.name, (self.record.written(),)
         yield from zip(self.record.fields(self.name), self.content, strict=True)
 
     def told(self) -> Iterator[bytes | int | Parts]:
-        """What the script `PUT` is told of it."""
+        """Yield this value's arguments for the `PUT` script."""
         fields = self.record.fields(self.name)
         yield from (self.name, self.record.written(), len(fields))
         for field, piece in zip(fields, self.content, strict=True):
@@ -104,13 +103,13 @@ class Written:
 
 
 def kept_as_is(part: bytes | memoryview) -> bytes | memoryview:
-    """The bytes of a part in a row, as they are now."""
+    """Return a contiguous, immutable buffer, copying only if necessary."""
     part = flat(part)
     return part if isinstance(part, bytes) or type(part.obj) is bytes else bytes(part)
 
 
 def cut(parts: Parts) -> Iterator[Parts]:
-    """The content in pieces, each in one buffer or several: nothing is copied."""
+    """Split the content into chunks of one or more buffers, without copying."""
     if sum(map(len, parts)) <= PIECE:
         yield parts
         return
@@ -129,7 +128,7 @@ def cut(parts: Parts) -> Iterator[Parts]:
 
 
 def restored(record: Record, pieces: Sequence[bytes]) -> Parts:
-    """The parts again. Raises Unreadable if the pieces do not have the size of them."""
+    """Rebuild a value's parts from its chunks. Raises Unreadable if the total size is wrong."""
     there = sum(map(len, pieces))
     if there != record.size:
         raise Unreadable(f"it has {there} bytes instead of {record.size}")
@@ -137,7 +136,7 @@ def restored(record: Record, pieces: Sequence[bytes]) -> Parts:
 
 
 def _taken(sizes: Sequence[int], pieces: Sequence[bytes]) -> Iterator[bytes]:
-    """Each part by itself: a piece as it is if it is one, else copied once, so that it keeps no memory of others."""
+    """Yield each part, copied unless it is exactly one chunk, so that it does not pin other parts' memory."""
     left = iter(pieces)
     piece, rest = b"", memoryview(b"")
     for size in sizes:

@@ -1,6 +1,6 @@
-"""What a Redis does in one step. Scripts are sent with each call: they are short, and a Redis forgets those it knows.
+"""Lua scripts for atomic updates. They are short, so each call sends them instead of relying on the script cache.
 
-KEYS are the hashes of leases; each has a field `ttl`, in seconds, without which it is no lease.
+KEYS are lease hashes. A hash is a lease only if it has a `ttl` field, in seconds.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if type(expiry) == 'table' then
 end
 return 1
 """
-"""ARGV: the TTL. Answers 0 if the id is taken. If PEXPIRE is denied, it removes the key, which would never expire."""
+"""ARGV: the TTL. Returns 0 if the ID is taken. If PEXPIRE is denied, it removes the key, which would never expire."""
 
 KEEP_ALIVE = b"""
 local answers = {}
@@ -36,12 +36,12 @@ for number, key in ipairs(KEYS) do
 end
 return answers
 """
-"""Answers the TTL of each lease, 0 if there is none."""
+"""Returns each lease's TTL, or 0 if it does not exist."""
 
 TIME_TO_LIVE = b"""
 return {redis.call('HGET', KEYS[1], 'ttl'), redis.call('PTTL', KEYS[1])}
 """
-"""Answers the TTL, and the milliseconds that are left."""
+"""Returns the TTL in seconds and the remaining time in milliseconds."""
 
 PUT = (
     _DROP
@@ -61,8 +61,10 @@ end
 return 1
 """
 ).encode()
-"""ARGV: for each value its name, its record, the number of its other fields, and these, each with what it holds.
-Answers 0 if there is no such lease. A Redis without room says so at the first write, before anything is changed."""
+"""ARGV, per value: name, descriptor, field count, then field and content pairs.
+
+Returns 0 if the lease is missing. The first write is a no-op, so that a full Redis fails before anything changes.
+"""
 
 CLEAR = (
     _DROP
@@ -72,16 +74,21 @@ for _, name in ipairs(ARGV) do drop(KEYS[1], name) end
 return 1
 """
 ).encode()
-"""What comes before an `HSET` of large values, in the same transaction: a script copies what it is given several times.
-ARGV: their names. Answers 0 if there is no such lease."""
+"""Deletes old versions before an `HSET` in the same transaction.
+
+Large values bypass `PUT` because Lua copies its arguments several times. ARGV: the names. Returns 0 if the lease is
+missing.
+"""
 
 CHECK = b"""
 if redis.call('HEXISTS', KEYS[1], 'ttl') == 1 then return 1 end
 for _, field in ipairs(ARGV) do redis.call('HDEL', KEYS[1], field) end
 return 0
 """
-"""What comes behind it. ARGV: the fields that were set, which go again if there is no such lease: it answers 0 then.
-Neither of the two writes anything that takes room, so a Redis without room refuses the whole transaction."""
+"""Rolls back that `HSET` and returns 0 if the lease is missing.
+
+ARGV: the fields that were set. Neither `CLEAR` nor `CHECK` allocates, so a full Redis rejects the whole transaction.
+"""
 
 DELETE = (
     _DROP
@@ -91,4 +98,4 @@ for _, name in ipairs(ARGV) do deleted = deleted + drop(KEYS[1], name) end
 return deleted
 """
 ).encode()
-"""ARGV: names. Answers how many there were."""
+"""ARGV: the names. Returns the number of values deleted."""

@@ -112,7 +112,7 @@ class PrimaryLocator:
             self._log.warning("sentinel", "Using the last known Redis primary %s: %s", self.primary, self._error)
 
     async def _query(self, pool: ConnectionPool) -> tuple[int, Endpoint]:
-        """One Sentinel's configuration epoch and primary."""
+        """Return one Sentinel's configuration epoch and primary."""
         url, name = pool.url, self._service.encode()
         try:
             # During a failover, only the second command reports the promoted replica.

@@ -1,4 +1,4 @@
-"""The payload store on a Redis."""
+"""The `PayloadStore` implementation for Redis."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ if TYPE_CHECKING:
     from ._calls import RedisClient
 
 REDIS_LIMITS = StoreLimits(min_ttl=5, max_value=512 * 1024**2)
-"""What a Redis takes as it is configured by default; the least TTL is Tenure's, since a Redis takes any."""
+"""Limits for the default Redis configuration. The minimum TTL is Tenure's own."""
 
-_AT_ONCE = 8 * 1024**2  # bytes that one command sends or brings, unless a value is larger
-_BY_ITSELF = 256 * 1024  # bytes from which on a script does not get the values: it copies them several times
-_WORDS = 10_000  # that one command has, unless a value needs more
-_UNSEEN = _AT_ONCE // INLINE  # values that are got in one command whatever their size is
-_LEASES = 1000  # that are renewed in one command
-_TRIES = 5  # to read a large value that is replaced meanwhile
+_AT_ONCE = 8 * 1024**2  # Per command, unless a single value is larger.
+_BY_ITSELF = 256 * 1024  # Larger puts bypass Lua, which copies its arguments several times.
+_WORDS = 10_000  # Per command, unless a single value needs more.
+_UNSEEN = _AT_ONCE // INLINE  # Values that can be fetched together without checking their sizes.
+_LEASES = 1000  # Leases or names per command.
+_TRIES = 5  # For a large value that is overwritten while being read.
 
 _Item = TypeVar("_Item")
 _Found: TypeAlias = "tuple[Record, Sequence[bytes] | None]"
@@ -78,7 +78,7 @@ class RedisPayloads:
 
     @property
     def uid(self) -> str:
-        """Identifies the database by its address; see `RedisUrl.uid`."""
+        """The database's identifier; see `RedisUrl.uid`."""
         return self.url.uid
 
     @property
@@ -86,10 +86,13 @@ class RedisPayloads:
         """The store's TTL and size limits."""
         return self._limits
 
-    # ---------------------------------------------------------------- values
+    # Values
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values, in one step for each 8 MiB. Raises LeaseNotFound, StoreFull, ValueTooLarge, KeyRefused."""
+        """Store values in atomic batches of up to 8 MiB.
+
+        Raises LeaseNotFound, StoreFull, ValueTooLarge or KeyRefused.
+        """
         sizes = check_values(lease_id, values, self._limits)
         some: list[Written] = []
         waiting = words = 0
@@ -122,8 +125,10 @@ class RedisPayloads:
             raise LeaseNotFound(self.uid, lease_id)
 
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
-        """Values by their names. Those that are not there, or whose lease is gone, are missing in the answer. Raises
-        RecordDamaged and NewerFormat for what another program, or a newer one, has written."""
+        """Return values by name, omitting missing and expired ones.
+
+        Raises RecordDamaged or NewerFormat for an unreadable value.
+        """
         check_lease_id(lease_id)
         check_names(names, self._limits)
         calls, wanted = self._open(), list(dict.fromkeys(names))
@@ -136,7 +141,7 @@ class RedisPayloads:
         return found
 
     async def _portions(self, calls: RedisClient, lease_id: int, names: Sequence[str]) -> list[Sequence[str]]:
-        """The names of what is got by one command each. Of many values the sizes are asked first."""
+        """Split names into batches that bound the reply size, reading the sizes first if there are many."""
         if len(names) <= _UNSEEN:
             return [names]
         portions: list[Sequence[str]] = []
@@ -154,7 +159,7 @@ class RedisPayloads:
     async def _described(
         self, operation: str, calls: RedisClient, lease_id: int, names: Sequence[str]
     ) -> list[tuple[str, Record]]:
-        """How those of the values that are there are made up."""
+        """Return the descriptors of the values that exist."""
         key = _key(lease_id)
         found: list[tuple[str, Record]] = []
         for some in _batches(names, _LEASES):
@@ -166,7 +171,7 @@ class RedisPayloads:
         return found
 
     async def _records(self, calls: RedisClient, lease_id: int, names: Sequence[str]) -> dict[str, _Found]:
-        """How values are made up, and the content of those that are not very large."""
+        """Return each value's descriptor and its inline content, if any."""
         fields = [mark + name.encode() for name in names for mark in (b"+", b"=")] or [b"ttl"]
         key = _key(lease_id)
         answer = await calls.ask("get", b"HMGET", key, *fields, key=key.decode())
@@ -179,7 +184,7 @@ class RedisPayloads:
     async def _parts(
         self, calls: RedisClient, lease_id: int, name: str, record: Record, content: Sequence[bytes] | None
     ) -> Parts | None:
-        """The value; None if it was deleted meanwhile."""
+        """Read a value, retrying if it is overwritten. Return None if it was deleted."""
         for _ in range(_TRIES):
             if record.pieces:
                 content = await self._pieces(calls, lease_id, name, record)
@@ -197,7 +202,7 @@ class RedisPayloads:
         raise RecordDamaged(self.uid, _shown(lease_id, name), "a part of its content is missing")
 
     async def _pieces(self, calls: RedisClient, lease_id: int, name: str, record: Record) -> Sequence[bytes] | None:
-        """The content of a very large value; None if some of it is not there."""
+        """Read a chunked value, or return None if a chunk is missing."""
         if record.size > record.pieces * PIECE:
             return None
         assembler = PartAssembler(record.sizes)
@@ -217,7 +222,7 @@ class RedisPayloads:
             raise RecordDamaged(self.uid, _shown(lease_id, name), str(error)) from None
 
     async def delete(self, lease_id: int, names: Collection[str]) -> int:
-        """Delete values; how many were there. After a connection that broke it may be less."""
+        """Delete values and return how many existed. A retry after a lost reply counts only those that remained."""
         check_lease_id(lease_id)
         check_names(names, self._limits)
         key, calls = _key(lease_id), self._open()
@@ -228,13 +233,13 @@ class RedisPayloads:
         return deleted
 
     async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
-        """What there is under a lease, or under names that begin so. Reads all names, and the sizes of these."""
+        """Return the count and size of a lease's values under `prefix`. For diagnostics: it may scan all names."""
         names = await self.names(lease_id, prefix)
         described = await self._described("usage", self._open(), lease_id, names)
         return PayloadUsage(len(described), sum(record.size for _, record in described))
 
     async def names(self, lease_id: int, prefix: str = "") -> Sequence[str]:
-        """The names under a lease that begin so, in no order."""
+        """Return the names of a lease's values under `prefix`, in any order. For diagnostics and tests."""
         check_lease_id(lease_id)
         check_prefix(prefix, self._limits)
         key, start = _key(lease_id), b"+" + prefix.encode()
@@ -257,8 +262,10 @@ class RedisPayloads:
         return LeaseGrant(chosen, ttl)
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
-        """Give leases their whole TTL again, a thousand in each command. For each: its TTL in seconds, or 0 if the
-        store has no such lease. If only some could be asked, the others are missing."""
+        """Renew leases, 1,000 per command; see `LeaseBackend.keep_alive`.
+
+        If a later command fails, the result is partial.
+        """
         asked = list(dict.fromkeys(lease_ids))
         check_lease_ids(asked)
         calls = self._open()
@@ -286,12 +293,12 @@ class RedisPayloads:
         return LeaseInfo(lease_id, int(ttl), left / 1000)
 
     async def revoke(self, lease_id: int) -> None:
-        """End a lease now, and with it all its values. Raises LeaseNotFound, and OutcomeUnknown."""
+        """Revoke a lease and delete its values. Raises LeaseNotFound or OutcomeUnknown."""
         check_lease_id(lease_id)
         if not await self._open().ask("revoke", b"UNLINK", _key(lease_id), of_lease=True, once=True):
             raise LeaseNotFound(self.uid, lease_id)
 
-    # ---------------------------------------------------------------- the connection
+    # Opening and closing
 
     async def __aenter__(self) -> Self:
         if find_spec("coredis") is None:
@@ -318,8 +325,11 @@ class RedisPayloads:
         return await self._block.__aexit__(kind, error, trace)  # noqa: ASYNC102 (`running` shields it, and ends at once)
 
     async def aclose(self) -> None:
-        """Close all connections. Calls under way fail, further ones raise StoreClosed. Nothing that is stored changes.
-        May be repeated; the block is still to be left."""
+        """Close all connections.
+
+        Calls in flight fail, and later calls raise StoreClosed. This is idempotent and does not change stored data. The
+        `async with` block must still be exited.
+        """
         calls, self._calls = self._calls, None
         if calls is not None:
             calls.close()

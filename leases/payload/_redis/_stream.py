@@ -71,7 +71,7 @@ class RedisConnection(BaseConnection):
 
 
 def _split(command: Command) -> tuple[bytes, list[bytes | int]]:
-    """The name and the arguments, in the types that coredis accepts."""
+    """Return the command's name and arguments in the types that coredis accepts."""
     name = command[0]
     assert isinstance(name, bytes)
     return name, [b"".join(argument) if isinstance(argument, tuple) else argument for argument in command[1:]]

@@ -1,4 +1,4 @@
-"""The URL of a Redis."""
+"""Parsing of Redis store URLs."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ class SentinelSettings:
 
 @attrs.frozen
 class RedisUrl:
-    """`redis://[user@]host:port/db?option=value&...`, read and checked. `rediss://` means TLS.
+    """A parsed `redis://[user@]host:port/db?option=value&...` URL. Use `rediss://` for TLS.
 
-    A port that is not named is 6379, a database 0, a user *default*. Options:
+    The defaults are port 6379, database 0 and user *default*.
 
-    - `password-file=` or `password-env=`: where the password of the user is read from. A URL never holds one.
+    - `password-file=` or `password-env=`: the source of the password. Inline passwords are not supported.
     - `ca=`, `cert=`, `key=`: PEM files, with `rediss://` only.
-    - `db=`: the database, instead of naming it in the path.
-    - `timeout=`: seconds that one call may take, 5 if nothing is said; more for large values, see `RedisPayloads`.
+    - `db=`: the database, as an alternative to the path.
+    - `timeout=`: the timeout per call in seconds (default 5). See `RedisPayloads` for large values.
     - `min-replicas=`: how many replicas must acknowledge a put before it returns (default 0).
 
     `redis+sentinel://[user@]host:port,host:port/service/db` finds the primary through Sentinel; `rediss+sentinel://`
     uses TLS. The hosts are the Sentinels (default port 26379), and `endpoint` is the first of them. If they require a
     login, add `sentinel-password-file=` or `sentinel-password-env=`, and optionally `sentinel-user=`.
 
-    As text it is without its files: it may be logged.
+    `str(url)` omits the options and is safe to log.
     """
 
     endpoint: Endpoint

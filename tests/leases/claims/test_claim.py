@@ -144,7 +144,7 @@ async def test_one_claim_has_one_block_at_a_time_and_hold_gives_more(autojump_cl
     async with process(store) as a:
         claim = a.claim()
         async with claim as first:
-            with pytest.raises(ClaimRefused, match="in its block already"):
+            with pytest.raises(ClaimRefused, match="already in use as a context manager"):
                 async with claim:
                     pytest.fail("it was entered twice")
             with trio.move_on_after(1.0) as scope:
@@ -481,7 +481,7 @@ async def test_one_lease_has_one_place_in_a_queue(autojump_clock: trio.testing.M
         same = await b.manager.register(lease.lease_id, TTL, b.client)
         async with a.claim(lease=lease) as held:
             for other in (a.claim(lease=lease), b.claim(lease=same)):
-                with pytest.raises(ClaimRefused, match="in its queue already"):
+                with pytest.raises(ClaimRefused, match="already in the wait queue"):
                     async with other:
                         pytest.fail("it is the same place")
             held.check()
@@ -594,9 +594,9 @@ async def test_a_claim_that_cannot_be_is_refused_when_it_is_made(autojump_clock:
             claim(value=bytes(101))
         with pytest.raises(ValueTooLarge):
             claim().value = bytes(101)
-        with pytest.raises(ClaimRefused, match="its lease is one of"):
+        with pytest.raises(ClaimRefused, match="the lease belongs to"):
             a.claim(lease=foreign)
-        with pytest.raises(ClaimRefused, match="a lease and a TTL"):
+        with pytest.raises(ClaimRefused, match="either `lease` or `ttl`"):
             Claim(a.client, a.manager, a.hub, "orders", ttl=TTL, lease=lease)
         async with claim():
             (granted,) = set(store.state().leases) - {lease.lease_id}

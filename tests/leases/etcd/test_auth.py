@@ -276,7 +276,7 @@ async def test_a_store_that_hangs_up_on_a_bad_token_gets_a_new_one(variable: str
             try:
                 return await super().call(endpoint, path, *args, **options)  # type: ignore[arg-type]
             except HttpAnswer:
-                raise SentUnanswered("the connection was closed before the answer") from None
+                raise SentUnanswered("the connection was closed before the response") from None
 
     transport = HangsUp()
     calls = calls_over(transport, variable)

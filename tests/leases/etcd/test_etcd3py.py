@@ -193,14 +193,14 @@ async def test_an_answer_that_is_no_success_is_given_as_it_is() -> None:
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
-        (b"", "closed before the answer"),
+        (b"", "closed before the response"),
         (b"HTT", "closed in the middle"),
         (b"HTTP/1.1 200 OK\r\nContent-Le", "closed in the middle"),
         (answer(b"whole")[:-1], "closed in the middle"),
         (chunked(b"piece", end=False), "closed in the middle"),
-        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "no proper HTTP"),
-        (b"HTTP/1.1 200 OK\r\nX: " + b"x" * 100_000, "no proper HTTP"),
-        (b"HTTP/1.1 102 Processing\r\n\r\n" + answer(b"ok"), "no proper HTTP"),
+        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "not valid HTTP"),
+        (b"HTTP/1.1 200 OK\r\nX: " + b"x" * 100_000, "not valid HTTP"),
+        (b"HTTP/1.1 102 Processing\r\n\r\n" + answer(b"ok"), "not valid HTTP"),
     ],
 )
 async def test_an_answer_that_is_cut_or_broken_leaves_the_outcome_open(data: bytes, problem: str) -> None:
@@ -343,7 +343,7 @@ async def test_calls_of_a_class_never_wait_for_those_of_another(clock: trio.test
         assert await client.call(kind="keepalive") == b"ok"
         error = await client.fails(kind="write", within=0.1)
         assert isinstance(error, NotSent)
-        assert "no thread" in error.problem
+        assert "waiting for a worker thread" in error.problem
         clock.jump(60)
 
 

@@ -315,7 +315,7 @@ async def test_tls_with_the_right_authority(certificates: Certificates) -> None:
 async def test_a_certificate_that_does_not_verify_is_refused(certificates: Certificates) -> None:
     peer = Peer(sending(then=answer(b"ok")))
     async with over_tls(peer, server_side(certificates)) as endpoint:
-        assert "not accepted here" in (await refused(endpoint, None)).problem
+        assert "failed verification" in (await refused(endpoint, None)).problem
         await refused(endpoint, TlsFiles(ca=str(Certificates().ca)))
     async with over_tls(peer, server_side(certificates, "other.test")) as endpoint:
         assert "127.0.0.1" in (await refused(endpoint, TlsFiles(ca=str(certificates.ca)))).problem

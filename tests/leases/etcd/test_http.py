@@ -98,15 +98,15 @@ async def test_a_dripping_answer_is_put_together() -> None:
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
-        (b"", "closed before the answer"),
+        (b"", "closed before the response"),
         (b"HTT", "closed in the middle"),
         (b"HTTP/1.1 200 OK\r\nContent-Le", "closed in the middle"),
         (answer(b"whole")[:-1], "closed in the middle"),
         (chunked(b"piece", end=False), "closed in the middle"),
-        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "no proper HTTP"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nab", "no proper HTTP"),
-        (b"HTTP/1.1 200 OK\r\nX: " + b"x" * 100_000, "no proper HTTP"),
-        (b"HTTP/1.1 102 Processing\r\n\r\n" * 20, "no proper HTTP"),
+        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "not valid HTTP"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nab", "not valid HTTP"),
+        (b"HTTP/1.1 200 OK\r\nX: " + b"x" * 100_000, "not valid HTTP"),
+        (b"HTTP/1.1 102 Processing\r\n\r\n" * 20, "not valid HTTP"),
     ],
 )
 async def test_an_answer_that_is_cut_or_broken_leaves_the_outcome_open(data: bytes, problem: str) -> None:

@@ -234,7 +234,7 @@ async def test_the_answer_for_another_lease_has_the_connection_opened_anew(autoj
         lessor.rename = {LEASES[1]: 4711}
         with pytest.raises(_errors.StoreUnavailable) as caught:  # nothing of that answer is believed
             await keep(calls, LEASES[:3])
-        assert "what was not asked for" in caught.value.problem
+        assert "does not match the request" in caught.value.problem
         await eventually(lambda: lessor.peer.open == 0)  # the stream that answered so is closed,
         lessor.rename = {}
         assert await keep(calls, LEASES[:3]) == dict.fromkeys(LEASES[:3], 10)  # the next renewal is good,

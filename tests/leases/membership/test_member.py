@@ -110,10 +110,10 @@ GOOD = '{"format":1,"name":"a","address":"b","capabilities":["c"],"metadata":{"s
         (GOOD.replace('["c"]', "[1]"), "JSON"),
         (GOOD.replace('"d"', "null"), "JSON"),
         (GOOD.replace('"address":"b",', ""), "JSON"),
-        (GOOD.replace('"a"', '"other"'), "not those of its key"),
-        (GOOD.replace('"b"', '""'), "its address cannot be one"),
-        (GOOD.replace('"c"', '""'), "its capabilities cannot be one"),
-        (GOOD.replace('"secret"', '""'), "its metadata cannot be one"),
+        (GOOD.replace('"a"', '"other"'), "does not match the key"),
+        (GOOD.replace('"b"', '""'), "invalid address"),
+        (GOOD.replace('"c"', '""'), "invalid capabilities"),
+        (GOOD.replace('"secret"', '""'), "invalid metadata"),
     ],
 )
 def test_damage_names_the_key_and_shows_nothing_of_the_value(value: str, problem: str) -> None:

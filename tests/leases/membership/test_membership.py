@@ -511,7 +511,7 @@ async def test_each_damaged_record_is_logged_once_in_a_while(caplog: pytest.LogC
             await one.store.put(member_key("main", f"m{number}", 5), b"?", lease=0)
         await seen.until(lambda seen: len(seen.unreadable) == 20)
     (record,) = caplog.records
-    assert "a record is set aside" in record.getMessage()
+    assert "Ignoring an unreadable member record" in record.getMessage()
     assert member_key("main", "m0", 5) in record.getMessage()
 
 

@@ -76,7 +76,7 @@ async def test_a_put_whose_answer_is_lost_may_be_repeated() -> None:
     payloads = CoordinatedPayloads(client := store.client("payloads"))
     lease_id = (await payloads.grant(5)).id
     client.faults.next("commit", "lost_reply")
-    with pytest.raises(StoreUnavailable, match="can be repeated"):
+    with pytest.raises(StoreUnavailable, match="safe to retry"):
         await payloads.put(lease_id, {"a": (b"1",)})
     assert await payloads.get(lease_id, ["a"]) == {"a": (b"1",)}
     await payloads.put(lease_id, {"a": (b"1",)})

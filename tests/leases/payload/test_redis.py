@@ -220,7 +220,7 @@ async def test_logins(own_server: RedisServer, tmp_path: Path, monkeypatch: pyte
             async with RedisPayloads(f"redis://{url}"):
                 pass
         assert PASSWORD not in f"{caught.value!r} {caught.value}"
-    with pytest.raises(LoginRefused, match="cannot be read"):
+    with pytest.raises(LoginRefused, match="cannot read the password"):
         async with RedisPayloads(f"redis://{place}?password-file={tmp_path / 'none'}"):
             pass
     async with RedisPayloads(f"redis://reader@{place}?password-file={good}") as payloads:

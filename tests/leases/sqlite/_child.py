@@ -1,4 +1,5 @@
 """Programs that the tests run in other processes: `python _child.py FUNCTION ARGUMENT...`."""
+
 from __future__ import annotations
 
 import itertools

@@ -1,4 +1,5 @@
 """Child processes and direct access to the database file."""
+
 from __future__ import annotations
 
 import sqlite3

@@ -1,4 +1,5 @@
 """A file in format 1 must open whole in every later release. Never regenerate the fixture."""
+
 from __future__ import annotations
 
 import shutil

@@ -1,4 +1,5 @@
 """Group commit, compaction, watches and a hung disk."""
+
 from __future__ import annotations
 
 import threading

@@ -540,9 +540,9 @@ def test_a_layout_that_cannot_be_read_is_refused(layout: str) -> None:
 def test_the_list_of_what_may_stay_and_the_rules_must_agree() -> None:
     for_ever = KeyRule("names/{name}", "an id", (), None, "the name")
     assert KeyTable((for_ever,), ("names/{name}",)).may_stay("names/a")
-    with pytest.raises(ArgumentRefused, match=r"'names/\{name\}' is bound to no lease"):
+    with pytest.raises(ArgumentRefused, match=r"'names/\{name\}', which has no lease"):
         KeyTable((for_ever,))
-    with pytest.raises(ArgumentRefused, match=r"no rule has keys such as 'name/\{name\}'"):
+    with pytest.raises(ArgumentRefused, match=r"no rule matches 'name/\{name\}'"):
         KeyTable((rule("names/{name}"),), ("name/{name}",))
 
 
@@ -550,7 +550,10 @@ def test_a_key_is_explained_in_one_line() -> None:
     for key, words in (
         (key_of("orders", 7), ("queue", "lease: own or given;", "deleted by: Claim or Claim.unseat;")),
         (member_key("main", "a", 7), ("member", "lease: own or given;", "deleted by: Membership;")),
-        (counter_key("orders"), ("last id", "lease: given or none (it stays);", "deleted by: nobody;", "given again")),
+        (
+            counter_key("orders"),
+            ("highest reserved ID", "lease: given or none (permanent);", "deleted by: nobody;", "allocated twice"),
+        ),
     ):
         line = LEASE_KEYS.explain(key)
         assert line.startswith(f"{key}: ")

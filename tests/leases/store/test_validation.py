@@ -65,13 +65,13 @@ def test_a_key_is_given_as_utf_8(key: str) -> None:
 @pytest.mark.parametrize(
     ("key", "problem"),
     [
-        ("", "at least one character"),
-        ("123456789", "9 bytes are over the limit of 8"),
+        ("", "must not be empty"),
+        ("123456789", "9 bytes exceeds the limit of 8"),
         ("éééé1", "9 bytes"),
         ("\ud800", "UTF-8"),
-        (b"a", "text, not bytes"),
-        (None, "text, not NoneType"),
-        (7, "text, not int"),
+        (b"a", "string, not bytes"),
+        (None, "string, not NoneType"),
+        (7, "string, not int"),
     ],
 )
 def test_a_key_that_cannot_be_one_is_refused(key: Any, problem: str) -> None:
@@ -102,7 +102,7 @@ def test_a_value_is_bytes_and_nothing_else(value: Any) -> None:
 
 def test_a_value_over_the_limit_is_refused_and_not_shown() -> None:
     check_value("key", b"x" * 10, LIMITS)
-    with pytest.raises(ValueTooLarge, match="keep large values in a payload store") as caught:
+    with pytest.raises(ValueTooLarge, match="Use a payload store for large values") as caught:
         check_value("key", b"secretsecret", LIMITS)
     assert (caught.value.key, caught.value.size, caught.value.limit) == ("key", 12, 10)
     shown = (
@@ -160,12 +160,12 @@ def test_zero_is_no_lease_and_the_largest_number_is_one() -> None:
         pytest.param([], [Delete("a"), put("a")], "'a' is written and deleted", id="delete-put"),
         pytest.param([], [put("a/1"), DeletePrefix("a/")], "deleted by the prefix 'a/'", id="put-prefix"),
         pytest.param([], [DeletePrefix("a"), put("a")], "deleted by the prefix 'a'", id="prefix-put"),
-        pytest.param([], [Get("a")] * 4, "4 actions are over the limit of 3", id="actions"),
-        pytest.param([Compare.absent("a")] * 4, [], "4 compares are over the limit of 3", id="compares"),
+        pytest.param([], [Get("a")] * 4, "4 actions exceed the limit of 3", id="actions"),
+        pytest.param([Compare.absent("a")] * 4, [], "4 compares exceed the limit of 3", id="compares"),
         pytest.param([], ["put"], "not str", id="action"),
         pytest.param(["absent"], [], "not str", id="compare"),
-        pytest.param([Compare("a", "version", ">=", 1)], [], "no relation '>='", id="relation"),
-        pytest.param([Compare("a", "size", "=", 1)], [], "no field 'size'", id="field"),
+        pytest.param([Compare("a", "version", ">=", 1)], [], "unknown relation '>='", id="relation"),
+        pytest.param([Compare("a", "size", "=", 1)], [], "unknown field 'size'", id="field"),
     ],
 )
 def test_a_transaction_that_cannot_be_done_is_refused(
@@ -173,7 +173,7 @@ def test_a_transaction_that_cannot_be_done_is_refused(
 ) -> None:
     with pytest.raises(TransactionRefused, match=problem):
         check_transaction(compares, then, [], LIMITS)
-    with pytest.raises(TransactionRefused, match=problem.replace("actions", "other actions")):
+    with pytest.raises(TransactionRefused, match=problem.replace("actions", "`otherwise` actions")):
         check_transaction(compares, [], then, LIMITS)
 
 

@@ -186,7 +186,7 @@ async def test_a_view_waits_for_a_hub_that_is_to_run_and_says_so(caplog: pytest.
             assert trio.current_time() >= 60
         nursery.cancel_scope.cancel()
     (record,) = caplog.records
-    assert record.getMessage() == "a view of 'p/' waits: the hub does not run"
+    assert record.getMessage() == "Cannot list keys under 'p/': the watch hub is not running. Still waiting."
     assert record.__dict__["prefix"] == "p/"
 
 
@@ -197,7 +197,7 @@ async def test_a_view_waits_for_a_store_that_is_down(caplog: pytest.LogCaptureFi
             assert view.synced
             assert 25 <= trio.current_time() <= 25 + 3.5
     causes = [record.__dict__["cause"] for record in caplog.records]
-    assert causes == ["StoreUnavailable", "waits: the store gives no list"]
+    assert causes == ["StoreUnavailable", "waits: the store is unreachable"]
 
 
 @pytest.mark.parametrize("operation", ["status", "range", "watch"])
@@ -260,7 +260,7 @@ async def test_a_later_refusal_is_logged_and_retried_slowly(caplog: pytest.LogCa
         assert process.hub.snapshot().prefixes[0].failure is None
     messages = {record.getMessage() for record in caplog.records}
     assert 1 <= len(caplog.records) <= 3
-    assert messages == {f"the view of 'p/' is refused by the store, and goes stale, and tries on: {error}"}
+    assert messages == {f"The view of 'p/' is stale because the store rejected the request; retrying: {error}"}
 
 
 async def test_a_closed_store_is_refused_at_once() -> None:

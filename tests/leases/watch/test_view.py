@@ -206,7 +206,9 @@ async def test_listeners_are_told_each_change_until_they_are_taken_back(caplog: 
     with caplog.at_level(logging.ERROR, "tenure.leases.hub"):
         first, second = told.put("a"), told.put("b", resynced=False)
     assert heard == [((first,), None), ((second,), False)]  # also what did not fit into the queue
-    assert [record.getMessage() for record in caplog.records] == ["a listener of the view of 'p/' failed"] * 2
+    assert [record.getMessage() for record in caplog.records] == [
+        "A listener on the view of 'p/' raised an exception"
+    ] * 2
     take_back()
     take_back()
     told.put("c")
@@ -232,7 +234,7 @@ async def test_a_closed_view_says_so_to_who_waits_and_who_comes() -> None:
         nursery.start_soon(wait, False)
         await trio.testing.wait_all_tasks_blocked()
         told.view.close()
-    assert [str(error) for error in raised] == ["the view of 'p/' has ended: use it inside its `async with` block"] * 2
+    assert [str(error) for error in raised] == ["Cannot use the view of 'p/' outside its `async with` block."] * 2
     with pytest.raises(ViewClosed):
         await told.view.until(lambda _: True)
 
