@@ -146,6 +146,7 @@ if TYPE_CHECKING:
         RedisPayloads as RedisPayloads,
         open_payloads as open_payloads,
     )
+    from .sqlite import SqliteStore as SqliteStore
 else:
     from lifecycle._util._lazy import export_lazily
 

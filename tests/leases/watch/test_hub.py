@@ -358,7 +358,7 @@ async def test_a_mistake_in_a_store_ends_the_run_and_not_the_views() -> None:
 async def test_a_hub_runs_once_at_a_time() -> None:
     async with played() as process:
         await trio.testing.wait_all_tasks_blocked()
-        with pytest.raises(HubAlreadyRunning, match="'watches' runs already"):
+        with pytest.raises(HubAlreadyRunning, match="'watches' is already running"):
             await process.hub.run()
 
 
