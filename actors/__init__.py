@@ -1,4 +1,8 @@
-"""Actors on Trio: typed refs, bounded mailboxes, supervision, and one deadline for the whole tree."""
+"""Actors on Trio: typed refs, bounded mailboxes, supervision and graceful shutdown.
+
+Start with `open_system`, `Actor` and `handles`. Subpackages add message channels (`mq`), job queues (`tubes`), remoting
+and clusters (`node`), a dashboard (`page`) and a test kit (`testing`). Names are imported on first use.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What can go wrong with actors: one class per mistake, each with the facts as fields.
+"""Exceptions of the actor model, with their details as attributes.
 
-The text is built from the fields when it is asked for (an error that is only counted costs no formatting), and
-names a message by its class alone: the message itself, which may be large or private, is in the field.
+Error text is formatted on demand, so errors that are only counted stay cheap. It names a message's class but never its
+contents, which may be large or private.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ E = TypeVar("E", bound=Exception)
 B = TypeVar("B", bound=BaseException)
 
 MAX_CAUSES = 64
-"""A `RestartLimitExceeded` holds this many causes, or one more than its supervisor's `max_restarts` if that is more."""
+"""The maximum number of causes in a `RestartLimitExceeded`, unless `max_restarts + 1` is larger."""
 
 
 class ActorError(Exception):
-    """The root of every error that the actor model raises."""
+    """Base class for all errors of the actor model."""
 
 
 # Messages and mailboxes
@@ -32,8 +32,10 @@ class ActorError(Exception):
 
 @attrs.define(eq=False)
 class MailboxFull(ActorError):
-    """The mailbox has no room and its policy refuses; the message was not accepted. `name` is the actor's path and
-    `budget` that of the budget without room, None if it is the mailbox's own limit."""
+    """The message was rejected because the mailbox or its budget is full.
+
+    `name` is the actor's path. `budget` is the exhausted budget's path, or None if the mailbox limit was reached.
+    """
 
     name: str
     limit: int
@@ -43,49 +45,56 @@ class MailboxFull(ActorError):
     def __str__(self) -> str:
         if self.budget is not None:
             return (
-                f"the mailbox of {self.name} gets no room from budget {self.budget!r} ({self.depth} messages queued): "
-                "await send() to wait for room, raise the budget, or give the mailbox a policy that drops"
+                f"The mailbox of {self.name} cannot accept the message: budget {self.budget!r} has no capacity "
+                f"({self.depth} messages queued). Use await send() for backpressure, raise the budget, or use a drop"
+                " policy."
             )
         return (
-            f"the mailbox of {self.name} is full ({self.depth} messages, limit {self.limit}): await send() to wait for "
-            "room, raise the limit, or give the mailbox a policy that drops"
+            f"The mailbox of {self.name} is full ({self.depth} messages, limit {self.limit}). Use await send() "
+            "for backpressure, raise the limit, or use a drop policy."
         )
 
 
 @attrs.define(eq=False)
 class MessageDropped(ActorError):
-    """The mailbox's policy displaced this ask before the actor took it; it was never handled."""
+    """The mailbox's overflow policy dropped the request before it was processed."""
 
     path: str
     policy: str
 
     def __str__(self) -> str:
-        return f"the mailbox of {self.path} dropped the request unread (policy {self.policy}): ask again, or later"
+        return (
+            f"The mailbox of {self.path} dropped the request before it was processed (policy {self.policy}). It "
+            "is safe to retry."
+        )
 
 
 @attrs.define(eq=False)
 class MessageRefused(ActorError):
-    """The actor takes no message of this class; the message is a dead letter and the actor goes on."""
+    """The actor does not accept this message class. The message becomes a dead letter; the actor keeps running."""
 
     path: str
     message_type: type[object]
 
     def __str__(self) -> str:
         return (
-            f"{self.path} does not take {_named(self.message_type)}: add a handler for it, or send it to an actor that "
-            "takes it (a type checker finds this beforehand)"
+            f"Actor {self.path} does not accept {_named(self.message_type)}. Add a handler for it, or send it to"
+            " another actor. A type checker can detect this error."
         )
 
 
 @attrs.define(eq=False)
 class StashFull(ActorError):
-    """The actor may put no more messages stashed."""
+    """The actor's stash has reached the mailbox limit."""
 
     path: str
     limit: int
 
     def __str__(self) -> str:
-        return f"{self.path} has stashed {self.limit} messages, its limit: call unstash_all() earlier, or refuse some"
+        return (
+            f"The stash of {self.path} is full ({self.limit} messages). Call unstash_all() sooner, or reject "
+            "some messages."
+        )
 
 
 # Asks and replies
@@ -93,7 +102,7 @@ class StashFull(ActorError):
 
 @attrs.define(eq=False)
 class ActorStopped(ActorError):
-    """The actor has ended, or takes nothing more because it is ending (`exit` is None until it has)."""
+    """The actor is stopping or has terminated. `exit` is None while it is still stopping."""
 
     path: str
     exit: Exit | None = None
@@ -102,15 +111,18 @@ class ActorStopped(ActorError):
         if self.exit is None:
             how = "is stopping"
         elif self.exit.cause is None:
-            how = f"has ended ({self.exit.kind})"
+            how = f"has terminated ({self.exit.kind})"
         else:
-            how = f"has ended ({self.exit.kind}: {describe_error(self.exit.cause)})"
-        return f"{self.path} {how} and takes no more messages: watch() it to be told of its end, or spawn it again"
+            how = f"has terminated ({self.exit.kind}: {describe_error(self.exit.cause)})"
+        return (
+            f"Actor {self.path} {how} and no longer accepts messages. Spawn it again, or use watch() to detect "
+            "termination."
+        )
 
 
 @attrs.define(eq=False)
 class ActorCrashed(ActorError):
-    """The handler of this request raised `cause`, which is the `__cause__` too. The actor may be restarted after it."""
+    """The actor crashed with `cause` (also `__cause__`) while handling the request. A supervisor may restart it."""
 
     path: str
     message: object
@@ -121,59 +133,59 @@ class ActorCrashed(ActorError):
 
     def __str__(self) -> str:
         return (
-            f"{self.path} crashed while it handled {_class_of(self.message)} ({describe_error(self.cause)}): the request may be "
-            "done in part; ask again only if doing it twice is harmless"
+            f"Actor {self.path} crashed while handling {_class_of(self.message)} ({describe_error(self.cause)})."
+            " The request may be partly applied; retry only if it is idempotent."
         )
 
 
 @attrs.define(eq=False)
 class NoReply(ActorError):
-    """The request was handled to its end, or its `Later` let go, without an answer."""
+    """The actor finished the request, or dropped its `Later`, without replying."""
 
     path: str
     message: object
 
     def __str__(self) -> str:
         return (
-            f"{self.path} gave no answer to {_class_of(self.message)}: reply to every request, or keep its later() and "
-            "set it"
+            f"Actor {self.path} did not reply to {_class_of(self.message)}. Reply to every request, or keep the "
+            "result of later() and call set() on it."
         )
 
 
 @attrs.define(eq=False)
 class AlreadyReplied(ActorError):
-    """This request has its answer; the second one went nowhere."""
+    """The request already has a reply. The second reply was discarded."""
 
     path: str
     message: object
 
     def __str__(self) -> str:
-        return f"{self.path} has answered {_class_of(self.message)} before: answer each request exactly once"
+        return f"Actor {self.path} already replied to {_class_of(self.message)}. Reply to each request exactly once."
 
 
 @attrs.define(eq=False)
 class NotInHand(ActorError):
-    """A message was to be answered or put stashed that is not in hand: it was deferred, or its turn is over."""
+    """The message to answer, defer or stash is not the current one: it was already deferred or finished."""
 
     path: str
     message_type: type[object]
 
     def __str__(self) -> str:
         return (
-            f"{self.path} has no {_named(self.message_type)} in hand: answer a message before the next one is taken, "
-            "or keep what later() returned"
+            f"Actor {self.path} is not currently processing this {_named(self.message_type)}. Reply before "
+            "receiving the next message, or defer the reply with later()."
         )
 
 
 @attrs.define(eq=False)
 class WrongThread(ActorError):
-    """The actor lives in another thread."""
+    """An actor or system was used from a thread other than its own."""
 
     path: str
 
     def __str__(self) -> str:
         how = "trio.from_thread.run() or trio.from_thread.run_sync()"
-        return f"{self.path} lives in another thread: call it there, by {how}"
+        return f"Cannot use {self.path} from another thread. Call it through {how}."
 
 
 @attrs.define(eq=False)
@@ -214,32 +226,32 @@ class WouldDeadlock(ActorError):
 
 @attrs.define(eq=False)
 class NameTaken(ActorError):
-    """A living actor below `parent` (a path) has this name."""
+    """A live actor under the path `parent` already has this name."""
 
     name: str
     parent: str
 
     def __str__(self) -> str:
         return (
-            f"the name {self.name!r} is taken below {self.parent}: choose another, leave it out, or wait for the end "
-            "of the actor that has it"
+            f"The actor name {self.name!r} is already in use under {self.parent}. Choose another name, omit it, "
+            "or wait for that actor to stop."
         )
 
 
 @attrs.define(eq=False)
 class NameInvalid(ActorError):
-    """The text cannot be a name in the tree; `mistake` says why."""
+    """The actor name is invalid. `mistake` gives the reason."""
 
     name: str
     mistake: str
 
     def __str__(self) -> str:
-        return f"{self.name[:80]!r} cannot be a name: {self.mistake}"
+        return f"Invalid actor name {self.name[:80]!r}: {self.mistake}"
 
 
 @attrs.define(eq=False)
 class NoSuchActor(ActorError):
-    """Nothing alive has this path. `ending`: the system was told to end, and the actor may have been there."""
+    """No live actor has this path. If `ending` is true, the system is shutting down and may have stopped it."""
 
     path: str
     ending: bool = False
@@ -247,27 +259,30 @@ class NoSuchActor(ActorError):
     def __str__(self) -> str:
         if self.ending:
             return (
-                f"there is no actor at {self.path}, and the system is ending: if it ended too soon, put it before "
-                "those who use it under one supervisor, or start them with needs=[...]"
+                f"No actor found at {self.path}, and the system is shutting down. If it stopped too early, list it "
+                "before its dependents in one supervisor, or start them with needs=[...]."
             )
-        return f"there is no actor at {self.path}: spawn it first, or look at str(system.dump()) for what is there"
+        return f"No actor found at {self.path}. Spawn it first, or list the running actors with print(system.dump())."
 
 
 @attrs.define(eq=False)
 class WrongSpecimen(ActorError):
-    """The actor at the path is not made from the body that the lookup named."""
+    """Actor type mismatch: the actor was not spawned from the class or function given in the lookup."""
 
     path: str
     wanted: str
     found: str
 
     def __str__(self) -> str:
-        return f"the actor at {self.path} is {self.found}, not {self.wanted}: look it up with the body it was made from"
+        return (
+            f"The actor at {self.path} is {self.found}, not {self.wanted}. Look it up with the class or function"
+            " it was spawned from."
+        )
 
 
 @attrs.define(eq=False)
 class StartFailed(ActorError):
-    """The actor ended before it was ready. `cause` is the `__cause__` too; nothing of the actor is left."""
+    """The actor terminated with `cause` (also `__cause__`) before it was ready. Its name can be reused."""
 
     path: str
     cause: BaseException
@@ -276,41 +291,47 @@ class StartFailed(ActorError):
         self.__cause__: BaseException | None = self.cause
 
     def __str__(self) -> str:
-        return f"{self.path} did not start ({describe_error(self.cause)}): its name is free again, mend the cause and spawn it"
+        return f"Actor {self.path} failed to start: {describe_error(self.cause)}"
 
 
 @attrs.define(eq=False)
 class EndedBeforeReady(ActorError):
-    """The body returned before it first waited on its inbox; the cause of a `StartFailed`."""
+    """A function actor returned before it read its inbox. Appears as the cause of `StartFailed`."""
 
     path: str
 
     def __str__(self) -> str:
-        return f"the body of {self.path} returned before it was ready: loop over the inbox (async for message in inbox)"
+        return (
+            f"Actor {self.path} returned before it was ready. Read the inbox (async for message in inbox) or "
+            "call inbox.ready()."
+        )
 
 
 @attrs.define(eq=False)
 class NotABody(ActorError):
-    """An actor cannot be made from this. `what` is what was given, `found` what it is or gave (both as text)."""
+    """The object cannot be spawned as an actor. `what` is its repr, and `found` describes the problem."""
 
     what: str
     found: str
 
     def __str__(self) -> str:
         return (
-            f"{self.what[:200]} is no body of an actor ({self.found[:200]}): give an Actor class, a function that "
-            "returns an Actor, or an async function over an Inbox"
+            f"Cannot create an actor from {self.what[:200]} ({self.found[:200]}). Pass an Actor class, a "
+            "function that returns an Actor, or an async function that takes an Inbox."
         )
 
 
 @attrs.define(eq=False)
 class SystemStopped(ActorError):
-    """The system takes no new actors: it is stopping or has ended."""
+    """The system cannot spawn actors because it is shutting down or has stopped."""
 
     name: str
 
     def __str__(self) -> str:
-        return f"system {self.name!r} is stopping or has ended, and spawns nothing: use it inside its block only"
+        return (
+            f"Cannot spawn: system {self.name!r} is shutting down or has stopped. Use it only inside its "
+            "open_system() block."
+        )
 
 
 @attrs.define(eq=False)
@@ -323,14 +344,14 @@ class HandlerMissing(ActorError):
     def __str__(self) -> str:
         names = ", ".join(_named(message) for message in self.messages)
         return (
-            f"{_named(self.actor_class)} has no handler for {names}: add a method with @handles for each, or take it "
-            "out of Actor[...]"
+            f"{_named(self.actor_class)} has no handler for {names}. Add a @handles method for each message "
+            "class, or remove the class from Actor[...]."
         )
 
 
 @attrs.define(eq=False)
 class HandlerDoubled(ActorError):
-    """Two methods of the actor class handle one message class."""
+    """Two methods of an actor class handle the same message class."""
 
     actor_class: type[object]
     message: type[object]
@@ -338,8 +359,8 @@ class HandlerDoubled(ActorError):
 
     def __str__(self) -> str:
         return (
-            f"{_named(self.actor_class)} handles {_named(self.message)} in {' and '.join(self.methods)}: keep one of "
-            "them"
+            f"{_named(self.actor_class)} has duplicate handlers for {_named(self.message)}: "
+            f"{' and '.join(self.methods)}. Remove one."
         )
 
 
@@ -348,30 +369,31 @@ class HandlerDoubled(ActorError):
 
 @attrs.define(eq=False)
 class ChildEnded(ActorError):
-    """Stands for the cause where a permanent child ended without a failure; it is never raised by itself."""
+    """The restart cause recorded when a permanent child exits normally. Never raised directly."""
 
     name: str
 
     def __str__(self) -> str:
-        return f"the permanent child {self.name} ended without a failure: let it run, or make it transient or temporary"
+        return (
+            f"Permanent child {self.name} exited without an error. If that is expected, make it transient or temporary."
+        )
 
 
 @attrs.define(eq=False)
 class RestartOrdered(ActorError):
-    """Stands for the cause where somebody has ordered a restart, as on the live page; it is never raised by itself."""
+    """The restart cause recorded for a manual restart, such as from the dashboard. Never raised directly."""
 
     path: str
 
     def __str__(self) -> str:
-        return f"a restart of {self.path} was ordered: it has not failed, and begins anew"
+        return f"A manual restart of {self.path} was requested. The actor did not fail."
 
 
 class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
-    """A supervisor gave up: the restart after this failure would have been one too many.
+    """A supervisor failed because its children needed more than `max_restarts` restarts in `within` seconds.
 
-    The members are the failures inside the window, oldest first. It is an exception group in full: `except*`,
-    `split` and `subgroup` give parts that keep `supervisor` (a path), `max_restarts`, `within` (seconds) and `omitted`
-    (older causes that are not held).
+    This is an exception group of the failures in that window, oldest first. `supervisor` is the supervisor's path, and
+    `omitted` counts older causes that were dropped. `except*`, `split` and `subgroup` preserve these attributes.
     """
 
     supervisor: str
@@ -379,14 +401,17 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
     within: float
     omitted: int
     report: ShutdownReport | None = None
-    """How the tree ended, where this has left the block of its system."""
+    """The shutdown report, if this exception was raised by `open_system`."""
 
     def __new__(
         cls, supervisor: str, max_restarts: int, within: float, causes: Sequence[Exception], omitted: int = 0
     ) -> Self:
         rate = f"more than {max_restarts} restart{'' if max_restarts == 1 else 's'} within {within:g} s"
-        more = f" ({omitted} older causes left out)" if omitted else ""
-        text = f"supervisor {supervisor} gave up, {rate}: mend the causes below, or allow more restarts{more}"
+        more = f" ({omitted} older causes omitted)" if omitted else ""
+        text = (
+            f"Supervisor {supervisor} exceeded its restart limit: {rate}{more}. Fix the errors below, or raise "
+            "max_restarts."
+        )
         return super().__new__(cls, text, causes)
 
     def __init__(
@@ -400,10 +425,10 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
 
     @classmethod
     def flat(cls, supervisor: str, max_restarts: int, within: float, causes: Iterable[Exception]) -> Self:
-        """The error with the causes themselves: one that is, or wraps, a `RestartLimitExceeded` is taken apart.
+        """Create the error, replacing each cause that is or contains a `RestartLimitExceeded` with its members.
 
-        A group of another kind stays whole. Supervisors that give up one above the other multiply their causes, so
-        only the newest are held (see `MAX_CAUSES`) and the others counted in `omitted`.
+        Other exception groups stay intact. Nested supervisors multiply the number of causes, so only the newest 64 (or
+        `max_restarts + 1`, if larger) are kept. The rest are counted in `omitted`.
         """
         found, omitted = _flattened(causes)
         surplus = max(0, len(found) - max(MAX_CAUSES, max_restarts + 1))
@@ -414,7 +439,7 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
     @overload
     def derive(self, excs: Sequence[B], /) -> BaseExceptionGroup[B]: ...
     def derive(self, excs: Sequence[BaseException], /) -> BaseExceptionGroup[BaseException]:
-        """The same failure with other members; `split`, `subgroup` and `except*` make their parts with it."""
+        """Return a copy with different members. Used by `split`, `subgroup` and `except*`."""
         members = [exc for exc in excs if isinstance(exc, Exception)]
         if len(members) < len(excs):
             return BaseExceptionGroup(self.message, excs)
@@ -426,19 +451,19 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
 
 @attrs.define(eq=False)
 class ExtraMissing(ActorError):
-    """Something optional was asked for whose package is not installed."""
+    """An optional feature requires a package that is not installed."""
 
     what: str
     package: str
     extra: str
 
     def __str__(self) -> str:
-        return f"{self.what} needs the package {self.package}, which is not installed: pip install {self.package}"
+        return f"{self.what} requires {self.package}, which is not installed. Run: pip install {self.package}"
 
 
 @attrs.define(eq=False)
 class InvalidSetting(ActorError):
-    """A value that cannot work, found when it is given; `mistake` names it, its bounds and what was given."""
+    """A setting is invalid. `mistake` gives its name, the allowed values and the actual value."""
 
     mistake: str
 
@@ -447,52 +472,55 @@ class InvalidSetting(ActorError):
 
 
 class InvalidBackoff(InvalidSetting):
-    """A `Backoff` that cannot work."""
+    """A `Backoff` setting is invalid."""
 
 
 class InvalidIntensity(InvalidSetting):
-    """A restart intensity (`max_restarts`, `within`) that cannot work."""
+    """The restart limit (`max_restarts` or `within`) is invalid."""
 
 
 class InvalidStrategy(InvalidSetting):
-    """A supervision strategy whose parts cannot work: its kind, its back-off, its choices by exception type."""
+    """A strategy's `kind`, `backoff` or `on`, or a child's `restart` or `shutdown`, is invalid."""
 
 
 class InvalidMailbox(InvalidSetting):
-    """A `Mailbox` that cannot work."""
+    """A `Mailbox` setting is invalid."""
 
 
 class InvalidRoute(InvalidSetting):
-    """A route that cannot work, or a key that it cannot route by."""
+    """A route or routing key is invalid."""
 
 
 class TimerInvalid(InvalidSetting):
-    """A delay or a period that cannot work."""
+    """A timer's delay, period or mode is invalid."""
 
 
 @attrs.define(eq=False)
 class TooManyTimers(ActorError):
-    """The actor has as many timers as it may have."""
+    """The actor has reached its limit of active timers."""
 
     path: str
     limit: int
 
     def __str__(self) -> str:
-        return f"{self.path} has {self.limit} timers, its limit: cancel() those that are no longer needed"
+        return (
+            f"Actor {self.path} reached its limit of {self.limit} timers. Call cancel() on timers that are no "
+            "longer needed."
+        )
 
 
 @attrs.define(eq=False)
 class NoMembers(ActorError):
-    """There is nobody to route to."""
+    """A router's group is empty."""
 
     name: str
 
     def __str__(self) -> str:
-        return f"{self.name} has no members to route to: join one first, or wait until one has joined"
+        return f"Cannot route the message: {self.name} has no members. Add one with join(), or wait for one to join."
 
 
 def _flattened(causes: Iterable[Exception]) -> tuple[list[Exception], int]:
-    # By a stack, not by recursion: a chain of groups may be deeper than Python's.
+    # Iterative, because the nesting can exceed Python's recursion limit.
     found: list[Exception] = []
     omitted = 0
     rest = list(causes)[::-1]
@@ -532,8 +560,8 @@ def _class_of(message: object) -> str:
 
 
 def describe_error(cause: BaseException) -> str:
-    """The class of an exception and the beginning of its text."""
-    # A failing __str__ of somebody's exception must not hide the failure that it stands for.
+    """Return the exception's class name and the first 200 characters of its message."""
+    # A broken __str__ must not hide the original failure.
     try:
         text = str(cause)
     except Exception:

@@ -1,15 +1,13 @@
-"""What keeps leases and watches going, as actors: supervised, and there until those that need them have ended.
+"""Supervised actors that renew leases and run watches.
 
-Make the lease manager and the watch hub outside, and give them to these actors and to all that use them:
-`Child(LeaseKeepalive, manager, name="leases")`, `Child(WatchFollower, hub, name="watches")`. So what is registered, and
-what is seen, outlives a restart.
+Create the lease manager and watch hub outside the actors, so that their state survives a restart:
+`Child(LeaseKeepalive, manager, name="leases")` and `Child(WatchFollower, hub, name="watches")`.
 
-Leases are granted and registered, and views entered, by calls on the manager and the hub, in the task that needs them:
-`await manager.grant(store, 10)`. There are no messages for it. A handle belongs to who waits for it: the answer to an
-asker that has gone would be a lease that nobody holds, and one slow store would hold up everybody's.
+Call the manager and hub directly, as in `await manager.grant(store, 10)`. There are no messages for this: a reply to a
+cancelled ask would leak a lease, and one slow store would block every caller.
 
-In a shutdown both go on while other actors are ending and use them, at most until the shutdown deadline: nobody has to
-declare a need. The body of the `open_system` block is cancelled later, so what it holds is lost before.
+During shutdown, both actors keep running while other stopping actors use them, up to the shutdown deadline, without a
+`needs` declaration. The `open_system` block is cancelled after that, so leases held by the block itself are lost first.
 """
 
 from __future__ import annotations
@@ -39,29 +37,28 @@ __all__ = ["GetHubSnapshot", "GetSnapshot", "LeaseKeepalive", "WatchFollower"]
 
 @attrs.frozen
 class GetSnapshot(Request[LeaseManagerSnapshot]):
-    """Answered with what is kept alive; see `LeaseManager.snapshot`."""
+    """A request for `LeaseManager.snapshot`."""
 
     shield: ClassVar[bool] = True
 
 
 @attrs.frozen
 class GetHubSnapshot(Request[HubSnapshot]):
-    """Answered with where the views stand; see `WatchHub.snapshot`."""
+    """A request for `WatchHub.snapshot`."""
 
     shield: ClassVar[bool] = True
 
 
 class LeaseKeepalive(Actor[GetSnapshot]):
-    """Runs a lease manager. Ready when leases are renewed.
+    """An actor that runs a lease manager. It is ready once renewal has started.
 
-    A crash loses no lease: after the restart all that are registered are renewed, and those that ended in between are
-    announced as lost. Until then nothing is announced, but `LeaseHandle.check` tells.
+    A crash drops no registrations. After the restart, renewal continues and leases that expired in between are reported
+    as lost. Until then, only `LeaseHandle.check` detects an expiry.
 
-    Told to end, in whatever way, it goes on while handles are held and other actors are ending: they have their leases
-    until they have finished, or cleaned up. Then it closes the manager, for all who have it: what is still held
-    is lost, with reason *unkept*. A start fails with `ManagerClosed` after that, as after a restart of what is above
-    its supervisor; a restart with its siblings (`one_for_all`) keeps all leases. It fails with `ManagerAlreadyRunning`
-    where the manager runs already.
+    When stopped in any mode, it keeps renewing while handles are held and other actors are stopping. It then closes the
+    manager for all users, and the remaining leases are lost with the reason *unkept*. A later start fails with
+    `ManagerClosed`; that includes a restart from above its supervisor. A restart with its siblings (`one_for_all`)
+    keeps all leases. If the manager is already running, the start fails with `ManagerAlreadyRunning`.
     """
 
     outlasts_: ClassVar[int] = 2
@@ -87,11 +84,11 @@ class LeaseKeepalive(Actor[GetSnapshot]):
 
 
 class WatchFollower(Actor[GetHubSnapshot]):
-    """Runs a watch hub. Ready when prefixes are followed.
+    """An actor that runs a watch hub. It is ready once the hub is running.
 
-    After a crash the views go on after their last change; until then they are stale, and say so. Told to end, it
-    goes on while there are views and other actors are ending. The hub may be run again. A start fails with
-    `HubAlreadyRunning` where it runs already.
+    After a crash, views are marked stale until the restart, then resume from their last change. When stopped, it keeps
+    running while views are open and other actors are stopping. The hub can be reused afterward. If the hub is already
+    running, the start fails with `HubAlreadyRunning`.
     """
 
     outlasts_: ClassVar[int] = 2
@@ -112,22 +109,22 @@ class WatchFollower(Actor[GetHubSnapshot]):
 
 
 async def _begin(context: ActorContext[Any], run: Callable[[], Awaitable[None]]) -> None:
-    """Run it beside the actor's messages, from now on. What it refuses to begin with is a failed start."""
+    """Start `run` in a background task. An error before its first checkpoint fails the actor's start."""
     begun = trio.Event()
 
     async def drive() -> None:
-        begun.set()  # whoever waits for it comes after the first step of what follows
+        begun.set()  # does not yield, so run() reaches its first checkpoint before the waiter resumes
         await run()
 
     context.start_soon(drive)
     await begun.wait()
-    await trio.lowlevel.checkpoint()  # cancelled, if that step has failed
+    await trio.lowlevel.checkpoint()  # raises Cancelled if run() has already failed
 
 
 async def _run_until_others_stop(
     context: ActorContext[Any], run: Callable[[], Awaitable[None]], is_used: Callable[[], bool]
 ) -> None:
-    """Run it on while it is used and others are ending."""
+    """Call `run`, and cancel it once it is unused or no other actor is stopping."""
     if not is_used():
         return
     async with trio.open_nursery() as nursery:

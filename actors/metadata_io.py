@@ -1,6 +1,6 @@
-"""The metadata writer as an actor: supervised, and asked by messages.
+"""A supervised actor that runs a `MetadataWriter`.
 
-Give the writer to the child, and not what it is made of: so what was accepted outlives a restart,
+Create the writer outside the actor, so that accepted writes survive a restart:
 `Child(MetadataIo, writer, name="metadata")`.
 """
 
@@ -39,13 +39,15 @@ __all__ = ["AwaitDurable", "GetSnapshot", "MetadataIo", "Submit", "SubmitNext"]
 _log = logging.getLogger("tenure.actors.metadata_io")
 
 FIRST_SWEEP = 64
-"""From so many open waits on, those are looked for whose askers have gone."""
+"""The number of pending waits that triggers the first sweep for abandoned asks."""
 
 
 @attrs.frozen
 class Submit(Request[MetadataReceipt | TargetConflict]):
-    """Accept a content; see `MetadataWriter.submit`. The ask raises what that raises; a refusal of what was told is
-    logged."""
+    """A request to queue a write. See `MetadataWriter.submit`.
+
+    The ask raises that method's errors. If the message was sent with `tell`, they are logged.
+    """
 
     request: MetadataWrite
     deadline: float = inf
@@ -55,7 +57,7 @@ class Submit(Request[MetadataReceipt | TargetConflict]):
 
 @attrs.frozen
 class SubmitNext(Request[MetadataReceipt | TargetConflict]):
-    """Accept a content as the newest of its resource; see `MetadataWriter.submit_next`."""
+    """A request to queue a write as the next generation of its resource. See `MetadataWriter.submit_next`."""
 
     resource: str
     target: Path
@@ -67,27 +69,28 @@ class SubmitNext(Request[MetadataReceipt | TargetConflict]):
 
 @attrs.frozen
 class AwaitDurable(Request[int]):
-    """Answered with the durable generation when the receipt's content is durable; raises what `receipt.durable()`
-    raises. A receipt can be waited for without the actor too; this wait ends with a crash of the actor, and can be
-    asked again after it."""
+    """A request that returns the durable generation once the write is durable. See `MetadataReceipt.durable`.
+
+    The ask raises that method's errors. Unlike a direct wait on the receipt, it also fails if the actor crashes, and
+    can then be retried.
+    """
 
     receipt: MetadataReceipt
 
 
 @attrs.frozen
 class GetSnapshot(Request[MetadataSnapshot]):
-    """Answered with what the writer holds."""
+    """A request for `MetadataWriter.snapshot`."""
 
     shield: ClassVar[bool] = True
 
 
 class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
-    """Runs a metadata writer.
+    """An actor that runs a metadata writer.
 
-    A crash loses nothing that was accepted: the receipts stay open, a write that was in its thread is settled when it
-    has ended, and after the restart the rest is written. Told to end, it admits nothing more and writes what it has, at
-    most until the shutdown deadline; what has not begun then has failed, and the receipts say so. The writer is closed
-    from then on, for all who have it.
+    A crash loses no accepted write: receipts stay pending, in-flight writes complete, and the rest are written after
+    the restart. When stopped, it rejects new writes and flushes the queue until the shutdown deadline. Writes that have
+    not started by then fail through their receipts. The writer is then closed for all users.
     """
 
     def __init__(self, writer: MetadataWriter) -> None:
@@ -107,7 +110,7 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
             pending = self.writer.snapshot().pending_operations
             if failed or pending:
                 _log.warning(
-                    "metadata writer %s ended with work: %d writes had not begun and failed, %d still run and are open",
+                    "Metadata writer %s stopped with unfinished writes: %d failed before starting, %d still in flight",
                     self.writer.name, failed, pending,
                 )  # fmt: skip
             self._drop_waits()
@@ -168,14 +171,19 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
     def _refused(
         self, later: Later[MetadataReceipt | TargetConflict], resource: str, error: LifecycleError
     ) -> Later[MetadataReceipt | TargetConflict]:
-        """A refusal is the answer, and no crash."""
+        """Return a rejection to the caller without crashing the actor."""
         if later.abandoned:
-            _log.warning("metadata writer %s refused %s, which was told: %s", self.writer.name, resource, error)
+            _log.warning(
+                "Metadata writer %s rejected a write to %s that has no waiting caller: %s",
+                self.writer.name,
+                resource,
+                error,
+            )
         later.fail(error)
         return later
 
     def _sweep(self) -> None:
-        """Forget the waits whose askers have gone, so that they take no place of those that have not."""
+        """Remove abandoned waits, so that they do not count toward the writer's waiter limit."""
         for later, unsubscribe in list(self._waits.items()):
             if later.abandoned:
                 unsubscribe()
@@ -191,7 +199,7 @@ class MetadataIo(Actor[Submit | SubmitNext | AwaitDurable | GetSnapshot]):
 def _answer(receipt: MetadataReceipt, later: Later[int]) -> None:
     try:
         generation = receipt.durable_now()
-        assert generation is not None, "it is settled"
+        assert generation is not None, "the receipt must be settled"
         later.set(generation)
     except LifecycleError as exc:
         later.fail(exc)

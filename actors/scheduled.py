@@ -1,7 +1,7 @@
-"""A schedule as an actor: supervised, and asked by messages.
+"""A supervised actor that runs a `Schedule`.
 
-Give the schedule to the child, and not what it is made of: so its counts, a pause and its place on the grid outlive a
-restart, `Child(ScheduledTask, schedule, name="compaction", restart="transient")`.
+Create the schedule outside the actor, so that its counters, paused state and timing survive a restart:
+`Child(ScheduledTask, schedule, name="compaction", restart="transient")`.
 """
 
 from __future__ import annotations
@@ -25,28 +25,28 @@ __all__ = ["GetSnapshot", "Pause", "Reconfigure", "Resume", "RunNow", "Scheduled
 
 @attrs.frozen
 class RunNow(Request[RunNowAnswer | Literal["ending"]]):
-    """Start a run now, beside the ticks; see `Schedule.run_now`. Answered with "ending" when no more runs start."""
+    """A request for an immediate extra run; see `Schedule.run_now`. The reply is "ending" during shutdown."""
 
     shield: ClassVar[bool] = True
 
 
 @attrs.frozen
 class Pause(Request[bool]):
-    """Start no runs for ticks until `Resume`; answered with whether this changed anything."""
+    """A request to skip scheduled runs until `Resume`. The reply is False if nothing changed."""
 
     shield: ClassVar[bool] = True
 
 
 @attrs.frozen
 class Resume(Request[bool]):
-    """Start runs again; answered with whether this changed anything."""
+    """A request to resume scheduled runs. The reply is False if nothing changed."""
 
     shield: ClassVar[bool] = True
 
 
 @attrs.frozen
 class Reconfigure(Request[None]):
-    """Go by other settings from now on; see `Schedule.reconfigure`."""
+    """A request to replace the schedule's settings. See `Schedule.reconfigure`."""
 
     settings: ScheduleSettings
 
@@ -55,19 +55,20 @@ class Reconfigure(Request[None]):
 
 @attrs.frozen
 class GetSnapshot(Request[ScheduleSnapshot]):
-    """Answered with the schedule's counts."""
+    """A request for `Schedule.snapshot`."""
 
     shield: ClassVar[bool] = True
 
 
 class ScheduledTask(Actor[RunNow | Pause | Resume | Reconfigure | GetSnapshot]):
-    """Drives a schedule. Ready when that is driven; told to end, it starts no more runs and waits for those in hand,
-    at most until the work deadline.
+    """An actor that runs a schedule. It is ready once the schedule is running.
 
-    A crash cancels the runs in hand, and after a restart the schedule goes on with its grid: ticks that came meanwhile
-    have been missed. It crashes with what a run raised where the schedule says `on_failure="raise"`. When a job returns
-    `ScheduleControl.STOP` the actor ends; a *permanent* child would be started again, so let it be *transient*. A start
-    fails with `ScheduleInUse` where the schedule is driven already.
+    When stopped, it starts no new runs and waits for those in flight, up to the work deadline. A crash cancels them.
+    After a restart the schedule keeps its original timing, and ticks during the downtime count as missed.
+
+    With `on_failure="raise"`, a failed run crashes the actor. If a job returns `ScheduleControl.STOP`, the actor stops;
+    make it *transient*, because a *permanent* child would restart. If the schedule is already running, the start fails
+    with `ScheduleInUse`.
     """
 
     def __init__(self, schedule: Schedule) -> None:
@@ -108,8 +109,8 @@ class ScheduledTask(Actor[RunNow | Pause | Resume | Reconfigure | GetSnapshot]):
         return self.schedule.snapshot()
 
     async def _drive(self, begun: trio.Event) -> Exception | None:
-        """Returns a failure, which is the supervisor's business: raised here, it would poison the tree."""
-        begun.set()  # whoever waits for it comes after the first step of what follows
+        """Run the schedule and return its error for the supervisor. Raising it here would poison the task group."""
+        begun.set()  # does not yield, so run() reaches its first checkpoint before the waiter resumes
         try:
             await self.schedule.run(self.context.service.group)
         except Exception as exc:

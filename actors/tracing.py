@@ -1,4 +1,4 @@
-"""Request tracing with OpenTelemetry, for `open_system(tracer=OpenTelemetryTracer())`. Needs the extra `otel`."""
+"""OpenTelemetry tracing: `open_system(tracer=OpenTelemetryTracer())`. Requires the `otel` extra."""
 
 from __future__ import annotations
 
@@ -21,20 +21,19 @@ R = TypeVar("R")
 
 @final
 class OpenTelemetryTracer:
-    """A span for each ask, from the call to the answer, and within it one for the handler.
+    """A tracer that records a span for each ask, from call to reply, with a child span for the handler.
 
-    A message that is told belongs to the trace of its sender, if that is in one: it has a short span where it is sent,
-    and below that one for its handler. Where the handler is in another process that has a tracer too, the trace goes on
-    there. A handler sees the baggage of its message's sender, with or without a span, and never the baggage or span
-    of the code that spawned the actor.
+    A tell is traced only if its sender is in a trace. It gets a short span for the send and a child span for the
+    handler. Messages that a handler sends become children of its span. Traces continue in other processes that have a
+    tracer. A handler sees the baggage of its message's sender, with or without a span, and never the baggage or span of
+    the code that spawned the actor.
 
-    All have the attributes `tenure.target` (a path), `tenure.message` (the class) and, where an actor sends,
-    `tenure.asker` (a path). A span that ends by an exception has the status *error*, with the class of the exception as
-    `error.type`; texts and messages, which may be private, are left out. The spans of what a handler sends are below
-    its own, so a trace shows who asked whom.
+    Spans have the attributes `tenure.target` (a path), `tenure.message` (the class name) and, if the sender is an
+    actor, `tenure.asker` (a path). An exception sets the status to *error* and `error.type` to its class. Exception
+    text and message contents may be private and are not recorded.
 
-    `provider` is the tracer provider, by default the global one. Raises `ExtraMissing` where OpenTelemetry is not
-    installed. Without its SDK the spans go nowhere.
+    `provider` defaults to the global tracer provider. Spans are exported only if the OpenTelemetry SDK is configured.
+    Raises `ExtraMissing` if OpenTelemetry is not installed.
     """
 
     def __init__(self, provider: TracerProvider | None = None) -> None:

@@ -1,4 +1,4 @@
-"""The class form of an actor: state in `self`, a method for each message class."""
+"""The base class for actors that keep state in `self` and have one handler method per message class."""
 
 from __future__ import annotations
 
@@ -18,29 +18,30 @@ M_contra = TypeVar("M_contra", contravariant=True)
 
 
 class Actor(Generic[M_contra]):
-    """Derive from `Actor[A | B | ...]` and write a `@handles` method for each message class.
+    """Base class for actors. Subclass `Actor[A | B | ...]` and write a `@handles` method for each message class.
 
-    One message is in hand at a time. An exception that leaves a handler is a crash: the supervisor decides, and a
-    restart makes a new object from the factory. An instance is itself a body over an inbox, so it can be spawned too.
-    A class that takes messages without a handler for one of them raises `HandlerMissing` when it is defined.
+    An actor processes one message at a time. An unhandled exception in a handler crashes it, and its supervisor decides
+    what happens next. A restart creates a new instance from the factory. An instance is also a callable that takes an
+    `Inbox`, so it can be spawned directly.
+
+    Defining a subclass raises `HandlerMissing` if a declared message class has no handler.
     """
 
     mailbox: ClassVar[Mailbox] = Mailbox()
-    """Limit and policy of the mailbox; `spawn(mailbox=...)` overrides it."""
+    """The mailbox limit and overflow policy. `spawn(mailbox=...)` overrides it."""
 
     cancel_abandoned: ClassVar[bool] = True
-    """Whether an async handler is cancelled when its asker has gone. A message class can say `shield = True`
-    instead."""
+    """Whether cancelling an ask also cancels its async handler. A message class opts out with `shield = True`."""
 
     inline: ClassVar[bool] = True
-    """Whether an idle actor of this class may run sync_handlers handlers on the stack of the asker."""
+    """Whether `ask` may run a synchronous handler on the caller's stack while the actor is idle."""
 
     handlers_: ClassVar[HandlerTable] = HandlerTable({}, {})
     hooks_: ClassVar[frozenset[str]] = frozenset()
     interrupt_on_stop_: ClassVar[bool] = False
 
     context: ActorContext[M_contra]
-    """What the actor may do to the world around it. There from `started` on."""
+    """The actor's interface to the system. Available in `started` and later, but not in `__init__`."""
 
     def __init_subclass__(cls, **kwargs: object) -> None:
         super().__init_subclass__(**kwargs)
@@ -54,21 +55,25 @@ class Actor(Generic[M_contra]):
                         check_complete(cls, protocol, cls.handlers_)
 
     async def started(self) -> None:
-        """Called before the first message, at every start. `spawn` returns after it; if it raises, the start has
-        failed."""
+        """Initialize the actor. Called at every start and restart, before the first message.
+
+        `spawn` waits for this hook. If it raises, the start fails.
+        """
 
     async def stopping(self, reason: Exit) -> None:
-        """Called once at the end, when the mailbox is closed and the children have ended. May await: it is shielded,
-        and cancelled at the shutdown deadline."""
+        """Clean up. Called once at termination, after the mailbox has closed and the children have stopped.
+
+        The hook may await: it is shielded from cancellation until the shutdown deadline.
+        """
 
     async def restarting(self, cause: BaseException) -> None:
-        """Called on the old object before a new one takes its place, shielded like `stopping`."""
+        """Clean up the old instance before a restart replaces it. Shielded like `stopping`."""
 
     async def __call__(self, inbox: Inbox[M_contra], /) -> None:
-        """The body: take messages from the inbox and give each to its handler, until the actor is told to end."""
+        """Dispatch messages from `inbox` to the handlers until the actor is asked to stop."""
         await inbox.serve_(self)
 
 
 def is_actor(what: object) -> TypeGuard[Actor[Any]]:
-    """Whether this is the object of a class actor."""
+    """Return whether `what` is an `Actor` instance."""
     return isinstance(what, Actor)

@@ -1,4 +1,4 @@
-"""The asks that an actor waits for from its body, the cycles that they could close, and what cancels them."""
+"""Track the asks that block an actor, and cancel the handlers of abandoned asks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @final
 class PendingAsks:
-    """Whom an actor waits for. Usually one ask; more when its body asks from several tasks of a nursery."""
+    """The asks that block one actor. There can be several if a handler opens a nursery."""
 
     __slots__ = ("_asks",)
 
@@ -29,7 +29,7 @@ class PendingAsks:
         return len(self._asks)
 
     def begin(self, asker: Cell, ask: Ask) -> None:
-        """Note that `asker` is about to wait for `ask`. Raises `AskCycle` if the answer would wait for the asker."""
+        """Record that `asker` is about to wait for `ask`. Raise `AskCycle` if that would deadlock."""
         target = ask.cell
         if target is asker:
             raise AskCycle((asker.path, asker.path))
@@ -38,22 +38,25 @@ class PendingAsks:
         self.add(ask)
 
     def add(self, ask: Ask) -> None:
-        """Note that the actor waits for `ask`."""
+        """Record `ask` without checking for deadlock."""
         self._asks[ask] = None
 
     def remove(self, ask: Ask) -> None:
-        """The wait is over, by an answer or by a cancellation."""
+        """Remove an ask that was answered or cancelled."""
         del self._asks[ask]
 
     def targets(self) -> list[Cell]:
-        """The actors that must answer before the body goes on. One that has deferred its answer is free itself."""
+        """Return the actors that block this one. An actor that deferred its reply does not count."""
         return [ask.cell for ask in self._asks if not (ask.done or ask.deferred)]
 
 
 @final
 class CancellationQueue:
-    """Cancels the handlers of abandoned asks one after the other. A handler that is cancelled may wait for an ask
-    itself, whose handler is cancelled then, and so on: deeper than Python's stack."""
+    """A queue that cancels the handlers of abandoned asks without recursion.
+
+    Cancelling a handler abandons its own ask, which cancels the next handler. Such a chain can exceed Python's
+    recursion limit.
+    """
 
     __slots__ = ("_busy", "_todo")
 
@@ -62,7 +65,7 @@ class CancellationQueue:
         self._busy = False
 
     def cancel(self, scope: trio.CancelScope) -> None:
-        """Cancel `scope`, now or when the one that is being cancelled has been. Sync."""
+        """Cancel `scope` now, or after the cancellation that is in progress."""
         self._todo.append(scope)
         if self._busy:
             return

@@ -1,4 +1,4 @@
-"""Bodies: what an actor runs. A class, an instance, a factory of actors, or a function over an inbox."""
+"""Adapters for the things an actor can be spawned from: a class, an instance, a factory or an async function."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ if TYPE_CHECKING:
 
 
 class Body:
-    """How to make and run one life of an actor. One object serves all lives."""
+    """The strategy that creates and runs an actor's incarnations. One object serves all of them."""
 
     __slots__ = ("args", "factory", "inline", "transparent")
 
     interrupt_on_stop = False
     begins_early = False
-    """Whether the spawner may begin the first life: nothing of it can await."""
+    """Whether the spawner may create the first incarnation synchronously, before the actor's task runs."""
 
     def __init__(self, factory: Any, args: tuple[Any, ...], inline: bool) -> None:
         self.factory: Any = factory
@@ -40,50 +40,50 @@ class Body:
 
     @property
     def name(self) -> str:
-        """What the actor is called where nobody gave it a name."""
+        """The prefix for generated actor names."""
         name: str = getattr(self.factory, "__name__", type(self.factory).__name__)
         return "actor" if name == "<lambda>" else name.lstrip("_")
 
     @property
     def kind(self) -> str:
-        """The name of the class or function whose code runs, as far as it is known."""
+        """The name of the class or function that implements the actor, if known. Used as a metric label."""
         return self.name
 
     def begin(self, cell: Cell) -> None:
-        """Make what a fresh life starts with."""
+        """Create the state of a new incarnation."""
 
     async def run(self, cell: Cell, fresh: bool) -> None:
-        """Run a life to its end; `fresh` is False where it goes on after an interruption."""
+        """Run an incarnation. `fresh` is False when it resumes after an interruption."""
         raise NotImplementedError
 
     def may_await_on_entry(self, cell: Cell, fresh: bool) -> bool:
-        """Whether a life may run code that awaits before a message says so, and so needs a scope from the start."""
+        """Return whether user code may await before the first message, and so needs a cancel scope immediately."""
         return True
 
     def may_interrupt(self, cell: Cell, message: object) -> bool:
-        """Whether the handler of this message may be cancelled because its asker has gone."""
+        """Return whether the handler of `message` may be cancelled when its ask is abandoned."""
         return False
 
     def can_resume(self, cell: Cell) -> bool:
-        """Whether the life that has just failed can go on with the next message."""
+        """Return whether the incarnation that just failed can continue with the next message."""
         return False
 
     async def end_children(self, cell: Cell, own: TaskGroup, mode: StopMode) -> None:
-        """Tell the children to end, all at once."""
+        """Ask all children to stop concurrently."""
         own.close(mode)
 
     def escalate_child_stop(self, cell: Cell) -> bool:
-        """The actor that waits for its children was told to end more strongly. True if they are to be told directly."""
+        """Handle a stronger stop request while children are stopping. Return True if the caller must forward it."""
         return True
 
     def is_made_from(self, specimen: object) -> bool:
-        """Whether a lookup that names `specimen` means such an actor."""
+        """Return whether this actor matches the class or function given in a lookup."""
         return self.factory is specimen
 
 
 @final
 class FunctionBody(Body):
-    """`async def body(inbox, *args)`."""
+    """The body of a function actor: `async def body(inbox, *args)`."""
 
     __slots__ = ()
 
@@ -110,7 +110,7 @@ async def _call_traced(
 
 
 class ClassBody(Body):
-    """An `Actor` class, a function that returns an `Actor`, or an instance."""
+    """The body of a class actor, created from an `Actor` subclass, a factory or an instance."""
 
     __slots__ = ("actor_class", "interrupt_on_stop")
 
@@ -120,7 +120,7 @@ class ClassBody(Body):
         super().__init__(factory, args, inline)
         self.interrupt_on_stop = bool(getattr(factory, "interrupt_on_stop_", False))
         self.actor_class: type[Actor[Any]] | None = None
-        """The class of the last object that the factory has made."""
+        """The class of the most recently created instance."""
 
     @property
     def kind(self) -> str:
@@ -134,22 +134,23 @@ class ClassBody(Body):
             raise NotABody(repr(self.factory), repr(type(target)))
         context = getattr(target, "context", None)
         if context is not None and context.cell_ is not cell and context.cell_.exit is None:
-            raise NotABody(repr(target), f"an object that {context.path} runs already")
+            raise NotABody(repr(target), f"an instance that is already running as {context.path}")
         self.actor_class = type(target)
         cell.bind(target)
 
     def _make(self) -> object:
-        """Call the factory. Its two usual mistakes get a note that says what to do."""
+        """Call the factory, adding a hint to two common errors."""
         try:
             return self.factory(*self.args)
         except AttributeError as error:
             if error.name == "context" and is_actor(error.obj):
-                error.add_note("An actor has its context from started() on, not yet in __init__().")
+                error.add_note("self.context is not available in __init__(). Use it in started() or later.")
             raise
         except TypeError as error:
             trace = error.__traceback__
-            if inspect.isfunction(self.factory) and trace is not None and trace.tb_next is None:  # of this very call
-                error.add_note("An actor that is a function over an Inbox is an `async def`.")
+            # No deeper frame: the arguments did not match the signature.
+            if inspect.isfunction(self.factory) and trace is not None and trace.tb_next is None:
+                error.add_note("A function actor that takes an Inbox must be an `async def`.")
             raise
 
     async def run(self, cell: Cell, fresh: bool) -> None:
@@ -174,14 +175,14 @@ class ClassBody(Body):
         return (
             target is not None
             and target.cancel_abandoned
-            # A sync_handlers handler is done before a cancellation reaches it; a loop of the actor's own would be cut with it.
+            # A synchronous handler cannot be cancelled, and cancellation would also end a custom `__call__` loop.
             and type(message) in cell.async_handlers
             and (made is None or "__call__" not in made.hooks_)
             and not is_shielded(message)
         )
 
     def can_resume(self, cell: Cell) -> bool:
-        # One with a body of its own keeps its state in that, as a function does.
+        # A custom `__call__` keeps state in its frame, which the exception has unwound.
         made = cell.original_instance
         return made is not None and cell.has_instance and "__call__" not in made.hooks_
 
@@ -211,12 +212,12 @@ class ClassBody(Body):
 
 
 def original(factory: object) -> object:
-    """The body that an actor is made from, also where another one stands in for it here."""
+    """Return the class or function that a proxy factory represents, or `factory` itself."""
     return getattr(factory, "stands_for_", factory)
 
 
 def body_of(what: Any, args: tuple[Any, ...], inline: bool) -> Body:
-    """The body for what was given to `spawn` or `Child`. Raises `NotABody` where it is none."""
+    """Wrap the first argument of `spawn` or `Child` in a `Body`. Raise `NotABody` if it is unsupported."""
     if is_actor(what):
         return ClassBody(what, args, inline)
     if inspect.isclass(what):
@@ -228,22 +229,22 @@ def body_of(what: Any, args: tuple[Any, ...], inline: bool) -> Body:
         return FunctionBody(what, args, inline)
     if callable(what):
         return ClassBody(what, args, inline)
-    raise NotABody(repr(what), f"an object of {type(what).__qualname__}")
+    raise NotABody(repr(what), f"an instance of {type(what).__qualname__}")
 
 
 def mailbox_of(what: Any, given: Mailbox | None) -> Mailbox:
-    """The mailbox that was asked for, or that of the class. Raises `InvalidMailbox` for anything else."""
+    """Return `given`, or else the class's default mailbox. Raise `InvalidMailbox` if it is not a `Mailbox`."""
     spec: object = given if given is not None else getattr(what, "mailbox", Actor.mailbox)
     if not isinstance(spec, Mailbox):
-        raise InvalidMailbox(f"mailbox is a Mailbox, such as Mailbox(limit=100), not {spec!r}")
+        raise InvalidMailbox(f"mailbox must be a Mailbox, such as Mailbox(limit=100) (got {spec!r})")
     return spec
 
 
 def accepted_types(fn: Callable[..., object]) -> tuple[type[object], ...] | None:
-    """The message classes in the `Inbox[...]` annotation of a function actor; None where they cannot be told."""
+    """Return the message classes in a function's `Inbox[...]` annotation, or None if they are unknown."""
     try:
         hints = get_type_hints(fn)
-    except Exception:  # an annotation that only a type checker understands
+    except Exception:  # the annotation cannot be evaluated at run time
         return None
     for hint in hints.values():
         if get_origin(hint) is Inbox:

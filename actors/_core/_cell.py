@@ -1,7 +1,7 @@
-"""The cell: one actor's identity, which outlives its restarts, and what may be asked of it from outside its task.
+"""The state of one actor that survives restarts, and the operations that other tasks perform on it.
 
-The ref, the mailbox and the place in the tree belong to the cell and stay. What runs in it, life after life, is in
-`_runner`. The states and transitions are in `_cell_state`.
+The cell owns the ref, the mailbox and the position in the tree. `_runner` runs its incarnations. The states and
+transitions are in `_cell_state`.
 """
 
 from __future__ import annotations
@@ -61,13 +61,13 @@ if TYPE_CHECKING:
     from ._system import System
 
 UNAVAILABLE_LOAD = 1_000_000
-"""What an actor that waits for its restart counts as, for those who choose among several."""
+"""The load penalty for an actor that is not running, so that routers choose it last."""
 
 STOP_SEVERITY = {"drain": 1, "stop": 2, "kill": 3}
 
 
 class Cell(TaskRecord):
-    """An actor, as the framework sees it. Application code has its `Ref` and its `ActorContext`."""
+    """The internal representation of an actor. Applications use `Ref` and `ActorContext` instead."""
 
     __slots__ = (
         "_context",
@@ -146,29 +146,29 @@ class Cell(TaskRecord):
         self.accepts: tuple[type[object], ...] | None = None
         self.vars: contextvars.Context = None  # type: ignore[assignment]  # set by the task, before anything reads it
         self.scope: trio.CancelScope | None = None
-        """What cancels the message in hand. A class actor has none before its first message that may await."""
+        """The scope that cancels the current handler. A class actor creates it only once it needs to await."""
         self.outer_nurseries: int = 0
-        """Nurseries that the body has open around its loop."""
-        # The message in hand.
+        """The number of nurseries that are open around the message loop."""
+        # The message being processed.
         self.current: MessageEnvelope | None = None
         self.since: float = 0.0
         self.handled: int = 0
         self.abandoned: int = 0
         self.inline_error: Exception | None = None
         self.asks: PendingAsks | None = None
-        # The end.
+        # Termination.
         self.failures: list[Exception] | None = None
-        """What this life has failed with: its own exception, and those of children without a supervisor."""
+        """The failures of this incarnation, including those of its unsupervised children."""
         self.exit: Exit | None = None
         self.cause: Exception | None = None
         """The reason for the pending restart."""
         self._waiters: list[trio.lowlevel.Task] | None = None
         self.awaited: int = 0
-        """How many tasks wait for the end, whether they wait at this moment or are about to look again."""
+        """The number of tasks in `wait_ended`, including those that are rescheduled but have not resumed."""
         self._context: ActorContext[Any] | None = None
         self._extras: CellExtras | None = None
 
-    # -- the state machine
+    # -- state machine
 
     def enter(self, state: State) -> None:
         """Move to `state`."""
@@ -214,7 +214,7 @@ class Cell(TaskRecord):
         """Whether this incarnation must end before it takes another message."""
         return self.supervision == "halting" or bool(self.failures)
 
-    # -- what it is
+    # -- inspection
 
     @property
     def path(self) -> str:
@@ -226,7 +226,7 @@ class Cell(TaskRecord):
 
     @property
     def context(self) -> ActorContext[Any]:
-        """Made on first use: an idle actor that never looks at it has none."""
+        """The actor's context, created on first use to save memory."""
         if self._context is None:
             from ._context import ActorContext
 
@@ -235,7 +235,7 @@ class Cell(TaskRecord):
 
     @property
     def extras(self) -> CellExtras:
-        """Watches, timers, stash, dependents: what most actors have none of."""
+        """The rarely used state (watches, timers, stash, dependents), created on first use."""
         if self._extras is None:
             from ._cell_extras import CellExtras
 
@@ -244,29 +244,29 @@ class Cell(TaskRecord):
 
     @property
     def extras_if_any(self) -> CellExtras | None:
-        """The extras, if there are any."""
+        """`extras`, or None if it has not been created."""
         return self._extras
 
     def load(self) -> int:
-        """How much it has to do: messages queued or in hand, and many more while it takes none."""
+        """Return the number of queued and in-flight messages, plus a penalty if the actor is not running."""
         return self.box.depth + (self.current is not None) + (0 if self.state == "running" else UNAVAILABLE_LOAD)
 
     def describe(self) -> str:
         item = self.current
         if item is None:
-            doing = "waiting for the end of its children" if self.waits_for_children else self.state
+            doing = "waiting for its children to stop" if self.waits_for_children else self.state
             return f"{doing}, {self.box.depth} queued"
         message, _, _ = item
         return f"handling {type(message).__qualname__} for {self.age:.3f} s, {self.box.depth} queued"
 
     @property
     def original_instance(self) -> Actor[Any] | None:
-        """The object that this life began with, whatever has taken over its messages since."""
+        """The instance that the factory created, regardless of `become`."""
         return self.target if self._extras is None else self._extras.original_instance()
 
     @property
     def age(self) -> float:
-        """Seconds since the message in hand was taken. A sync_handlers handler notes no time: nobody else runs meanwhile."""
+        """Seconds spent on the current message. Synchronous handlers are not timed: no task can observe them."""
         message, _, _ = self.current or NO_ITEM
         if self.current is None or type(message) in self.sync_handlers:
             return 0.0
@@ -274,12 +274,12 @@ class Cell(TaskRecord):
 
     @property
     def waits_for_children(self) -> bool:
-        """Whether the actor itself is done and what is below it is not."""
+        """Whether the actor is stopping and still has running children."""
         return self.state == "stopping" and self.own is not None and not self.own.over
 
     @property
     def waits(self) -> bool:
-        """Whether no life runs, and the supervisor has not said yet what comes next."""
+        """Whether the actor is down and waiting for its supervisor's decision."""
         return self.state == "restarting" and self.verdict is None
 
     @property
@@ -289,7 +289,7 @@ class Cell(TaskRecord):
 
     @property
     def is_awaited(self) -> bool:
-        """Whether somebody will be told of the end: a watcher, or a task that waits for it."""
+        """Whether a watcher or a waiting task will observe the actor's termination."""
         return bool(self.awaited or self._waiters) or (self._extras is not None and bool(self._extras.watchers))
 
     @property
@@ -315,15 +315,18 @@ class Cell(TaskRecord):
             raise WrongThread(self.path)
 
     def owns_task(self, task: trio.lowlevel.Task) -> bool:
-        """Whether `task` runs the actor's body, or belongs to a nursery that the body has open."""
+        """Return whether `task` is the actor's task or belongs to a nursery opened in it."""
         above: trio.lowlevel.Task | None = task
         while above is not None and above is not self.task:
             above = above.parent_nursery.parent_task if above.parent_nursery is not None else None
         return above is not None
 
     def must_await(self, task: trio.lowlevel.Task) -> bool:
-        """Whether the actor takes no further message before `task` has gone on: it runs the body, or belongs to a
-        nursery that was opened for the message in hand. One around the body's loop holds up nothing."""
+        """Return whether the actor cannot take its next message while `task` is blocked.
+
+        That holds for the actor's own task and for nurseries opened by the current handler, but not for nurseries
+        around the message loop.
+        """
         nursery: trio.Nursery | None = None
         above = task
         own = self.task
@@ -339,7 +342,7 @@ class Cell(TaskRecord):
         return nursery not in above.child_nurseries[: self.outer_nurseries]
 
     def is_below(self, other: Cell) -> bool:
-        """Whether this actor is a descendant of `other`."""
+        """Return whether this actor is a descendant of `other`."""
         node = self.node
         while node.cell is not None:
             if node.cell is other:
@@ -347,15 +350,15 @@ class Cell(TaskRecord):
             node = node.cell.node
         return False
 
-    # -- waiting for it
+    # -- waiting for state changes
 
     async def wait_ready(self) -> None:
-        """Wait until the first start has succeeded, or the actor has ended."""
+        """Wait until the first start succeeds or the actor terminates."""
         while self.instance == "never_started" and self.exit is None:
             await self.wait_change()
 
     async def wait_ended(self) -> Exit:
-        """Wait until the actor has ended. A checkpoint."""
+        """Wait until the actor terminates. This is a checkpoint."""
         if self.exit is not None:
             await trio.lowlevel.checkpoint()
             return self.exit
@@ -368,7 +371,7 @@ class Cell(TaskRecord):
         return self.exit
 
     async def wait_halted(self) -> None:
-        """Wait until no life runs and the last one is cleared away, or the actor has ended."""
+        """Wait until the incarnation has been cleaned up, or the actor drains or terminates."""
         while self.exit is None and not self.waits and not self.is_draining:
             await self.wait_change()
 
@@ -378,20 +381,20 @@ class Cell(TaskRecord):
         return self.state in ("starting", "restarting") and not self.waits and not self.is_draining
 
     async def wait_restarted(self) -> bool:
-        """Wait for the outcome of a restart. False when it has failed, and waits for the supervisor again."""
+        """Wait for a restart to finish. Return False if it failed and needs another supervisor decision."""
         while self.is_starting:
             await self.wait_change()
         return not self.waits
 
     async def wait_verdict(self) -> SupervisorDecision:
-        """Wait for the word of the supervisor, in the actor's own task."""
+        """Wait for the supervisor's decision. Runs in the actor's own task."""
         self.changed()
         while self.verdict is None:
             await self.wait_change()
         return self.verdict
 
     async def wait_change(self) -> None:
-        """Wait until `changed` is called. A cancel point."""
+        """Wait for the next call of `changed`. Cancellable."""
         task = current_task()
         waiters = self._waiters
         if waiters is None:
@@ -405,17 +408,17 @@ class Cell(TaskRecord):
         await wait_task_rescheduled(abort)
 
     def changed(self) -> None:
-        """Let those look again that wait for the actor."""
+        """Wake every task in `wait_change`."""
         waiters = self._waiters
         if waiters is not None:
             self._waiters = None
             for task in waiters:
                 reschedule(task)
 
-    # -- the present life
+    # -- current incarnation
 
     def bind(self, target: Actor[Any]) -> None:
-        """Let `target` handle the messages from now on."""
+        """Dispatch subsequent messages to the handlers of `target`."""
         table = target.handlers_
         self.target = target
         self.sync_handlers = table.sync_handlers
@@ -434,20 +437,20 @@ class Cell(TaskRecord):
             self.dispatch_inline()
 
     def started_loop(self) -> None:
-        """The loop of a class actor is about to take messages."""
+        """Record that the message loop of a class actor is starting."""
         assert self.task is not None
         self.outer_nurseries = len(self.task.child_nurseries)
         self.dispatch_inline()
 
     def dispatch_inline(self) -> None:
-        """From now on, askers may run the sync_handlers handlers while the loop is parked."""
+        """Allow callers to run synchronous handlers inline while the loop is parked, if the settings permit it."""
         target = self.target
         if target is not None and not self.box.closed:
             inline = self.body.inline and target.inline and not self.box.charged
             self.box.inline = target.handlers_.sync_handlers if inline else NONE_INLINE
 
     def ready(self) -> None:
-        """The body has started: it takes messages from now on."""
+        """Mark the incarnation as started, and notify the spawner and the supervisor."""
         self.instance = "started"
         self.enter("running")
         if self.box.waiting:
@@ -459,19 +462,19 @@ class Cell(TaskRecord):
         self.changed()
 
     def mark_handler_start(self) -> None:
-        """A message goes into the hands of code that may await."""
+        """Record when async processing of the current message began."""
         self.since = trio.current_time()
 
     # -- crashes
 
     def crashed(self, exc: Exception) -> Exit:
-        """An exception has left the body: the life is over."""
+        """Count an unhandled exception and fail the incarnation with it."""
         self.failures = [exc, *(self.failures or ())]
         self.system.count_crash(self, exc)
         return self.fail()
 
     def fail(self) -> Exit:
-        """The life is over by its failures: answer for the message in hand. The others stay in the mailbox."""
+        """Fail the current message with the recorded failures, and return the exit. Queued messages are kept."""
         self.box.inline = NO_HANDLERS
         cause = combine_failures(self.failures or [])
         self.extras.record_crash(cause)
@@ -486,9 +489,11 @@ class Cell(TaskRecord):
         return Exit("failed", cause)
 
     def crashed_inline(self, item: MessageEnvelope, exc: BaseException) -> None:
-        """A handler raised on the asker's stack. The crash is dealt with in the actor's own task, before its next
-        message. Raises what the asker gets; returns if the message had been put stashed, since its answer is still to
-        come."""
+        """Hand an exception from an inline handler to the actor's task, which crashes before its next message.
+
+        Raise the error for the caller. If the handler had already stashed or deferred the message, return instead,
+        because the reply is still pending.
+        """
         stashed = self.current is not item
         self.current = None
         if not isinstance(exc, Exception):
@@ -501,7 +506,7 @@ class Cell(TaskRecord):
             raise ActorCrashed(self.path, message, exc) from exc
 
     def raise_inline_error(self) -> None:
-        """Let the loop fail with what an inline handler raised."""
+        """Raise the exception of an inline handler, if there is one, in the actor's own task."""
         fault, self.inline_error = self.inline_error, None
         if fault is not None:
             raise fault
@@ -517,12 +522,12 @@ class Cell(TaskRecord):
         self.system.note_cut(self, name)
 
     def drain_failed(self, unprocessed: int) -> None:
-        """Record that a drain gives up accepted messages, which makes the shutdown report unhealthy."""
+        """Record that a drain discards accepted messages, which makes the shutdown report unhealthy."""
         self.shortfall = "messages_left"
         self.system.log_(self, logging.ERROR, "did not finish draining (unprocessed messages: %d)", unprocessed)
 
     def child_failed(self, causes: list[Exception]) -> None:
-        """A child without a supervisor has failed: so does this actor, as a Trio task would in its nursery."""
+        """Fail this actor because an unsupervised child failed, as a failing task does to its nursery."""
         self.failures = [*(self.failures or ()), *causes]
         self.signal = "leave"
         if self.scope is not None:
@@ -530,7 +535,7 @@ class Cell(TaskRecord):
         self.box.wake()
 
     def exit_with_failures(self, exit_: Exit) -> Exit:
-        """The same exit, or a failed one with all that has failed by now."""
+        """Return `exit_`, or a failed exit if further failures have been recorded since it was created."""
         failures = self.failures
         cause = exit_.cause
         if not failures or (cause is failures[0] and len(failures) == 1):
@@ -541,7 +546,7 @@ class Cell(TaskRecord):
     # -- asks
 
     def on_ask_abandoned(self, ask: Ask) -> None:
-        """An ask was cancelled. Unread, it is skipped; in hand, its handler is cancelled unless it is shielded."""
+        """Handle a cancelled ask: skip it if it is queued, or cancel its running handler unless that is shielded."""
         _, _, current = self.current or NO_ITEM
         if self._extras is not None and ask in self._extras.forwarded:
             self._extras.forwarded[ask]()
@@ -554,14 +559,14 @@ class Cell(TaskRecord):
             self.system.interrupts.cancel(self.scope)
 
     def begin_ask(self, ask: Ask) -> PendingAsks | None:
-        """The actor asks from its body: refuse what would wait for itself, and remember whom it waits for."""
+        """Track an outgoing ask if it blocks this actor. Raise `AskCycle` if it would deadlock."""
         asks = self._blocking_asks()
         if asks is not None:
             asks.begin(self, ask)
         return asks
 
     def note_ask(self, ask: Ask) -> PendingAsks | None:
-        """The actor waits for an ask that is in the other's hands already."""
+        """Track an outgoing ask that the receiver has already accepted, without a deadlock check."""
         asks = self._blocking_asks()
         if asks is not None:
             asks.add(ask)
@@ -575,7 +580,7 @@ class Cell(TaskRecord):
         return self.asks
 
     def refuse(self, item: MessageEnvelope) -> None:
-        """The actor takes no such message: a dead letter with its sender, an error for an asker."""
+        """Reject an unsupported message: record a dead letter and fail its ask with `MessageRefused`."""
         self.current = None
         uncharge(item)
         message, sender, ask = item
@@ -584,7 +589,7 @@ class Cell(TaskRecord):
             ask.fail(MessageRefused(self.path, type(message)))
 
     def adopt_subclass(self, item: MessageEnvelope) -> bool:
-        """A message of a class without a handler: let that of a base class take it, from now on."""
+        """Register a base class's handler for this message class and requeue the message. Return False if none fits."""
         self.current = None
         message, _, _ = item
         if self.target is None or not self.target.handlers_.adopt(type(message)):
@@ -595,18 +600,18 @@ class Cell(TaskRecord):
         return True
 
     def dead_letter(self, message: object, sender: Cell | None, reason: DeadReason) -> None:
-        """A message that nobody will handle."""
+        """Record a message that will never be processed."""
         if self.system.census is not None:
             self.system.census.dead_letter(self)
         self.system.dead_letters.add(self, message, sender, reason)
 
     def skip(self, item: MessageEnvelope) -> None:
-        """A message whose asker has gone is not handled."""
+        """Discard an abandoned ask and release its budget permit."""
         self.abandoned += 1
         uncharge(item)
 
     def discard(self, item: MessageEnvelope, reason: DeadReason) -> None:
-        """A message of this mailbox that will not be handled."""
+        """Discard an accepted message. An ask fails with `ActorStopped`; a tell becomes a dead letter."""
         uncharge(item)
         message, sender, ask = item
         if ask is not None:
@@ -616,20 +621,22 @@ class Cell(TaskRecord):
         elif not isinstance(item, SystemEnvelope):
             self.dead_letter(message, sender, reason)
 
-    # -- the end
+    # -- stopping and restarting
 
     def request_stop(self, mode: StopMode) -> TaskGroup | None:
         return self._request_end(mode, explicit=True, in_turn=True)
 
     def end(self, mode: StopMode, *, explicit: bool = True, in_turn: bool = False) -> None:
-        """Tell the actor to end; if `in_turn`, when those that need it have. Sync. A stronger request overrules a
-        weaker one; others change nothing."""
+        """Ask the actor to stop. A stronger mode overrides an earlier, weaker one.
+
+        `explicit` is False when the actor stops itself. With `in_turn`, the request waits for its dependents.
+        """
         below = self._request_end(mode, explicit, in_turn)
         if below is not None:
             below.close(mode)
 
     def _request_end(self, mode: StopMode, explicit: bool, in_turn: bool) -> TaskGroup | None:
-        """Returns the group of the children if they are to be told at once, and not by the actor when it has ended."""
+        """Record a stop request. Return the children's task group if the caller must close it immediately."""
         if self.exit is not None:
             return None
         weaker = self.ending is not None and STOP_SEVERITY[mode] <= STOP_SEVERITY[self.ending]
@@ -658,13 +665,13 @@ class Cell(TaskRecord):
         return None
 
     def reopen(self) -> None:
-        """The supervisor starts the actor again: the end that it asked for itself is done."""
+        """Undo a self-requested stop, because the supervisor is restarting the actor."""
         if not self.stop_requested and self.ending is not None:
             self.ending = self.stop_origin = None
             self.box.reopen()
 
     def decide(self, verdict: SupervisorDecision, cause: Exception | None = None) -> None:
-        """The word to an actor that waits between two lives; `cause` is why it is restarted."""
+        """Deliver the supervisor's decision if the actor is waiting for one. `cause` is the reason for a restart."""
         if self.waits:
             self.verdict = verdict
             if cause is not None:
@@ -672,8 +679,7 @@ class Cell(TaskRecord):
             self.changed()
 
     def halt(self, cause: Exception) -> None:
-        """End the present life after the message in hand, clear it away, and wait for the supervisor. The mailbox stays
-        as it is."""
+        """End the incarnation after the current message, then wait for the supervisor. The mailbox is kept."""
         if self.waits:
             self.decide("clear", cause)
         elif self.state in ("starting", "running") or self.is_restart_decided:
@@ -684,13 +690,13 @@ class Cell(TaskRecord):
             self.box.wake()
 
     def halt_now(self) -> None:
-        """End the present life by cancelling the message in hand."""
+        """Force a pending `halt` by cancelling the current handler."""
         if self.halting and self.scope is not None:
             self.signal = "leave"
             self.scope.cancel()
 
     def discard_current(self, cause: Exception | None = None) -> None:
-        """The message in hand was cancelled; by a restart, if there is a `cause` for that."""
+        """Discard the message whose handler was cancelled. `cause` is given if a restart cancelled it."""
         item, self.current = self.current, None
         message, sender, ask = item or NO_ITEM
         if item is not None and sender is not INLINE:
@@ -700,40 +706,40 @@ class Cell(TaskRecord):
 
     @property
     def is_leaving(self) -> bool:
-        """Whether the actor will never take messages again. One that has only stopped itself may be started again."""
+        """Whether the mailbox is closed permanently. A supervised actor that stopped itself may still restart."""
         return self.exit is not None or (self.box.closed and (self.stop_requested or self.supervisor is None))
 
     def close_box(self) -> None:
-        """Take nothing more."""
+        """Close the mailbox. If that is permanent, leave all groups and topics."""
         self.box.close()
         if self._extras is not None and self.is_leaving:
             self._extras.leave()
 
     def later(self, message: object) -> Later[Any]:
-        """Take the message out of hand and promise an answer to it."""
+        """Defer the reply to the current message."""
         return self.extras.later(message)
 
     def deferred_inline(self) -> Ask:
-        """The ask that stands for a message which an inline handler has deferred or stashed."""
+        """Return the `Ask` created when an inline handler deferred or stashed its message."""
         return self.extras.take_inline_ask()
 
     def forget_later(self, ask: Ask) -> None:
-        """A promised answer has been given."""
+        """Stop tracking a deferred reply that has been sent."""
         if self._extras is not None:
             self._extras.laters.discard(ask)
 
     def on_later_dropped(self, ask: Ask) -> None:
-        """A promise was dropped without an answer."""
+        """Handle a `Later` that was garbage collected without a reply."""
         self.extras.on_later_dropped(ask)
 
 
 def combine_failures(causes: list[Exception]) -> Exception:
-    """The failure itself, or a flat group of several."""
-    return causes[0] if len(causes) == 1 else ExceptionGroup("several failures of an actor and its children", causes)
+    """Return the only failure, or an exception group if there are several."""
+    return causes[0] if len(causes) == 1 else ExceptionGroup("multiple failures in an actor and its children", causes)
 
 
 def create_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:
-    """The mailbox of an actor. What a budget needs is loaded only for one that has a budget."""
+    """Create an actor's message queue. Budget and tracing support are imported only when needed."""
     system = cell.system
     if system.tracer is not None:
         from actors._mailbox._traced import create_traced_mailbox

@@ -1,6 +1,6 @@
-"""What only some actors have: children, watches, timers, a stash, promised answers, behaviours, dependents.
+"""Optional actor state: children, watches, timers, the stash, deferred replies, behaviors and dependents.
 
-Made on first use, so that an actor without any of it stays small.
+It is allocated on first use, so that simple actors stay small.
 """
 
 from __future__ import annotations
@@ -49,16 +49,16 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class CrashSummary:
-    """What a life of an actor has failed with. Text alone: the exception would keep all that its frames hold."""
+    """A crash as text. Keeping the exception would keep everything in its frames alive."""
 
     problem: str
     at: float
-    """On Trio's clock."""
+    """The time of the crash, on Trio's clock."""
 
 
 @final
 class CellExtras:
-    """The rarely used half of a cell."""
+    """The rarely used part of a `Cell`."""
 
     __slots__ = (
         "_abandoned",
@@ -89,17 +89,17 @@ class CellExtras:
         self._cell = cell
         self.node: ChildNamespace | None = None
         self.crash: CrashSummary | None = None
-        """The last one, for those who look at the actor. It outlives a restart."""
+        """The most recent crash, for diagnostics. Survives restarts."""
         self.watchers: dict[Cell, object] = {}
         self.watching: set[Cell] = set()
         self.timers: set[Timer] = set()
         self.laters: set[Ask] = set()
         self.forwarded: dict[Ask, Callable[[], object]] = {}
-        """Requests that are in hand elsewhere, and what is told when the asker has gone."""
+        """Asks forwarded to another process, each with a callback for when the caller cancels."""
         self.dependents: set[Cell] = set()
         self.groups: list[Callable[[Ref[Any]], None]] = []
         self.exit_callbacks: list[Callable[[Cell], None]] = []
-        """Called once when the actor has ended, before its watchers are told."""
+        """Called once at termination, before watchers are notified."""
         self.needs: tuple[Cell, ...] = ()
         self.waits: dict[Wait, None] = {}
         """The waits other than asks that block this actor, for deadlock detection."""
@@ -117,23 +117,22 @@ class CellExtras:
         self._postpone_timer_set = False
 
     def record_crash(self, cause: Exception) -> None:
-        """A life of the actor has failed."""
         self.crash = CrashSummary(" ".join(describe_error(cause).split()), trio.current_time())
 
     def original_instance(self) -> Actor[Any] | None:
-        """The object that the factory made, whatever behaviours have taken over since: the hooks are its."""
+        """Return the instance that the factory created. Its hooks apply even after `become`."""
         return self._cell.target if self._original is None else self._original
 
     def child_namespace(self) -> ChildNamespace:
-        """The node below which this actor's children are spawned."""
+        """Return the namespace for this actor's children, creating it on first use."""
         if self.node is None:
             self.node = ChildNamespace(self._cell.system, self._cell, transparent=self._cell.body.transparent)
         return self.node
 
-    # -- promised answers
+    # -- deferred replies
 
     def later(self, message: object) -> Later[Any]:
-        """Take `message` out of hand and promise its answer."""
+        """Finish processing `message` and return a handle for replying later."""
         item = self._take_current(message)
         uncharge(item)
         ask = self._ask_of(item)
@@ -142,12 +141,12 @@ class CellExtras:
         return Later(ask)
 
     def on_later_dropped(self, ask: Ask) -> None:
-        """The promise was dropped."""
+        """Fail an ask whose `Later` was garbage collected without a reply."""
         self.laters.discard(ask)
         ask.fail(NoReply(self._cell.path, ask.message))
 
     def take_inline_ask(self) -> Ask:
-        """The ask that was made for a message which an inline handler took out of hand."""
+        """Return and clear the `Ask` created when an inline handler deferred or stashed its message."""
         ask, self._inline_ask = self._inline_ask, None
         assert ask is not None
         return ask
@@ -160,7 +159,7 @@ class CellExtras:
             raise NotInHand(cell.path, type(message))
         cell.current = None
         if sender is INLINE:
-            cell.handled += 1  # the loop counts those that it has taken itself
+            cell.handled += 1  # the loop counts only queued messages
         return item
 
     def _ask_of(self, item: MessageEnvelope) -> Ask:
@@ -169,13 +168,13 @@ class CellExtras:
             ask = self._inline_ask = Ask(message, self.sender_of(item), self._cell)
         elif ask is None:
             ask = UnawaitedRequest(message, sender, self._cell)
-            ask.abandoned = True  # it was told: nobody waits
+            ask.abandoned = True  # sent with tell or send, so no caller is waiting
         return ask
 
     # -- stash
 
     def stash(self) -> None:
-        """Put the message in hand stashed."""
+        """Move the current message to the stash."""
         cell = self._cell
         limit = cell.box.spec.limit
         if len(self._stash) >= limit:
@@ -215,7 +214,7 @@ class CellExtras:
             self._cell.skip(item)
 
     def unstash_all(self) -> int:
-        """Put everything that was set stashed back, ahead of what is queued."""
+        """Move stashed messages to the front of the mailbox, and return their number."""
         items = list(self._stash)
         cell = self._cell
         if cell.box.closed and (cell.ending != "drain" or cell.state == "stopping"):
@@ -226,7 +225,7 @@ class CellExtras:
         return len(items)
 
     def discard_stash(self) -> None:
-        """Nobody will handle what was set stashed."""
+        """Discard all stashed messages."""
         while self._stash:
             item = self._stash.popleft()
             if isinstance(item, BudgetedEnvelope):
@@ -234,26 +233,24 @@ class CellExtras:
             self._cell.discard(item, "stopped")
 
     def sender_of(self, item: MessageEnvelope) -> Cell | None:
-        """The actor that sent the message in hand."""
+        """Return the sender of the current message. For an inline ask, that is the actor of the running task."""
         _, sender, _ = item
         return current_task().context.get(CURRENT) if sender is INLINE else sender
 
-    # -- behaviours
+    # -- behaviors
 
     def become(self, behaviour: Actor[Any], replace: bool) -> None:
         """See `ActorContext.become`."""
         cell = self._cell
         if cell.target is None:
-            raise InvalidSetting(
-                f"become() is for class actors: {cell.path} is a function, which can simply go on otherwise"
-            )
+            raise InvalidSetting(f"become() requires a class actor, but {cell.path} is a function actor")
         self._original = self.original_instance()
         if not replace:
             self._behaviors.append(cell.target)
         cell.bind(behaviour)
 
     def unbecome(self) -> bool:
-        """Back to the behaviour before. False if there is none."""
+        """Restore the previous behavior. Return False if there is none."""
         if not self._behaviors:
             return False
         self._cell.bind(self._behaviors.pop())
@@ -262,7 +259,7 @@ class CellExtras:
     # -- watches
 
     def watch(self, other: Cell, message: object) -> None:
-        """Be told once of the end of `other`."""
+        """Subscribe to one notification when `other` terminates."""
         cell = self._cell
         if other.box.slice.thread != cell.box.slice.thread:
             raise WrongThread(other.path)
@@ -284,7 +281,7 @@ class CellExtras:
             raise MessageRefused(cell.path, told)
 
     def unwatch(self, other: Cell) -> None:
-        """Not be told any more, not even of an end that is already in the mailbox."""
+        """Cancel a watch, including a notification that is already queued or stashed."""
         self.watching.discard(other)
         if other.extras_if_any is not None:
             other.extras_if_any.watchers.pop(self._cell, None)
@@ -298,10 +295,10 @@ class CellExtras:
                 other.extras_if_any.watchers.pop(self._cell, None)
         self.watching.clear()
 
-    # -- the end
+    # -- termination
 
     def postpone_end(self, mode: StopMode, explicit: bool) -> bool:
-        """Whether the actor must wait with its end for actors that declared that they need it."""
+        """Postpone a stop request until the dependents have stopped. Return False if there are none."""
         if not self.dependents:
             return False
         before = self._postponed
@@ -312,13 +309,13 @@ class CellExtras:
         cell = self._cell
         share = cell.group.deadline.work - cell.system.now()
         if share < inf and not self._postpone_timer_set:
-            # Half of the time that is left: the rest is for this actor and for what it needs itself.
+            # Dependents get half of the remaining time. The rest is for this actor and its own dependencies.
             self._postpone_timer_set = True
             cell.system.timers.call_after(max(0.0, share / 2), self.end_postponed)
         return True
 
     def end_postponed(self) -> None:
-        """The dependents have ended, or their share of the time is used up."""
+        """Apply the postponed stop request, because the dependents have stopped or timed out."""
         postponed, self._postponed = self._postponed, None
         if postponed is not None:
             self.dependents.clear()
@@ -330,7 +327,7 @@ class CellExtras:
             self.end_postponed()
 
     def end_incarnation(self, exit_: Exit) -> None:
-        """Between two lives: nothing of the old one is left to give its answers, fire its timers or hear of ends."""
+        """Prepare for a restart: fail deferred replies, cancel timers and watches, and requeue the stash."""
         cause = exit_.cause
         for ask in list(self.laters):
             path, message = self._cell.path, ask.message
@@ -344,7 +341,7 @@ class CellExtras:
         self._cell.box.take_notices()
 
     def leave(self) -> None:
-        """The actor takes nothing more: leave all groups and topics."""
+        """Leave all groups and topics."""
         groups, self.groups = self.groups, []
         for leave in groups:
             leave(self._cell.ref)
@@ -355,7 +352,7 @@ class CellExtras:
             timer.cancel()
 
     def ended(self, exit_: Exit) -> None:
-        """The actor has ended: tell those that watch it, and let go of everything."""
+        """Notify watchers and release everything, after the actor has terminated."""
         cell = self._cell
         self.discard_stash()
         for ask in list(self.laters):
@@ -387,15 +384,18 @@ def _notice(ended: Cell, message: object) -> object:
 
 
 def declare_needs(cell: Cell, needs: tuple[Cell, ...]) -> None:
-    """`cell` needs those actors: they are told to end only after it has ended, or when half of the time is used up.
-    Raises `ActorStopped` for one that has ended, `InvalidSetting` for one that must end before `cell` does."""
+    """Make a shutdown stop `needs` only after `cell` has stopped, or half of the remaining time has passed.
+
+    Raise `ActorStopped` if a dependency has terminated, and `InvalidSetting` if it must stop before `cell`.
+    """
     first = _must_end_before(cell) if needs else set[Cell]()
     for needed in needs:
         if needed.exit is not None:
             raise ActorStopped(needed.path, needed.exit)
         if needed in first:
             raise InvalidSetting(
-                f"{cell.path} cannot need {needed.path}, which is told to end before it: leave it out of needs"
+                f"Circular shutdown dependency: {cell.path} cannot need {needed.path}, which must stop first. Remove"
+                " it from needs."
             )
     if needs:
         cell.extras.needs = needs
@@ -404,8 +404,7 @@ def declare_needs(cell: Cell, needs: tuple[Cell, ...]) -> None:
 
 
 def _must_end_before(cell: Cell) -> set[Cell]:
-    """The actors that are told to end, or must have ended, before `cell` is told: those above it, those that need one
-    of these, and so on."""
+    """Return the actors whose shutdown precedes that of `cell`: ancestors, dependents and theirs, transitively."""
     found: set[Cell] = set()
     todo = [cell]
     while todo:

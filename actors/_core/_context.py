@@ -1,4 +1,4 @@
-"""The actor's context: what an actor may do to itself and to the world around it."""
+"""`ActorContext`: the operations available to a running actor."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ Ts = TypeVarTuple("Ts")
 
 @final
 class ActorContext(Spawner, Generic[M_contra]):
-    """An actor's context: `self.context` in a class, `inbox.context` in a function. Valid within the actor only."""
+    """An actor's interface for spawning children, timers, watches and deferred replies.
+
+    Use `self.context` in a class actor and `inbox.context` in a function actor. It is valid only inside that actor.
+    """
 
     __slots__ = ("cell_",)
 
@@ -53,49 +56,53 @@ class ActorContext(Spawner, Generic[M_contra]):
 
     @property
     def ref(self) -> Ref[M_contra]:
-        """The actor's own ref, to be given to others."""
+        """The actor's own ref."""
         return self.cell_.ref
 
     @property
     def name(self) -> str:
-        """The actor's name among its siblings."""
+        """The actor's name, unique among its siblings."""
         return self.cell_.name
 
     @property
     def path(self) -> str:
-        """The names from the root of the system to the actor, like `/bank/alice`."""
+        """The actor's absolute path, such as `/bank/alice`."""
         return self.cell_.path
 
     @property
     def system(self) -> System:
-        """The system that the actor lives in."""
+        """The system that the actor belongs to."""
         return self.cell_.system
 
     @property
     def service(self) -> ServiceContext:
-        """The actor's place in the tree of components, to hang sync_handlers tasks and components into. They end with this life
-        of the actor: told to stop when its loop has ended, cancelled when it fails. Raises `ActorStopped` or
-        `SystemStopped` when the actor or the system is ending."""
+        """A `ServiceContext` for tasks and components that belong to the current incarnation.
+
+        They are asked to stop when the message loop exits, and cancelled if the actor fails. Raises `ActorStopped` or
+        `SystemStopped` if the actor or the system is stopping.
+        """
         return ServiceContext(self.node_().group(), self.system.service.runtime)
 
     @property
     def log(self) -> ActorLog:
-        """The log of this actor: `log.info("compacted", files=3)` is an event with fields, the actor's path and
-        generation, and the trace that it happened in. See `lifecycle.EventLog`."""
+        """The actor's structured logger, used as in `log.info("compacted", files=3)`.
+
+        Each event includes the actor's path and generation and the current trace ID. See `lifecycle.EventLog`.
+        """
         from actors._telemetry._logs import ActorLog
 
         return ActorLog(self.cell_)
 
     @property
     def sender(self) -> AnyRef | None:
-        """The actor that sent the message in hand; None for a sender outside the actors."""
+        """The sender of the current message, or None if it was not sent by an actor."""
         item = self.cell_.current
         sender = self.cell_.extras.sender_of(item) if item is not None else None
         return sender.ref if sender is not None else None
 
     @property
     def deadline(self) -> float:
-        """The time on Trio's clock at which the asker of the message in hand gives up; `inf` if it does not."""
+        """The time on Trio's clock at which the current ask times out, or `inf` if it has no timeout."""
         item = self.cell_.current
         if item is None:
             return inf
@@ -106,44 +113,46 @@ class ActorContext(Spawner, Generic[M_contra]):
 
     @property
     def stopping(self) -> bool:
-        """Whether the actor has been told to end. A long handler may look at it."""
+        """Whether the actor has been asked to stop. Long-running handlers can poll this."""
         return self.cell_.ending is not None
 
     def stop(self) -> None:
-        """Ask for the end of this actor after the message in hand; the rest of its mailbox is given up. Sync.
+        """Stop this actor after the current message, discarding queued messages. Returns immediately.
 
-        To a supervisor this is a normal end: a permanent child is started again, others are not.
+        A supervisor treats this as a normal exit, and restarts only a permanent child.
         """
         self.cell_.check_thread()
         self.cell_.end("stop", explicit=False)
 
     def drain(self) -> None:
-        """Ask for the end of this actor when its mailbox is empty; it takes nothing more from now on. Sync."""
+        """Close the mailbox and stop this actor after the queued messages. Returns immediately."""
         self.cell_.check_thread()
         self.cell_.end("drain", explicit=False)
 
     def later(self, msg: Request[R], /) -> Later[R]:
-        """Take `msg`, the message in hand, out of hand, and answer it later, from anywhere in the actor. Sync.
+        """Defer the reply to the current message `msg`, so that the actor can process other messages.
 
-        Raises `NotInHand` if it is not in hand. A handler returns what this returns.
+        Return the `Later` from the handler, and complete it from another handler or a background task. Raises
+        `NotInHand` if `msg` is not being processed.
         """
         self.cell_.check_thread()
         return self.cell_.extras.later(msg)
 
     def stash(self) -> None:
-        """Put the message in hand stashed until `unstash_all`; an ask for it goes on waiting. Sync. Raises `StashFull`
-        when as many messages as the mailbox may hold are stashed already."""
+        """Postpone the current message until `unstash_all`. A caller of `ask` keeps waiting.
+
+        Raises `StashFull` if the stash has reached the mailbox limit.
+        """
         self.cell_.check_thread()
         self.cell_.extras.stash()
 
     def unstash_all(self) -> int:
-        """Put the messages that were set stashed back ahead of all that is queued, in their order. Sync; returns how
-        many."""
+        """Move all stashed messages to the front of the mailbox, in order, and return their number."""
         self.cell_.check_thread()
         return self.cell_.extras.unstash_all()
 
     def become(self, behaviour: Actor[M_contra], /, *, replace: bool = False) -> None:
-        """Handle messages with the handlers of `behaviour`, starting with the next message. Sync.
+        """Use the handlers of `behaviour`, starting with the next message.
 
         By default the current behavior is pushed on a stack for `unbecome`. With `replace=True` it is discarded, so a
         state machine can switch indefinitely in constant memory. Either way, `stopping` and `restarting` are called on
@@ -153,7 +162,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         self.cell_.extras.become(behaviour, replace)
 
     def unbecome(self) -> bool:
-        """Restore the behavior that `become` last pushed on the stack. Sync; returns False if the stack is empty."""
+        """Restore the behavior that `become` last pushed on the stack. Return False if the stack is empty."""
         self.cell_.check_thread()
         return self.cell_.extras.unbecome()
 
@@ -162,16 +171,17 @@ class ActorContext(Spawner, Generic[M_contra]):
     @overload
     def watch(self, ref: AnyRef, /, *, as_: M_contra) -> None: ...
     def watch(self, ref: AnyRef, /, *, as_: object = None) -> None:
-        """Be sent `Terminated(ref, reason)`, or the message `as_`, when the other actor has ended. Sync.
+        """Monitor another actor: receive `Terminated(ref, reason)`, or the message `as_`, when it terminates.
 
-        Exactly once, also if it has ended already; a restart is not an end. Watching twice changes nothing. Raises
-        `HandlerMissing` if this actor has no handler for the message. Ends with this life of the actor.
+        The message is delivered exactly once, even if the actor has already terminated. A restart does not trigger it.
+        Watching is idempotent, and ends when this actor stops or restarts. Raises `HandlerMissing` (in a function
+        actor, `MessageRefused`) if this actor does not accept the message.
         """
         self.cell_.check_thread()
         self.cell_.extras.watch(ref.box_.cell, as_)
 
     def unwatch(self, ref: AnyRef, /) -> None:
-        """Not be told any more, not even of an end that has not been read yet. Sync."""
+        """Stop watching `ref`, and discard its termination message if that is already queued."""
         self.cell_.check_thread()
         self.cell_.extras.unwatch(ref.box_.cell)
 
@@ -180,10 +190,10 @@ class ActorContext(Spawner, Generic[M_contra]):
     @overload
     def send_after(self, delay: float, msg: M, /, to: Ref[M]) -> Timer: ...
     def send_after(self, delay: float, msg: object, /, to: AnyRef | None = None) -> Timer:
-        """Send `msg` in `delay` seconds, to this actor or to `to`. Sync. Ends with this life of the actor.
+        """Send `msg` after `delay` seconds to `to`, which defaults to this actor.
 
-        If the mailbox is full, the message waits for space. Raises `TimerInvalid` for a negative delay, and
-        `TooManyTimers`.
+        The timer is cancelled when this actor stops or restarts. If the mailbox is full, the message waits for space.
+        Raises `TimerInvalid` for a negative delay, and `TooManyTimers` at the limit of 10,000 per actor.
         """
         cell = self.cell_
         return cell.system.timers.start(cell, cell if to is None else to.box_.cell, msg, delay)
@@ -206,10 +216,11 @@ class ActorContext(Spawner, Generic[M_contra]):
         mode: Mode = "fixed_delay",
         first: float | None = None,
     ) -> Timer:
-        """Send `msg` every `period` seconds, the first time in `first` seconds (default: one period). Sync.
+        """Send `msg` every `period` seconds, starting after `first` seconds (default: one period).
 
-        `fixed_delay` counts from the last tick, `fixed_rate` stays on the grid of the first. A tick is left out while
-        the one before is unread, and counted in `Timer.missed`. Ends with this life of the actor.
+        `fixed_delay` measures each period from the previous tick. `fixed_rate` measures from the first, so it does not
+        drift. While a tick is unread, further ticks are skipped and counted in `Timer.missed`. Otherwise like
+        `send_after`.
         """
         cell = self.cell_
         delay = period if first is None else first
@@ -218,22 +229,29 @@ class ActorContext(Spawner, Generic[M_contra]):
     def start_soon(
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None
     ) -> TaskHandle[object]:
-        """Start a helper task that belongs to this life of the actor: cancelled when it ends. Sync.
+        """Run `fn(*args)` in a background task that is cancelled when this actor stops or restarts.
 
-        If it fails, the actor fails with it. An ask from a helper is the actor's, but is not looked at for cycles.
+        An unhandled exception in the task crashes the actor. Asks from the task have the actor as their sender, but are
+        not checked for deadlock.
         """
         return self.node_().group().spawn_cancellable(_helper, self.cell_, fn, args, name=name or _name(fn))
 
     def start_service(
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None
     ) -> TaskHandle[object]:
-        """Start a helper task that ends in its own order: `service.stopping` is set when the loop of the actor has
-        ended, and the actor waits for it, until the work deadline of a shutdown. Otherwise like `start_soon`."""
+        """Run `fn(*args)` in a background task that shuts down gracefully.
+
+        When the message loop exits, `service.stopping` is set and the actor waits for the task, at most until the
+        shutdown's work deadline. Otherwise like `start_soon`.
+        """
         return self.node_().group().spawn_service(_helper, self.cell_, fn, args, name=name or _name(fn))
 
     def cleanup(self, within: float | None = None) -> AbstractContextManager[trio.CancelScope]:
-        """A shielded scope for clean-up that must await, in the `finally` of a function actor. It ends by itself: after
-        `within` seconds (default: the system's `shutdown_within`), and never later than the shutdown deadline."""
+        """Return a shielded cancel scope for async cleanup, such as in a function actor's `finally` block.
+
+        The scope times out after `within` seconds (default: the system's `shutdown_within`) or at the shutdown
+        deadline, whichever comes first.
+        """
         return _cleanup(self.cell_, within)
 
 
@@ -259,7 +277,7 @@ async def _helper(cell: Cell, fn: Callable[..., Awaitable[object]], args: tuple[
         failures, rest = group.split(Exception)
         if failures is not None:
             cell.task_failed(failures)
-        assert rest is not None, "a group without anything else is an Exception"
+        assert rest is not None, "a group of only Exceptions is caught above"
         raise rest from None
 
 

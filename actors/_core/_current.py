@@ -1,4 +1,4 @@
-"""Who is running: the actor whose code the present task runs."""
+"""The context variable that identifies the running actor."""
 
 from __future__ import annotations
 
@@ -9,6 +9,6 @@ if TYPE_CHECKING:
     from ._cell import Cell
 
 CURRENT: ContextVar[Cell | None] = ContextVar("tenure_actor", default=None)
-"""Set in the context of each actor's task, and inherited by the helper tasks that it starts."""
+"""Set in each actor's task, and inherited by its background tasks."""
 
 current_cell = CURRENT.get

@@ -1,4 +1,4 @@
-"""Handlers: which method of an actor class takes which message class."""
+"""The `@handles` decorator and the dispatch tables built from it."""
 
 from __future__ import annotations
 
@@ -53,29 +53,32 @@ def handles(message_type: type[Asked[Q, R]], /) -> _Handles[Q, R]: ...  # type: 
 @overload
 def handles(message_type: type[Q], /) -> _Handles[Q, None]: ...
 def handles(message_type: object, /) -> object:
-    """Mark a method of an `Actor` class as the handler of messages of `message_type` (and of classes derived from it).
+    """Mark a method of an `Actor` as the handler for `message_type` and its subclasses.
 
-    A sync_handlers `def` handler cannot suspend; an idle actor runs it inline for an `ask`. An `async def` handler may await,
-    and the actor's next message waits for it. For a `Request[R]` the handler returns an `R`, or `context.later(msg)`.
+    A `def` handler cannot suspend, so `ask` can run it inline when the actor is idle. An `async def` handler may await,
+    and the next message waits until it returns. A handler for a `Request[R]` returns an `R` or `context.later(msg)`.
+    Raises `TypeError` if `message_type` is not a class.
     """
     if not inspect.isclass(message_type):
-        raise TypeError(f"@handles takes a message class, not {message_type!r}: one method for each class of a union")
+        raise TypeError(
+            f"@handles requires a message class (got {message_type!r}). For a union, write one method per class."
+        )
     return _Handles[Any, Any](message_type)
 
 
 @attrs.frozen(eq=False)
 class HandlerTable:
-    """The handlers of one actor class, compiled when the class is made."""
+    """The handlers of an actor class by message class, built when the class is defined."""
 
     sync_handlers: dict[type[object], Callable[[Any, Any], Any]]
     async_handlers: dict[type[object], Callable[[Any, Any], Coroutine[Any, Any, Any]]]
 
     def takes(self, message_type: type[object]) -> bool:
-        """Whether there is a handler for messages of this class."""
+        """Return whether `message_type` or one of its bases has a handler."""
         return any(base in self.sync_handlers or base in self.async_handlers for base in message_type.__mro__)
 
     def adopt(self, message_type: type[object]) -> bool:
-        """Let the handler of a base class take messages of this class from now on. False if there is none."""
+        """Cache the nearest base class's handler under `message_type`. Return False if there is none."""
         for base in message_type.__mro__:
             if base in self.sync_handlers:
                 self.sync_handlers[message_type] = self.sync_handlers[base]
@@ -87,12 +90,12 @@ class HandlerTable:
 
 
 def compile_handlers(cls: type[object]) -> HandlerTable:
-    """Collect the `@handles` methods of `cls` and its bases. `HandlerDoubled` if two methods take one message class."""
+    """Collect the `@handles` methods of `cls` and its bases. Raise `HandlerDoubled` for duplicates."""
     found: dict[type[object], tuple[str, Any]] = {}
     for name in _method_names(cls):
         fn = getattr(cls, name)
         if not callable(fn):
-            continue  # a derived class has taken the handler away
+            continue  # a subclass has disabled the handler
         message_type = getattr(fn, _MARK, None)
         if message_type is None:
             message_type = _inherited_mark(cls, name)
@@ -109,14 +112,14 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
 
 
 def check_complete(cls: type[object], protocol: object, table: HandlerTable) -> None:
-    """Raise `HandlerMissing` for message classes of `Actor[...]` that no method of a concrete class takes."""
+    """Raise `HandlerMissing` if a message class in `Actor[...]` has no handler."""
     missing = tuple(t for t in message_classes(protocol) if not table.takes(t))
     if missing:
         raise HandlerMissing(cls, missing)
 
 
 def message_classes(protocol: object) -> tuple[type[object], ...]:
-    """The classes of a union of messages, as far as they are classes."""
+    """Return the classes in a union of message types, ignoring members that are not classes."""
     if isinstance(protocol, type):
         return () if protocol is object else (protocol,)
     origin = get_origin(protocol)
@@ -138,12 +141,12 @@ def _method_names(cls: type[object]) -> list[str]:
 
 
 def _is_async(fn: Any) -> bool:
-    """Whether to await what `fn` returns: also if it wraps a coroutine function (`functools.wraps`)."""
+    """Return whether `fn` is a coroutine function or wraps one with `functools.wraps`."""
     return inspect.iscoroutinefunction(fn) or inspect.iscoroutinefunction(inspect.unwrap(fn))
 
 
 def _inherited_mark(cls: type[object], name: str) -> type[object] | None:
-    """An override without a decorator of its own handles what the method that it overrides handles."""
+    """Return the message class of the overridden method, so that an override needs no decorator."""
     for base in cls.__mro__:
         mark = getattr(vars(base).get(name), _MARK, None)
         if isinstance(mark, type):

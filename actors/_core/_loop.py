@@ -1,8 +1,8 @@
-"""The message loop of class actors: the hot path.
+"""The message loop of class actors. This is the hot path.
 
-Its only cancel point is before it takes a message, so a cancellation loses none; from taking a message to the end of
-a sync_handlers handler nothing else runs. Messages are taken in slices. Stopping is not looked for between messages: a stop
-empties the lanes, so that the loop finds nothing more to do.
+The loop checks for cancellation only before it dequeues a message, so cancellation never loses one. No other task runs
+between dequeuing a message and the return of its synchronous handler. The loop yields once per time slice. It needs no
+stop check per message, because a stop request empties the mailbox.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 @trio.lowlevel.enable_ki_protection
 async def serve(cell: Cell) -> None:
-    """Handle messages until the actor has been told to end and the mailbox has nothing more for it.
+    """Process messages until the actor is asked to stop and its mailbox is empty.
 
-    Returns early where the life is to end (`leave`), and before the first message that may await (`needs_scope`).
+    Return early on the `leave` signal, or with `needs_scope` before the first async handler.
     """
     box = cell.box
     slice_ = box.slice
@@ -49,7 +49,7 @@ async def serve(cell: Cell) -> None:
         data = box.data
         take = box.taker()
         while left:
-            if box.control:  # looked up each time: a handler may have made the lane just now
+            if box.control:  # not cached: a handler may have just allocated the lane
                 item = box.control.popleft()
             elif data:
                 item = take()
@@ -63,11 +63,12 @@ async def serve(cell: Cell) -> None:
             cell.current = item
             message, _, ask = item
             handler = cell.sync_handlers.get(type(message))
-            if handler is not None:  # sync_handlers: nothing else runs until it has returned
+            if handler is not None:  # synchronous: no other task runs until it returns
                 if ask is None:
                     handler(cell.target, message)
                 elif not ask.abandoned:
                     value = handler(cell.target, message)
+                    # A handler that stashes or defers the message clears `current`, and must not reply here.
                     if cell.current is item:
                         ask.settle(value)
                 else:
@@ -91,11 +92,11 @@ async def serve(cell: Cell) -> None:
                 value = await handler(cell.target, message)
                 if ask is not None and cell.current is item:
                     ask.settle(value)
-                if cell.signal is not None:  # halted, interrupted or told to stop meanwhile
+                if cell.signal is not None:  # halted, interrupted or stopped during the await
                     cell.handled += 1
                     break
             cell.handled += 1
             if clock() >= end:
                 break
-        # While it is parked it keeps nothing alive: neither the last message nor a promise that is to be let go.
+        # Drop these references before parking, so that the message and an unused `Later` can be collected.
         cell.current = item = message = ask = value = None

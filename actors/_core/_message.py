@@ -1,4 +1,4 @@
-"""Messages: what an actor is sent, and the few that the framework itself sends."""
+"""The `Request` base class and the messages that the framework sends."""
 
 from __future__ import annotations
 
@@ -22,51 +22,55 @@ DeadReason = Literal[
 
 
 class Request(Generic[R]):
-    """A message that is answered with an `R`. Derive from it: `class Balance(Request[int])`.
+    """Base class for messages that have a reply of type `R`, as in `class Balance(Request[int])`.
 
-    Any class is a message; one that derives from `Request` may be asked. Make messages immutable
-    (`@attrs.frozen`): sender and receiver share the object. The options below are class attributes of any message
-    class, requests or not.
+    Any object can be a message, but `ask` requires a `Request`. Sender and receiver share the object, so make messages
+    immutable (`@attrs.frozen`). The class attributes below work on any message class.
     """
 
     __slots__ = ()
 
     shield: ClassVar[bool] = False
-    """Finish handling this message even if its asker has gone."""
+    """Whether a running handler continues when the ask is cancelled."""
 
     control: ClassVar[bool] = False
-    """Put this message ahead of all data, in the control lane of the mailbox."""
+    """Whether the message uses the mailbox's control lane, which has priority over ordinary messages."""
 
     def _pair(self) -> tuple[Self, R]:
         raise NotImplementedError  # for type checkers only
 
 
 class Asked(Protocol[M_co, R_co]):
-    """For type checkers: a message of type `M` that is answered with an `R`."""
+    """A protocol for type checkers: a message of type `M` whose reply has type `R`."""
 
     def _pair(self) -> tuple[M_co, R_co]: ...
 
 
 @attrs.frozen
 class Exit:
-    """How an actor ended."""
+    """The reason an actor terminated."""
 
     kind: ExitKind
-    """*finished*: it returned; *stopped*, *drained*, *killed*: it was told to; *failed*: an exception left it;
-    *lost*: it was in another process, which can no longer be reached, and nothing is known of it."""
+    """The kind of exit.
+
+    - *finished*: the actor returned.
+    - *stopped*, *drained*, *killed*: it was asked to stop in that mode.
+    - *failed*: it raised an exception.
+    - *lost*: its process is unreachable, so its state is unknown.
+    """
 
     cause: BaseException | None = None
-    """What it failed with, or why it was lost."""
+    """The exception for a *failed* or *lost* exit."""
 
     @property
     def failed(self) -> bool:
-        """Whether it was an exception that ended the actor."""
+        """Whether the actor terminated with an exception."""
         return self.kind == "failed"
 
 
 @attrs.frozen(eq=False)
 class Terminated:
-    """A watched actor has ended. Delivered exactly once per watch, in the control lane, ahead of data."""
+    """Notification that a watched actor terminated. Delivered once per watch, ahead of ordinary messages."""
 
     ref: AnyRef
     reason: Exit
@@ -74,36 +78,36 @@ class Terminated:
 
 @attrs.frozen
 class DeadLetter:
-    """A message that was accepted or offered and will not be handled."""
+    """A record of a message that will never be processed."""
 
     message: object
     sender: AnyRef | None
-    """The actor that sent it; None for a sender outside the actors."""
+    """The sender, or None if the message was not sent by an actor."""
     recipient: str
-    """The path of the actor that it was for."""
+    """The path of the intended recipient."""
     reason: DeadReason
 
 
 @attrs.frozen(eq=False)
 class Lagged:
-    """A subscriber of a topic has missed this many messages since the last one that it was given."""
+    """Notification that a subscriber missed `missed` messages of `topic` since the last one it received."""
 
     topic: Topic[Any]
     missed: int
 
 
 def is_control(message_type: type[object]) -> bool:
-    """Whether messages of this class go into the control lane."""
+    """Return whether messages of this class use the control lane."""
     return getattr(message_type, "control", False) is True
 
 
 def is_shielded(message: object) -> bool:
-    """Whether this message is handled to its end when its asker has gone."""
+    """Return whether the handler of `message` continues when its ask is cancelled."""
     return getattr(type(message), "shield", False) is True
 
 
 class ControlTypes(dict[type[object], bool]):
-    """Which message classes go into the control lane, looked up once per class and system."""
+    """A bounded, per-system cache of `is_control`."""
 
     LIMIT = 4096
 

@@ -1,4 +1,4 @@
-"""A node: a place in the tree below which actors are spawned, with the names that are taken there."""
+"""Actor names and paths."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ MAX_NAME_LENGTH = 200
 
 @final
 class ChildNamespace:
-    """The root of a system, or an actor that has children. A transparent one (a supervisor without a name of its own)
-    keeps no names: those of its children are taken where the supervisor is."""
+    """The children of a system's root or of an actor, by name.
+
+    An unnamed supervisor has a *transparent* namespace: its children register their names in the parent's.
+    """
 
     __slots__ = ("_serial", "cell", "names", "system", "transparent")
 
@@ -33,7 +35,7 @@ class ChildNamespace:
 
     @property
     def namespace(self) -> ChildNamespace:
-        """The node in which the names of the children are taken."""
+        """The nearest namespace that is not transparent."""
         node = self
         while node.transparent and node.cell is not None:
             node = node.cell.node
@@ -44,7 +46,7 @@ class ChildNamespace:
         return "/" if self.cell is None else self.cell.path
 
     def path_of(self, name: str) -> str:
-        """The path of a child."""
+        """Return the absolute path of the child `name`."""
         parts = [name]
         node = self
         while (cell := node.cell) is not None:
@@ -55,7 +57,7 @@ class ChildNamespace:
         return "/".join(reversed(parts))
 
     def free_name(self, wanted: str | None, stem: str) -> str:
-        """The name for a new child. `NameTaken` or `NameInvalid` for a wanted one; otherwise the stem with a number."""
+        """Return `wanted`, or `stem` with a unique number if it is None. Raise `NameTaken` or `NameInvalid`."""
         names = self.namespace.names
         if wanted is not None:
             check_name(wanted)
@@ -74,15 +76,14 @@ class ChildNamespace:
         self.namespace.names[cell.name] = cell
 
     def forget(self, cell: Cell) -> None:
-        """The child has ended; its name is free."""
+        """Release the name of a terminated child."""
         self.system.changes += 1
         names = self.namespace.names
         if names.get(cell.name) is cell:
             del names[cell.name]
 
     def group(self) -> TaskGroup:
-        """The task group of the children, made at the first spawn. `SystemStopped` or `ActorStopped` when it is
-        closed."""
+        """Return the children's task group, created on first use. Raise `SystemStopped` or `ActorStopped` if closed."""
         if self.system.slice.thread != get_ident():
             raise WrongThread(self.path)
         cell = self.cell
@@ -104,14 +105,14 @@ class ChildNamespace:
         return group
 
     def child_failed(self, causes: list[Exception]) -> None:
-        """A child without a supervisor has failed."""
+        """Propagate the failure of an unsupervised child to its parent."""
         if self.cell is None:
             self.system.child_failed(causes)
         else:
             self.cell.child_failed(causes)
 
     def find(self, path: str) -> Cell | None:
-        """The actor at a path that is relative to this node; None if there is none."""
+        """Return the actor at `path`, relative to this namespace, or None."""
         node: ChildNamespace | None = self
         cell: Cell | None = None
         for name in path.strip("/").split("/"):
@@ -126,14 +127,14 @@ class ChildNamespace:
 
 
 def check_name(name: str) -> None:
-    """Raise `NameInvalid` unless `name` can be one level of a path."""
+    """Raise `NameInvalid` unless `name` is a valid path segment."""
     if not isinstance(name, str):  # pyright: ignore[reportUnnecessaryIsInstance]
-        raise NameInvalid(repr(name), "it is no text")
+        raise NameInvalid(repr(name), "must be a string")
     if not name.strip():
-        raise NameInvalid(name, "it is blank")
+        raise NameInvalid(name, "must not be blank")
     if "/" in name:
-        raise NameInvalid(name, "it contains a slash, which separates the levels of a path")
+        raise NameInvalid(name, "must not contain a slash, which is the path separator")
     if len(name) > MAX_NAME_LENGTH:
-        raise NameInvalid(name, f"it is longer than {MAX_NAME_LENGTH} characters")
+        raise NameInvalid(name, f"must not be longer than {MAX_NAME_LENGTH} characters")
     if not name.isprintable():
-        raise NameInvalid(name, "it contains characters that cannot be printed")
+        raise NameInvalid(name, "must contain only printable characters")

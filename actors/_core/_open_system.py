@@ -1,4 +1,4 @@
-"""The block: `open_system`, from the body's first line to the end of the last actor."""
+"""`open_system`: start an actor system, shut it down, and propagate its failures."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 @final
 class _BlockExit:
-    """Ends the system when the block's body does. Holds back what the body raised because actors had failed."""
+    """A context manager that starts the shutdown when the `open_system` block exits.
+
+    If actors have failed, it holds the block's exception so that all are raised together.
+    """
 
     def __init__(self, system: System) -> None:
         self._system = system
@@ -41,7 +44,7 @@ class _BlockExit:
         return False
 
     def failure(self, stray: BaseException | None) -> BaseException | None:
-        """What the block raises, when `stray` is what came out of it."""
+        """Return the exception that `open_system` raises, given `stray`, the one that escaped the block."""
         if isinstance(stray, GeneratorExit):
             return stray
         return self._system.failure_([exc for exc in (self._held, stray) if exc is not None])
@@ -49,14 +52,14 @@ class _BlockExit:
 
 @final
 class _SystemTasks:
-    """The tasks that serve a system from beside its tree: they outlive a cancellation, until the tree has ended."""
+    """A system's internal tasks. They are shielded, so that they run until the last actor has stopped."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
         self._scopes: list[trio.CancelScope] = []
 
     def start(self, fn: Callable[[], Awaitable[None]], name: str) -> trio.Event:
-        """Start a task; the event is set when it has ended."""
+        """Start a task, and return an event that is set when it finishes."""
         scope = trio.CancelScope(shield=True)
         done = trio.Event()
         self._scopes.append(scope)
@@ -85,20 +88,25 @@ async def open_system(
     tracer: Tracer | None = None,
     seed: int | None = None,
 ) -> AsyncGenerator[System, None]:
-    """Open a tree of actors for the block.
+    """Run an actor system for the duration of an `async with` block.
 
-    Leaving the block normally drains it: every actor finishes its mailbox. Leaving it by an exception kills it. Either
-    way the block ends when the last actor has, within `shutdown_within` seconds, and `system.report` tells how.
+    Leaving the block normally drains the system: every actor processes its queued messages. Leaving it with an
+    exception kills the actors. In both cases the block waits for the last actor, and `system.report` describes the
+    shutdown.
 
-    A body that spawns when the system has been told to end gets `SystemStopped`, and leaves the block by it as if it
-    had come to its end: a signal during set-up is no failure.
+    - `context`: the parent component. By default the system has its own runtime, without signal handlers.
+    - `name`: the name used in logs, metrics and reports.
+    - `shutdown_within`: the graceful shutdown timeout, in seconds.
+    - `inline`: False disables inline dispatch.
+    - `slices`: `"count"` limits time slices by message count only, which makes runs reproducible.
+    - `tracer`: enables request tracing.
+    - `seed`: seeds `system.random`, for reproducible jitter and random routing.
 
-    The tree hangs in `context`, or in a runtime of its own, without signal handlers. A failure of a top-level actor
-    that has no supervisor cancels the block and leaves it in an exception group, as a task's would leave a nursery; a
-    lone `RestartLimitExceeded` leaves as itself.
+    If an unsupervised top-level actor fails, the block is cancelled and raises an exception group, like a nursery. A
+    single `RestartLimitExceeded` is raised unwrapped.
 
-    `inline=False` switches inline dispatch off; `slices="count"` measures slices without reading a clock, for
-    repeatable runs; `seed` makes jitter and random routes repeatable.
+    Spawning during shutdown raises `SystemStopped`. If that exception leaves the block, it counts as a normal exit, so
+    a signal during startup is not a failure.
     """
     options = (shutdown_within, inline, slices, tracer, seed)
     leaving: _BlockExit | None = None
@@ -136,5 +144,5 @@ async def open_system(
         try:
             raise stray
         finally:
-            stray.__context__ = before  # not the cancellation of the body, which says nothing
+            stray.__context__ = before  # do not chain the block's uninformative Cancelled
             del stray, before

@@ -1,4 +1,4 @@
-"""A ref: the address of an actor, typed by the messages that it takes."""
+"""`Ref`: the typed handle for sending messages to an actor."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ R = TypeVar("R")
 
 
 class Ref(Generic[M_contra]):
-    """The address of an actor that takes messages of type `M_contra`.
+    """A reference to an actor that accepts messages of type `M_contra`.
 
-    A ref stays good over restarts, and tells them apart by `generation`. It belongs to the thread that runs its
-    system; other threads go through `trio.from_thread`. Refs compare by identity: one actor has one ref.
+    A ref stays valid across restarts, which `generation` counts. Use it only in its system's thread; other threads must
+    go through `trio.from_thread`. Each actor has one ref, so refs compare by identity.
     """
 
     __slots__ = ("__weakref__", "box_")
@@ -41,34 +41,34 @@ class Ref(Generic[M_contra]):
 
     @property
     def name(self) -> str:
-        """The actor's name among its siblings."""
+        """The actor's name, unique among its siblings."""
         return self.box_.cell.name
 
     @property
     def path(self) -> str:
-        """The names from the root of the system to the actor, like `/bank/alice`."""
+        """The actor's absolute path, such as `/bank/alice`."""
         return self.box_.cell.path
 
     @property
     def generation(self) -> int:
-        """How often the actor has been started: 1, and one more after each restart."""
+        """The incarnation number: 1 after the first start, incremented by each restart."""
         return self.box_.cell.generation
 
     @property
     def alive(self) -> bool:
-        """Whether the actor has not ended. A restart is not an end."""
+        """Whether the actor has not terminated. True during a restart."""
         return self.box_.cell.exit is None
 
     @property
     def depth(self) -> int:
-        """How many messages are queued for the actor."""
+        """The number of messages in the actor's mailbox."""
         return self.box_.depth
 
     def tell(self, msg: M_contra, /) -> None:
-        """Send without waiting. Sync: it never blocks and never runs the actor's code.
+        """Send `msg` without waiting (fire and forget). Never blocks and never runs the handler.
 
-        Raises `MailboxFull` where the mailbox is full and its policy is `wait` or `reject`. To an actor that has ended
-        or is ending, the message becomes a dead letter. Raises `WrongThread` outside the thread of the system.
+        If the actor is stopping or has terminated, the message becomes a dead letter. Raises `MailboxFull` if the
+        mailbox is full and its policy does not drop a message, and `WrongThread` outside the system's thread.
         """
         box = self.box_
         data = box.data
@@ -82,31 +82,41 @@ class Ref(Generic[M_contra]):
             raise box.full()
 
     def tell_quietly_(self, msg: M_contra, /) -> bool:
-        """Tell, and say whether the message was accepted, instead of raising or making a dead letter."""
+        """Like `tell`, but return False if the mailbox is full or closed."""
         return self.box_.offer_quietly((msg, current_cell(), None))
 
     async def send(self, msg: M_contra, /) -> None:
-        """Send, and wait for room first where the mailbox is full and its policy is `wait`.
+        """Send `msg` with backpressure: under the `wait` policy, block until the mailbox has space.
 
-        Always a cancel point, before the message is accepted and never after; it suspends only to wait for room. Raises
-        `ActorStopped` if the actor has ended, is ending, or ends while the message waits; `MailboxFull` under `reject`;
-        `AskCycle` if the mailbox is full and the receiver is waiting for the sender.
+        Always checks for cancellation, but yields only if it must wait. If the call is cancelled, the message was not
+        accepted.
+
+        Raises `ActorStopped` if the actor is stopping or stops during the wait, `MailboxFull` under the `reject`
+        policy, and `AskCycle` if the mailbox is full and the receiver is waiting for the sender.
         """
         await self.box_.send((msg, current_cell(), None))
 
     async def ask(self, msg: Asked[M_contra, R], /) -> R:
-        """Send a request, wait for the answer and return it.
+        """Send a request and return the reply.
 
-        The deadline is the caller's cancel scope. A cancelled ask is not handled any more if the actor has not taken it
-        yet; if it has, the handler is cancelled (see `Request.shield`), and nothing is known about what it did. Always
-        a cancel point, before the message is handled, and a schedule point at least once per slice.
+        Use a cancel scope such as `trio.fail_after` for a timeout. Cancelling skips a request that is still queued. If
+        its handler is running, the handler is cancelled (see `Request.shield`) and may have had partial effects. Always
+        checks for cancellation before sending, and yields at least once per time slice.
 
-        An idle actor with a sync_handlers `def` handler for the message handles it at once, on the caller's stack.
+        If the actor is idle and the handler is a `def`, the handler runs inline on the caller's stack.
 
-        Raises `ActorStopped`, `ActorCrashed` (the handler raised), `MailboxFull` or `MessageDropped` (by the mailbox's
-        policy), `MessageRefused` (no handler), `NoReply`, `AskCycle` (the answer would wait for the asker).
+        Raises:
+
+        - `ActorStopped`: the actor is stopping or has terminated.
+        - `ActorCrashed`: the handler raised an exception.
+        - `MailboxFull`, `MessageDropped`: the overflow policy rejected or dropped the request.
+        - `MessageRefused`: the actor has no handler for it.
+        - `NoReply`: the actor finished with it without replying.
+        - `AskCycle`: waiting would deadlock.
         """
         box = self.box_
+        # A parked loop implies an empty mailbox and no running handler, so an inline call can neither overtake nor
+        # overlap another message.
         if box.waiter is not None:
             handler = box.inline.get(type(msg))
             slice_ = box.slice
@@ -118,7 +128,7 @@ class Ref(Generic[M_contra]):
                     handler = box.inline.get(type(msg))
                 else:
                     await checkpoint_if_cancelled()
-                # The wait may have changed either.
+                # Check again: other tasks may have run during the checkpoint.
                 if handler is not None and box.waiter is not None:  # pyright: ignore[reportUnnecessaryComparison]
                     cell = box.cell
                     cell.current = item = (msg, INLINE, None)
@@ -131,7 +141,7 @@ class Ref(Generic[M_contra]):
                             cell.current = None
                             cell.handled += 1
                             return value  # type: ignore[no-any-return]  # a cast is a call, and this is the hot path
-                        del value  # a promise: it may be let go while we wait
+                        del value  # holding the `Later` here would prevent its collection
                     return cast("R", await self._ask_deferred())
         return cast("R", await self._ask_queued(msg))
 
@@ -158,7 +168,7 @@ class Ref(Generic[M_contra]):
                 asks.remove(ask)
 
     async def _ask_deferred(self) -> Any:
-        """The inline handler has put the message stashed: wait for its answer like any other asker."""
+        """Wait for the reply to a message that an inline handler stashed or deferred."""
         ask = self.box_.cell.deferred_inline()
         asks = ask.sender.note_ask(ask) if ask.sender is not None else None
         try:
@@ -181,26 +191,30 @@ class Ref(Generic[M_contra]):
         return await ask.wait()
 
     async def stop(self) -> Exit:
-        """Let the actor finish the message in hand and end; return how it ended. The rest of its mailbox is given up at
-        once: asks fail with `ActorStopped`, tells become dead letters.
+        """Stop the actor after its current message, wait for it, and return its `Exit`.
 
-        A supervised actor that is stopped so is not restarted. It does not wait for those that need it (see
-        `spawn(needs=...)`): they are for the order of a shutdown. A checkpoint; cancelling it cancels only the wait.
-        Raises `WouldDeadlock` within the actor itself or one below it. It is also raised if the actor is waiting for
+        Queued messages are discarded immediately: asks fail with `ActorStopped` and tells become dead letters. A
+        supervisor does not restart the actor. Dependencies declared with `spawn(needs=...)` apply only to a shutdown
+        and do not delay this call. This is a checkpoint; cancelling it does not withdraw the stop request.
+
+        Raises `WouldDeadlock` if called from the actor or a descendant. It is also raised if the actor is waiting for
         the caller; the stop request then remains in effect.
         """
         return await self._end("stop")
 
     async def drain(self) -> Exit:
-        """Let the actor finish its mailbox and end; return how it ended. Otherwise like `stop`."""
+        """Stop the actor after it has processed its queued messages. Otherwise like `stop`."""
         return await self._end("drain")
 
     async def kill(self) -> Exit:
-        """Cancel the actor and all below it now; return how it ended. Otherwise like `stop`."""
+        """Cancel the actor and its descendants immediately. Otherwise like `stop`."""
         return await self._end("kill")
 
     async def wait_stopped(self) -> Exit:
-        """Wait until the actor has ended and return how. A checkpoint; cancelling it cancels only the wait."""
+        """Wait until the actor terminates, and return its `Exit`.
+
+        This is a checkpoint; cancelling it does not affect the actor. Raises `WouldDeadlock` like `stop`.
+        """
         self._refuse_deadlock("wait_stopped()")
         return await self._wait_ended("wait_stopped()")
 
@@ -233,4 +247,4 @@ class Ref(Generic[M_contra]):
 
 
 AnyRef: TypeAlias = Ref[Never]
-"""The ref of an actor of any kind: to be compared, watched, stopped or needed, but with no message to be sent."""
+"""A ref to any actor. It can be compared, watched, stopped or listed in `needs`, but not sent messages."""

@@ -1,4 +1,4 @@
-"""The reply slot: one answer, set once, that wakes the one task that waits for it."""
+"""One-shot reply slots for asks, and the `Later` handle for deferred replies."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ R = TypeVar("R")
 
 
 class Ask:
-    """A request on its way. Neither a channel nor an event: the asker is rescheduled when the answer is there."""
+    """An in-flight request. It reschedules the caller directly, which is cheaper than an event or a channel."""
 
     __slots__ = (
         "abandoned", "cell", "deferred", "done", "error", "message", "parked", "sender", "serial", "task", "trace",
         "value",
     )  # fmt: skip
 
-    serial: int  # there only for one that has left the process
-    trace: TracedMessage  # there only under a tracer
+    serial: int  # set only for remote asks
+    trace: TracedMessage  # set only if the system has a tracer
 
     def __init__(self, message: object, sender: Cell | None, cell: Cell) -> None:
         self.message: object = message
@@ -45,12 +45,12 @@ class Ask:
         self.parked: bool = False
 
     def settle(self, value: object) -> None:
-        """Answer. Raises `AlreadyReplied` the second time; an answer that nobody waits for any more is dropped."""
+        """Reply with `value`, which is dropped if the caller has left. Raise `AlreadyReplied` on a second call."""
         if self.done:
             raise AlreadyReplied(self.cell.path, self.message)
         task = self.task
         if task is not None:
-            reschedule(task)  # first: outside Trio it raises, and then nothing has been done
+            reschedule(task)  # first, so that nothing changes if this raises outside Trio
             self.task = None
         else:
             self.count_if_late()
@@ -63,7 +63,7 @@ class Ask:
             self.cell.system.count_late_reply_(self.cell)
 
     def fail(self, error: BaseException) -> None:
-        """Answer with an exception, unless there is an answer already."""
+        """Reply with an exception, unless there is already a reply."""
         if not self.done:
             task = self.task
             if task is not None:
@@ -73,7 +73,7 @@ class Ask:
             self.error = error
 
     def deadline(self) -> float:
-        """When the asker gives up, on Trio's clock; `inf` if never. Looked up only when somebody wants to know."""
+        """Return the caller's deadline on Trio's clock, or `inf`. Computed on demand to keep asks cheap."""
         return inf if self.task is None else deadline_of(self.task)
 
     def _abort(self, _: object) -> Abort:
@@ -83,7 +83,7 @@ class Ask:
         return Abort.SUCCEEDED
 
     async def wait(self) -> Any:
-        """Wait for the answer and return or raise it. Cancelling the wait abandons the request."""
+        """Wait for the reply and return or raise it. Cancellation abandons the request."""
         if not self.done:
             self.task = current_task()
             if not self.cell.system.can_read_deadlines_:
@@ -95,7 +95,7 @@ class Ask:
             try:
                 raise error
             finally:
-                del error  # the frame and the error would keep each other alive
+                del error  # avoid a reference cycle between the frame and the exception
         return self.value
 
 
@@ -111,10 +111,10 @@ class UnawaitedRequest(Ask):
 
 @final
 class Later(Generic[R]):
-    """A reply that will be set later, once, from anywhere in the actor.
+    """A deferred reply, created by `context.later`. Complete it once, from any handler or task of the actor.
 
-    While it is open the request is no longer in hand: the actor goes on with its next message. One that is let go
-    without an answer, or is still open when its actor ends, answers `NoReply`.
+    The actor processes other messages in the meantime. If the `Later` is garbage collected without a reply, or the
+    actor terminates, the ask raises `NoReply`. If the actor crashes and restarts, it raises `ActorCrashed`.
     """
 
     __slots__ = ("_ask",)
@@ -124,22 +124,22 @@ class Later(Generic[R]):
 
     @property
     def abandoned(self) -> bool:
-        """Whether nobody waits for the answer any more (or, for a request that was told, ever did)."""
+        """Whether no caller is waiting, because the ask was cancelled or the request was sent with `tell` or `send`."""
         return self._ask.abandoned
 
     @property
     def done(self) -> bool:
-        """Whether the answer has been set."""
+        """Whether the request has been answered."""
         return self._ask.done
 
     def set(self, value: R, /) -> None:
-        """Answer. Sync; raises `AlreadyReplied` the second time. Does nothing if the asker has gone."""
+        """Reply with `value`, which is dropped if the caller has left. Raises `AlreadyReplied` on a second reply."""
         self._ask.cell.check_thread()
         self._ask.settle(value)
         self._ask.cell.forget_later(self._ask)
 
     def fail(self, error: BaseException, /) -> None:
-        """Let the ask raise `error`. Sync; raises `AlreadyReplied` if there is an answer already."""
+        """Make the ask raise `error`. Raises `AlreadyReplied` on a second reply."""
         self._ask.cell.check_thread()
         if self._ask.done:
             raise AlreadyReplied(self._ask.cell.path, self._ask.message)
@@ -150,5 +150,5 @@ class Later(Generic[R]):
     def __del__(self) -> None:
         ask = self._ask
         if not ask.done:
-            # The collector runs in any thread; the asker may be woken only in its own.
+            # Finalizers can run in any thread, but the caller must be woken from the Trio thread.
             ask.cell.system.call_soon(ask.cell.on_later_dropped, ask)

@@ -1,8 +1,8 @@
-"""The one task of an actor, from its first start to its end.
+"""The task that runs an actor from its first start to its termination.
 
-A *life* begins with a fresh body from the factory and ends when the body does. Between lives the actor waits for the
-word of its supervisor; without one, the first life is the only one. Nothing but `Cancelled` and what is no `Exception`
-leaves the task: failures go to the supervisor or to the parent.
+An *incarnation* starts with fresh state from the factory and ends when the body returns or raises. Between
+incarnations, the task waits for the supervisor's decision. An unsupervised actor has only one. The task never raises an
+`Exception`: failures are reported to the supervisor or the parent.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ FINISHED = Exit("finished")
 
 
 async def run(cell: Cell) -> None:
-    """The actor's task."""
+    """Run the actor. This is the entry point of its task."""
     cell.task = task = current_task()
     cell.vars = task.context
     CURRENT.set(cell)
@@ -67,13 +67,13 @@ async def _run_incarnations(cell: Cell) -> Exit:
 
 
 def begin(cell: Cell) -> None:
-    """Make what a fresh life starts with: the object of a class actor. Sync; raises what the factory raises."""
+    """Start a new generation and create the instance of a class actor. Factory errors propagate."""
     cell.generation += 1
     cell.body.begin(cell)
 
 
 async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
-    """Run the body until it ends. Returns how; raises only what must leave the task."""
+    """Run the body and return its exit. Only exceptions that are not an `Exception` propagate."""
     if cell.supervision == "decided":
         cell.supervision = "undecided"
     if cell.state == "restarting":
@@ -86,7 +86,7 @@ async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
             if cell.system.census is not None:
                 cell.system.census.begun(cell)
         elif not fresh and cell.target is not None:
-            cell.bind(cell.target)  # resumed: the crash has switched inline dispatch off
+            cell.bind(cell.target)  # resuming: the crash disabled inline dispatch
         while True:
             cell.reset_signal()
             if not needs_scope and not cell.body.may_await_on_entry(cell, fresh):
@@ -108,11 +108,11 @@ async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
             cell.raise_inline_error()
             if cell.failures:
                 return cell.fail()
-            if cell.ending == "kill" or cell.signal != "abandoned":  # told to end, or halted by force
+            if cell.ending == "kill" or cell.signal != "abandoned":  # stopped, or halted by force
                 cell.discard_current(cell.cause if cell.halting and cell.ending is None else None)
                 return _exit_after_return(cell)
             fresh = False
-            if cell.current is not None:  # its asker has gone
+            if cell.current is not None:  # the ask was abandoned
                 cell.skip(cell.current)
                 cell.current = None
     except Exception as exc:
@@ -121,7 +121,7 @@ async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
         failures, rest = group.split(Exception)
         if failures is not None:
             cell.crashed(failures)
-        assert rest is not None, "a group without anything else is an Exception"
+        assert rest is not None, "a group of only Exceptions is caught above"
         raise rest from None
     finally:
         cell.scope = None
@@ -131,7 +131,7 @@ async def _run_incarnation(cell: Cell, fresh: bool) -> Exit:
 
 
 def _exit_after_return(cell: Cell) -> Exit:
-    """The body has returned, or was cancelled without a failure."""
+    """Return the exit of a body that returned, or was cancelled without an error."""
     item, cell.current = cell.current, None
     if item is not None:  # a function actor left its loop in the middle of a message
         cell.handled += 1
@@ -151,7 +151,7 @@ def _exit_after_return(cell: Cell) -> Exit:
 
 
 async def _await_supervisor(cell: Cell, supervisor: Supervisor, exit_: Exit) -> tuple[SupervisorDecision, Exit]:
-    """The life is over. Wait for the supervisor's word, and clear the old life away where a new one follows."""
+    """Wait for the supervisor's decision about an ended incarnation, and clean it up if a restart follows."""
     if not supervisor.may_resume(cell, exit_):
         exit_ = await _end_old_children(cell, exit_)
     supervisor_knows = cell.halting
@@ -181,13 +181,13 @@ async def _await_supervisor(cell: Cell, supervisor: Supervisor, exit_: Exit) -> 
     if await _must_restart_to_drain(cell, exit_):
         return await _restart_to_drain(cell, supervisor, exit_)
     if cell.ending is None or cell.supervision != "decided":
-        return "end", exit_  # a failure that nobody has decided about stays what it is
+        return "end", exit_  # keep a failure that the supervisor has not handled
     cell.failures = (cell.failures or [])[reported:]
     return "end", EXITS[cell.ending]
 
 
 def _acknowledge_halt(cell: Cell) -> SupervisorDecision | None:
-    """Whether the supervisor itself has ended the life, in order to restart the child with others."""
+    """Return "clear" if the supervisor ended this incarnation in order to restart it, otherwise None."""
     if not cell.halting:
         return None
     cell.supervision = "decided"
@@ -270,7 +270,7 @@ def _check_drained(cell: Cell, exit_: Exit) -> Exit:
 
 
 async def _end_old_children(cell: Cell, exit_: Exit) -> Exit:
-    """Nothing of a life that has ended runs on beside the next one."""
+    """Kill the children and background tasks, so that none overlaps with the next incarnation."""
     if cell.own is not None:
         await _end_children(cell, "kill")
         cell.group.absorb(cell.own)
@@ -279,7 +279,7 @@ async def _end_old_children(cell: Cell, exit_: Exit) -> Exit:
 
 
 async def _clear(cell: Cell, exit_: Exit) -> Exit:
-    """Clear the life that is over away, once, for one that is to follow."""
+    """Clean up an ended incarnation before a restart. Calls the `restarting` hook at most once."""
     exit_ = await _end_old_children(cell, exit_)
     cell.failures = None
     cell.reopen()
@@ -294,7 +294,7 @@ async def _clear(cell: Cell, exit_: Exit) -> Exit:
 
 
 async def _finish(cell: Cell, exit_: Exit) -> Exit:
-    """What follows the last life, also when the task is being cancelled: children, then the actor's own clean-up."""
+    """Stop the children, then call the `stopping` hook. Runs even if the task is being cancelled."""
     cell.enter("stopping")
     exit_ = _check_drained(cell, exit_)
     cell.close_box()
@@ -319,7 +319,7 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
 
 
 async def _end_children(cell: Cell, mode: StopMode) -> None:
-    """End what is below the actor and wait for it: a parent does not end before its children."""
+    """Stop the children and wait for them, even under cancellation: a parent never terminates first."""
     own = cell.own
     assert own is not None
     try:
@@ -333,7 +333,7 @@ async def _end_children(cell: Cell, mode: StopMode) -> None:
 
 
 async def _call_hook(cell: Cell, made: Actor[Any], name: str, argument: object) -> Exception | None:
-    """Call a hook of the actor's object, shielded. Returns what it raised."""
+    """Call a lifecycle hook in a shielded scope, and return its exception, if any."""
     if name not in made.hooks_:
         return None
     try:
@@ -352,7 +352,7 @@ async def _call_hook(cell: Cell, made: Actor[Any], name: str, argument: object) 
 
 
 def _publish_exit(cell: Cell, exit_: Exit, cut: bool) -> None:
-    """Sync and last: nobody is told of the end before all of it is true."""
+    """Record the termination and notify observers. Has no checkpoint, so no task sees a partial state."""
     exit_ = cell.exit_with_failures(exit_)
     if exit_.failed and cell.supervisor is not None and cell.is_ready and not cell.is_awaited:
         cell.system.failed_unseen(cell, exit_)
@@ -380,9 +380,9 @@ def _publish_exit(cell: Cell, exit_: Exit, cut: bool) -> None:
 def _outcome(cell: Cell, exit_: Exit, late: bool) -> Outcome:
     if exit_.failed and cell.is_ready:
         if cell.supervisor is None:
-            # Below an actor it is this that has failed, and its supervisor, if it has one, that decides.
+            # The failure propagates to a parent actor, and is reported there.
             return "panicked" if cell.node.cell is None else "completed"
-        # Nobody decides about a failure at the end.
+        # A failure is healthy only if the supervisor handled it and no messages were lost.
         return "completed" if cell.supervision == "decided" and cell.shortfall != "messages_left" else "failed"
     if cell.shortfall == "messages_left":
         return "failed"

@@ -1,4 +1,4 @@
-"""For actors that others rest on until their end, such as those that keep leases and extras: who is still ending."""
+"""Keep infrastructure actors, such as lease renewal and network links, running while other actors stop."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ if TYPE_CHECKING:
     from ._system import System
 
 SHUTDOWN_POLL_INTERVAL = 0.02
-"""Seconds between two looks whether anybody still needs what such an actor runs."""
+"""Seconds between checks of whether a resource is still in use."""
 
 
 async def wait_for_other_actors(
     system: System, is_used: Callable[[], bool], until: Callable[[], float], *, rank: int = 2
 ) -> None:
-    """Wait while `is_used` says so and other actors are ending, and not quite until the deadline, not to be overdue.
+    """Wait while `is_used()` is true and other actors are stopping. Return shortly before the time `until()`.
 
-    `rank` is what the waiting actor's class has as `outlasts_`, a number: it waits for those with a lower one, or none.
+    `rank` is the caller's `outlasts_` value. It waits only for actors with a lower value, which defaults to 0.
     """
-    busy: Cell | None = None  # one of the others: while it is, nobody needs to look at the whole tree
+    busy: Cell | None = None  # cached to avoid scanning the tree at every poll
 
     def is_needed() -> bool:
         nonlocal busy
@@ -44,7 +44,7 @@ def _first_stopping_actor(system: System, rank: int) -> Cell | None:
 
 
 def _is_stopping(actor: Cell, rank: int) -> bool:
-    """Whether it is one to wait for, has been told to end, and has something to do yet."""
+    """Return whether `actor` ranks below `rank`, is stopping, and still has work of its own."""
     return (
         actor.ending is not None
         and actor.exit is None
@@ -54,8 +54,10 @@ def _is_stopping(actor: Cell, rank: int) -> bool:
 
 
 def _only_waits_for_children(actor: Cell) -> bool:
-    """Whether an actor has nothing to do but to wait for children that were told too. They count for themselves: so no
-    two of those that look here wait for each other."""
+    """Return whether `actor` is only waiting for stopping children.
+
+    The children are checked separately. Ignoring the parent keeps infrastructure actors from waiting for each other.
+    """
     below = [] if actor.own is None else list(actor.own.records())
     children = [record for record in below if isinstance(record, Cell)]
     return len(children) == len(below) and any(child.ending is not None for child in children)

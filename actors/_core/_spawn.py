@@ -1,4 +1,4 @@
-"""Spawning: from a body to a ref of an actor that is ready."""
+"""Create an actor and wait until it is ready."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ def start_cell(
     transparent: bool = False,
     stem: str | None = None,
 ) -> Cell:
-    """Make the cell, give it its place in the tree, start its task. Raises without a trace left when it cannot."""
+    """Create a cell, register it and start its task. If this raises, nothing stays registered."""
     system = node.system
     body = body_of(what, args, system.inline if inline is None else inline and system.inline)
     body.transparent = transparent
     group = node.group()
     cell = Cell(node.free_name(name, stem or body.name), node, body, mailbox_of(what, mailbox), supervisor, group)
     if supervisor is None and body.begins_early:
-        # In a context of its own, which the actor's task inherits: the factory runs as the actor.
+        # The factory runs as the new actor, in a context that the actor's task inherits.
         copy_context().run(_begin_early, cell, needs, group)
     else:
         _enter_tree(cell, needs, group)
@@ -55,7 +55,7 @@ def start_cell(
 
 
 def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
-    """Make the object of a class actor at once. One without `started` is ready then, before its task has run."""
+    """Create a class actor's instance now. Without a `started` hook, it is ready before its task first runs."""
     CURRENT.set(cell)
     try:
         begin(cell)
@@ -77,7 +77,7 @@ def _enter_tree(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
 
 
 async def await_ready(cell: Cell) -> None:
-    """Wait until the cell is ready. A failed start raises `StartFailed`; a cancelled one leaves nothing behind."""
+    """Wait until the actor is ready, or raise `StartFailed`. If cancelled, kill the actor and wait for it."""
     try:
         if CURRENT.get() is None:  # only an actor can be part of a deadlock
             await cell.wait_ready()
@@ -97,7 +97,7 @@ async def await_ready(cell: Cell) -> None:
         assert cell.exit is not None
         cause = cell.exit.cause
         if isinstance(cause, StartFailed | SystemStopped):
-            raise cause  # of a child that it starts with: one failure, not a chain
+            raise cause  # a child's failed start: do not wrap it again at each level
         if cause is None:
             if cell.system.stopping.is_set():
                 raise SystemStopped(cell.system.name)
@@ -112,8 +112,7 @@ def _log_failed_start(cell: Cell) -> None:
 
 
 async def spawn(node: ChildNamespace, what: Any, args: tuple[Any, ...], **options: Any) -> Ref[Any]:
-    """Start an actor below `node` and return its ref when it is ready. A cancel point, and a schedule point at least
-    once per slice."""
+    """Start an actor in `node`, and return its ref when it is ready. See `Spawner.spawn`."""
     slice_ = node.system.slice
     slice_.left -= 1
     if slice_.left < 0 or slice_.clock() > slice_.end:

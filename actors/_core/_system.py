@@ -1,4 +1,4 @@
-"""The system: a tree of actors in a block."""
+"""`System`: the root of an actor tree and the state that its actors share."""
 
 from __future__ import annotations
 
@@ -48,14 +48,14 @@ MAX_UNSEEN_FAILURES = 100
 
 @final
 class System(Spawner):
-    """The tree of actors of one `open_system` block. Actors that are spawned on it are its top level."""
+    """An actor system, created by `open_system`. Actors spawned on it form the top level of its tree."""
 
     def __init__(
         self, service: ServiceContext, shutdown_within: float, inline: bool, slices: Literal["time", "count"],
         tracer: Tracer | None, seed: int | None, owns_runtime: bool,
     ) -> None:  # fmt: skip
         self.service = service
-        """The service context that the tree hangs in."""
+        """The service context that owns the actor tree."""
         self.group: TaskGroup = service.group
         self.inline: bool = inline and tracer is None
         self.tracer = tracer
@@ -64,7 +64,7 @@ class System(Spawner):
         self.random: random.Random = random.Random(seed)
         self.timers: Timers = Timers()
         self.dead_letters: DeadLetters = DeadLetters()
-        """Messages that nobody will handle: counts, the last ones, subscriptions."""
+        """Counts, recent records and subscriptions for messages that were never processed."""
         self.root: ChildNamespace = ChildNamespace(self, None)
         self.interrupts: CancellationQueue = CancellationQueue()
         self.crashes: int = 0
@@ -75,18 +75,20 @@ class System(Spawner):
         """The number of replies that were discarded because the caller had timed out or was cancelled."""
         self.can_read_deadlines_: bool = can_read_deadlines()
         self.unseen_failures: deque[tuple[str, BaseException]] = deque(maxlen=MAX_UNSEEN_FAILURES)
-        """Supervised actors that have failed for good while nobody watched them or waited for their end: path and cause
-        of the last hundred. What is not supervised leaves the block instead."""
+        """The path and cause of the last 100 supervised actors that failed permanently with no watcher or waiter.
+
+        Failures of unsupervised actors are raised by `open_system` instead.
+        """
         self.census: ActorStats | None = None
-        """The numbers of the actors by class, if somebody wants them."""
+        """Statistics by actor class. None until an `ActorMetrics` is created."""
         self.opened_at: float = trio.current_time()
-        """When its block was entered, on Trio's clock."""
+        """The time the system was opened, on Trio's clock."""
         self.changes: int = 0
-        """How often an actor has come or gone: the tree is the same while this is."""
+        """A counter that increases whenever an actor is added to or removed from the tree."""
         self.node_id: str = ""
-        """What other processes know this one by, if they do."""
+        """The name of this system's node, or an empty string without remoting."""
         self.within_ = shutdown_within
-        """Seconds that an end may take where nothing says otherwise."""
+        """The default shutdown timeout, in seconds."""
         self._owns_runtime = owns_runtime
         self._token = trio.lowlevel.current_trio_token()
         self._accepted: WeakKeyDictionary[Any, tuple[type[object], ...] | None] = WeakKeyDictionary()
@@ -110,7 +112,7 @@ class System(Spawner):
 
     @property
     def stopping(self) -> trio.Event:
-        """Set when the system is told to end."""
+        """An event that is set when shutdown begins."""
         return self.group.stopping
 
     @property
@@ -120,29 +122,31 @@ class System(Spawner):
 
     @property
     def report(self) -> ShutdownReport | None:
-        """How the tree ended. There after the block; None before."""
+        """The shutdown report. None until the `open_system` block has exited."""
         return self.service.runtime.report if self._owns_runtime else self._report
 
     async def wait_stopped(self) -> None:
-        """Wait until every actor has ended. A checkpoint. `await system.wait_stopped()` is how a service's main waits
-        for its signal. Raises `WouldDeadlock` within an actor of the system."""
+        """Wait until the system has shut down. A service's main function awaits this to run until a signal.
+
+        This is a checkpoint. Raises `WouldDeadlock` if called from one of the system's actors.
+        """
         here = current_cell()
         if here is not None and here.system is self and here.owns_task(trio.lowlevel.current_task()):
             raise WouldDeadlock(here.path, "system.wait_stopped()")
         await self.group.wait_over()
 
-    # -- the end
+    # -- shutdown
 
     def stop(self) -> None:
-        """Tell all actors to end after the message in hand. Sync; the block ends when they have."""
+        """Ask all actors to stop after their current message. Returns immediately; the block exits when they have."""
         self._end("stop", "stop")
 
     def drain(self) -> None:
-        """Tell all actors to end when their mailboxes are empty. Sync; the block ends when they have."""
+        """Ask all actors to stop after their queued messages. Returns immediately; the block exits when they have."""
         self._end("drain", "drain")
 
     def kill(self) -> None:
-        """Cancel all actors now. Sync; clean-up has until the shutdown deadline."""
+        """Cancel all actors. Returns immediately; their cleanup may run until the shutdown deadline."""
         self._end("kill", "kill")
 
     def _end(self, mode: StopMode, reason: str) -> None:
@@ -163,19 +167,19 @@ class System(Spawner):
             self.group.close(mode)
 
     def child_failed(self, causes: list[Exception]) -> None:
-        """A top-level actor without a supervisor has failed: the block fails with it."""
+        """Kill the system and cancel its block, because an unsupervised top-level actor failed."""
         self._failures.extend(causes)
         self._end("kill", "failed")
         self._body_scope.cancel()
 
-    # -- what its actors use
+    # -- services for actors
 
     def now(self) -> float:
-        """The time on Trio's clock."""
+        """Return the current time on Trio's clock."""
         return trio.current_time()
 
     def cleanup(self, within: float | None = None) -> AbstractContextManager[trio.CancelScope]:
-        """A shielded scope that ends by itself, at the shutdown deadline at the latest."""
+        """Return a shielded cancel scope with a timeout. See `ActorContext.cleanup`."""
         return self.group.tree.cleanup(self.group, self.within_ if within is None else within)
 
     def count_crash(self, cell: Cell, exc: Exception, event: str = "crashed") -> None:
@@ -215,17 +219,17 @@ class System(Spawner):
         _log.log(level, template, path, *args, exc_info=error, extra={"actor": path, "system": self.name})
 
     def failed_unseen(self, cell: Cell, exit_: Exit) -> None:
-        """A supervised actor has failed for good, and nobody but the supervisor is told."""
+        """Add the permanent failure of a supervised actor to `unseen_failures`."""
         if exit_.cause is not None:
             self.unseen_failures.append((cell.path, exit_.cause))
 
     def note_cut(self, cell: Cell, hook: str) -> None:
-        """A hook ran out of time and was cancelled."""
+        """Log that the lifecycle hook `hook` timed out and was cancelled."""
         path = cell.path
-        _log.error("actor %s: its %s() ran out of time", path, hook, extra={"actor": path, "system": self.name})
+        _log.error("actor %s: %s() timed out and was cancelled", path, hook, extra={"actor": path, "system": self.name})
 
     def accepted_by(self, body: Any) -> tuple[type[object], ...] | None:
-        """The message classes that a function actor's annotation names."""
+        """Return the message classes in a function actor's annotation, or None if they are unknown. Cached."""
         body = getattr(body, "__func__", body)  # a bound method is a new object each time
         try:
             return self._accepted[body]
@@ -235,29 +239,29 @@ class System(Spawner):
             return accepted_types(body)
 
     def call_soon(self, fn: Callable[[T], object], argument: T) -> None:
-        """Call `fn(argument)` in the system's thread, from any thread, if it still runs."""
+        """Schedule `fn(argument)` in the system's thread. Thread-safe; does nothing after Trio has exited."""
         try:
             self._token.run_sync_soon(fn, argument)
         except trio.RunFinishedError:
             pass
 
     def dump(self) -> TreeDump:
-        """The tree as it stands: state, mailbox, message in hand, age and stack of every actor. Sync."""
+        """Return a snapshot of every actor's state, mailbox depth, current message and stack."""
         from actors._telemetry._dump import dump_system
 
         return dump_system(self)
 
-    # -- the block
+    # -- used by open_system
 
     def leave_(self, error: BaseException | None) -> None:
-        """The block's body has ended."""
+        """Start the shutdown after the block has exited, with `error` or normally."""
         if error is None:
             self._end("drain", "finished")
         else:
             self._end("kill", "failed" if isinstance(error, Exception) else "cancelled")
 
     def refused_(self, error: BaseException | None) -> bool:
-        """Whether the body has ended because it spawned when the system had been told to end: an end like any other."""
+        """Return whether `error` only reports a spawn during this system's shutdown, which is a normal exit."""
         errors = leaves(error) if error is not None else []
         mine = [isinstance(each, SystemStopped) and each.name == self.name for each in errors]
         return bool(mine) and all(mine) and self.stopping.is_set()
@@ -268,7 +272,7 @@ class System(Spawner):
         return bool(self._failures)
 
     def failure_(self, errors: list[BaseException]) -> BaseException | None:
-        """What the block raises: what its body raised, and, as from a nursery, what actors have failed with."""
+        """Combine the block's `errors` and the actors' failures into the exception that `open_system` raises."""
         found = [*errors, *self._failures]
         if not found:
             return None
@@ -279,11 +283,11 @@ class System(Spawner):
         try:
             failure.report = self.report  # type: ignore[attr-defined]
         except Exception:
-            _log.debug("%s takes no attribute: the report is in the log only", type(failure).__name__)
+            _log.debug("Cannot attach the shutdown report to %s; see the log for the report", type(failure).__name__)
         return failure
 
     async def drive_(self) -> None:
-        """In a runtime of somebody else: keep to the deadline of the system's own."""
+        """Run the shutdown, with the system's own deadline, when it is nested in an existing runtime."""
         await self._asked.wait()
         deadline = self.group.freeze(self.within_, self._reason)
         async with trio.open_nursery() as nursery:
@@ -294,13 +298,13 @@ class System(Spawner):
             await self.group.wait_over()
 
     async def _end_body(self, deadline: ShutdownDeadline) -> None:
-        """Cancel the block's body when the tree has ended, and at the work deadline."""
+        """Cancel the block when all actors have stopped or the work deadline passes."""
         with scope_until(deadline, lambda: deadline.work):
             await self.group.wait_over()
         self._body_scope.cancel()
 
     async def follow_(self) -> None:
-        """In a runtime of somebody else: when that shuts down, the system does too."""
+        """Start the system's shutdown when the enclosing runtime shuts down."""
         await self.group.stopping.wait()
         if not self._asked.is_set():
             self._reason = self.deadline.reason or "closed"

@@ -1,4 +1,4 @@
-"""How long one actor may run before others get a turn."""
+"""Limits on how long an actor runs before it yields to other tasks."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 MAX_MESSAGES = 64
-"""Messages in one slice, at most."""
+"""The maximum number of messages per slice."""
 
 MAX_SECONDS = 50e-6
-"""Length of one slice, at most: the message that passes it is the last."""
+"""The maximum duration of a slice, checked after each message."""
 
 
 def _stopped_clock() -> float:
@@ -23,10 +23,10 @@ def _stopped_clock() -> float:
 
 @final
 class TimeSlice:
-    """The slice that is being used up on this thread, shared by all actors of a system.
+    """The current time slice, shared by all actors of a system.
 
-    A message loop begins a slice, takes messages until it is used up, and lets others run. An inline ask spends from
-    the slice of its caller. Under `count` no clock is read, which makes runs on a virtual clock repeatable.
+    A message loop starts a slice, processes messages until it is used up, and yields. An inline ask is charged to the
+    caller's slice. In `count` mode no clock is read, so runs on a virtual clock are reproducible.
     """
 
     __slots__ = ("clock", "end", "left", "messages", "seconds", "thread")
@@ -40,6 +40,6 @@ class TimeSlice:
         self.end: float = 0.0
 
     def renew(self) -> None:
-        """Begin a slice: the caller has just come back from a schedule point."""
+        """Start a new slice. Call this after yielding to the scheduler."""
         self.left = self.messages
         self.end = self.clock() + self.seconds

@@ -1,4 +1,4 @@
-"""Timers in the order of their due times, and the arithmetic of the periodic ones. All times are in seconds."""
+"""A sans-I/O timer heap and the arithmetic for periodic timers. All times are in seconds."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MIN_PERIOD = 1e-6
 
 @attrs.define(eq=False)
 class TimerEntry(Generic[P]):
-    """One timer in a queue."""
+    """An entry in a `TimerQueue`."""
 
     due: float
     sequence: int
@@ -26,27 +26,26 @@ class TimerEntry(Generic[P]):
 
 
 class TimerQueue(Generic[P]):
-    """A heap of timers by due time; those with the same due time stay in the order in which they were added.
+    """A heap of timers, ordered by due time and then by insertion.
 
-    A cancel is O(1) amortised and lets go of the payload at once; the heap never holds more cancelled keys than live
-    ones.
+    Cancellation takes amortized constant time and releases the payload immediately. The heap never holds more cancelled
+    keys than live ones.
     """
 
     __slots__ = ("_heap", "_live", "_sequence")
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int]] = []
-        self._live: dict[int, TimerEntry[P]] = {}  # by sequence number; a key of the heap that is not here is cancelled
+        self._live: dict[int, TimerEntry[P]] = {}  # by sequence number; other heap keys are cancelled
         self._sequence = 0
 
     def __len__(self) -> int:
-        """The timers that wait."""
         return len(self._live)
 
     def add(self, due: float, payload: P) -> TimerEntry[P]:
-        """Waits until `due`, which may be past (due at once) or `math.inf` (never). ValueError if it is NaN."""
+        """Add a timer. `due` may be in the past or `math.inf`; NaN raises `ValueError`."""
         if math.isnan(due):
-            raise ValueError("a timer is due at a time, not at NaN")
+            raise ValueError("Timer due time must not be NaN")
         self._sequence += 1
         entry = TimerEntry(due, self._sequence, payload)
         self._live[entry.sequence] = entry
@@ -54,7 +53,7 @@ class TimerQueue(Generic[P]):
         return entry
 
     def cancel(self, entry: TimerEntry[P]) -> bool:
-        """Whether the timer was waiting: False if it has been popped or cancelled before."""
+        """Cancel a timer. Return False if it was already popped or cancelled."""
         if self._live.get(entry.sequence) is not entry:
             return False
         del self._live[entry.sequence]
@@ -62,7 +61,7 @@ class TimerQueue(Generic[P]):
         return True
 
     def pop_due(self, now: float) -> list[TimerEntry[P]]:
-        """Takes out every timer whose due time is at or before `now`, in order."""
+        """Remove and return the timers due at or before `now`, in order."""
         due: list[TimerEntry[P]] = []
         while self._heap and self._heap[0][0] <= now:
             _, sequence = heapq.heappop(self._heap)
@@ -73,13 +72,13 @@ class TimerQueue(Generic[P]):
         return due
 
     def next_due(self) -> float:
-        """The earliest due time, `math.inf` when nothing waits."""
+        """Return the earliest due time, or `math.inf` if the queue is empty."""
         while self._heap and self._heap[0][1] not in self._live:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else math.inf
 
     def _compact(self) -> None:
-        # Costs at most twice the keys that it removes, and each of those was put there by a cancel.
+        # A rebuild removes at least half of the keys, so its cost is amortized over the cancellations.
         if len(self._heap) > 2 * len(self._live):
             self._heap = [key for key in self._heap if key[1] in self._live]
             heapq.heapify(self._heap)
@@ -87,7 +86,7 @@ class TimerQueue(Generic[P]):
 
 @attrs.frozen
 class Tick:
-    """A turn of a fixed-rate timer: tick `number` is due at `first + number * period`; `missed` were skipped before."""
+    """A fixed-rate tick, due at `first + number * period`. `missed` counts the ticks skipped just before it."""
 
     number: int
     due: float
@@ -100,12 +99,12 @@ def fixed_delay(now: float, period: float) -> float:
 
 
 def fixed_rate(first: float, period: float, number: int, now: float) -> Tick:
-    """The tick after tick `number` of a timer that stays on its grid: the first one that is not past.
+    """Return the first tick after tick `number` that is due at or after `now`.
 
-    Counted from `first`, so that rounding does not add up. A tick that is due exactly now is not missed.
+    Due times are computed from `first`, so rounding errors do not accumulate.
     """
     following = number + 1
-    # The division may be off by one either way.
+    # Correct for floating-point error, which can shift the quotient by one.
     reached = math.ceil((now - first) / period)
     if first + (reached - 1) * period >= now:
         reached -= 1
@@ -116,12 +115,12 @@ def fixed_rate(first: float, period: float, number: int, now: float) -> Tick:
 
 
 def check_delay(delay: float) -> None:
-    """Raises `TimerInvalid` unless the delay is a number of seconds, 0 or more."""
+    """Raise `TimerInvalid` unless `delay` is finite and not negative."""
     if not is_number(delay) or delay < 0:
-        raise TimerInvalid(f"a delay is a number of seconds, 0 or more, not {delay!r}")
+        raise TimerInvalid(f"Timer delay must be a finite number of seconds, at least 0 (got {delay!r})")
 
 
 def check_period(period: float) -> None:
-    """Raises `TimerInvalid` unless the period is a number of seconds, at least a microsecond."""
+    """Raise `TimerInvalid` unless `period` is finite and at least one microsecond."""
     if not is_number(period) or period < MIN_PERIOD:
-        raise TimerInvalid(f"a period is a number of seconds, at least {MIN_PERIOD:f}, not {period!r}")
+        raise TimerInvalid(f"Timer period must be a finite number of seconds, at least {MIN_PERIOD:f} (got {period!r})")

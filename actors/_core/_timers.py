@@ -1,4 +1,4 @@
-"""Timers: one task and one heap for all timers of a system."""
+"""Actor timers. One task and one heap serve all timers of a system."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     from ._timer_queue import TimerEntry
 
 MAX_TIMERS = 10_000
-"""Timers that one actor may have at a time."""
+"""The maximum number of active timers per actor."""
 
 Mode = Literal["fixed_delay", "fixed_rate"]
 
 
 @final
 class Timer:
-    """A message that an actor will be sent, once or again and again. It ends with its actor, or by `cancel`."""
+    """A one-shot or periodic timer that sends a message. It is cancelled when its actor stops or restarts."""
 
     __slots__ = (
         "_blocked", "_cell", "_entry", "_first", "_message", "_mode", "_number", "_period", "_timers", "_to", "missed",
@@ -49,18 +49,18 @@ class Timer:
         self._blocked: BlockedSend | None = None
         """The tick that waits for mailbox space."""
         self.missed: int = 0
-        """Ticks of a periodic timer that were left out: the one before was still unread, or time had run past them."""
+        """The number of ticks skipped because the previous one was unread or the timer fired late."""
 
     def __repr__(self) -> str:
         return f"<Timer {type(self._message).__qualname__} to {self._to.path}, {'active' if self.active else 'ended'}>"
 
     @property
     def active(self) -> bool:
-        """Whether it will fire (again)."""
+        """Whether the timer will still deliver a message."""
         return self._entry is not None or self._blocked is not None
 
     def cancel(self) -> bool:
-        """End the timer. True if it was active. Sync. A message that is already in a mailbox stays there."""
+        """Cancel the timer, and return whether it was active. A message already in the mailbox is not removed."""
         self._cell.check_thread()
         was_active = self.active
         entry, self._entry = self._entry, None
@@ -77,16 +77,16 @@ class Timer:
         self._entry = self._timers.add(self._first, self.fire_)
 
     def fire_(self) -> None:
-        """The time has come: send, and set up the next tick."""
+        """Send the message and schedule the next tick."""
         period = self._period
         if self._entry is None:
-            return  # cancelled by another that was due at the same time
+            return  # cancelled by a timer that was due at the same time
         if period is None or self._to.exit is not None:
             self._entry = None
             self._send()
             return
         if self._is_unread():
-            self.missed += 1  # one unread tick says all that two would say
+            self.missed += 1  # at most one tick is pending
         else:
             self._send()
         now = trio.current_time()
@@ -141,7 +141,7 @@ class Timers:
         return len(self._queue)
 
     def add(self, due: float, call: Callable[[], None]) -> TimerEntry[Callable[[], None]]:
-        """Call `call()` at `due`, a time on Trio's clock. Sync."""
+        """Schedule `call()` for the time `due` on Trio's clock."""
         entry = self._queue.add(due, call)
         if due < self._until and self._sleeper is not None:
             reschedule(self._sleeper)
@@ -149,17 +149,17 @@ class Timers:
         return entry
 
     def call_after(self, delay: float, call: Callable[[], None]) -> TimerEntry[Callable[[], None]]:
-        """Call `call()` in `delay` seconds. Sync."""
+        """Schedule `call()` to run after `delay` seconds."""
         return self.add(trio.current_time() + delay, call)
 
     def cancel(self, entry: TimerEntry[Callable[[], None]]) -> bool:
-        """Forget a call. True if it had not been made."""
+        """Cancel a scheduled call, and return whether it was still pending."""
         return self._queue.cancel(entry)
 
     def start(
         self, cell: Cell, to: Cell, message: Any, delay: float, period: float | None = None, mode: Mode = "fixed_delay"
     ) -> Timer:
-        """A new timer of `cell`'s. Raises `TimerInvalid`, `TooManyTimers`, `ActorStopped`."""
+        """Start a timer owned by `cell`. Raise `TimerInvalid`, `TooManyTimers` or `ActorStopped`."""
         cell.check_thread()
         to.check_thread()
         if cell.exit is not None:
@@ -168,7 +168,7 @@ class Timers:
         if period is not None:
             check_period(period)
         if mode not in ("fixed_delay", "fixed_rate"):
-            raise TimerInvalid(f"mode is fixed_delay or fixed_rate, not {mode!r}")
+            raise TimerInvalid(f"Timer mode must be 'fixed_delay' or 'fixed_rate' (got {mode!r})")
         timers = cell.extras.timers
         if len(timers) >= MAX_TIMERS:
             raise TooManyTimers(cell.path, MAX_TIMERS)
@@ -178,7 +178,7 @@ class Timers:
         return timer
 
     async def run(self) -> None:
-        """Fire what is due, for ever."""
+        """Fire timers until cancelled."""
         while True:
             self._fire_due()
             self._until = self._queue.next_due()

@@ -1,8 +1,8 @@
-"""The mailbox whose messages are charged to a budget.
+"""A mailbox that charges its messages to a budget.
 
-Everything goes through `offer` (`fast_path_limit` is 0), so that a mailbox without a budget pays nothing for it. A message is
-charged before it is in a lane, and the permit goes with its item until that is out of hand. The end of a turn is seen
-for class actors by what is put around their handlers, for function actors by the inbox.
+`fast_path_limit` stays 0, so every message goes through `offer`. A permit is acquired before a message is queued, and
+travels in its envelope. When processing ends, a handler wrapper (class actors) or the inbox (function actors) releases
+it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from ._settings import Mailbox
 
     class BudgetWait(Protocol):
-        """A wait for a share of a budget."""
+        """A pending request for a budget permit."""
 
         done: bool
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 class BudgetedMessageQueue(MessageQueue):
-    """A mailbox with a budget."""
+    """A message queue that holds a budget permit for each message."""
 
     __slots__ = ("_admitting", "_budget", "_dropped_on_arrival", "_exhausted", "_first", "_size", "_waiter")
 
@@ -52,14 +52,17 @@ class BudgetedMessageQueue(MessageQueue):
         self._size: Callable[[Any], int] | None = spec.size
         self._first: BlockedSend | None = None
         self._waiter: BudgetWait | None = None
-        """Waits for a share for `_first`, which has waited longest for room. There only while the limit allows it."""
+        """The permit request for `_first`, the oldest blocked send.
+
+        Exists only while the mailbox is below its limit.
+        """
         self._admitting: bool = False
         self._exhausted: str = budget.path
-        """The budget that had no room for the message that was to wait last."""
+        """The path of the budget that most recently blocked a message."""
         self._dropped_on_arrival: int = 0
-        """New messages that `drop_newest` and `drop_oldest` have dropped."""
+        """The number of incoming messages that `drop_newest` or `drop_oldest` dropped without queuing them."""
 
-    # -- putting in
+    # -- enqueuing
 
     def offer(self, item: MessageEnvelope) -> bool:
         if self.slice.thread != get_ident():
@@ -131,8 +134,7 @@ class BudgetedMessageQueue(MessageQueue):
             self._put(charged)
 
     def _charge_by_evicting(self, item: MessageEnvelope) -> BudgetedEnvelope | None:
-        """Charge the message in the place of the oldest ones, as few as it takes. None if all would not do: then they
-        stay."""
+        """Evict as few of the oldest messages as needed to fit `item`. If it cannot fit, evict none and return None."""
         nbytes = self._bytes(item)
         permits = [old.permit for old in self.data if isinstance(old, BudgetedEnvelope)]
         if not permits or not self._budget.fits_(nbytes, permits):
@@ -141,7 +143,7 @@ class BudgetedMessageQueue(MessageQueue):
         while not self._budget.fits_(nbytes, permits[:number]):
             number += 1
         permit = self._budget.offer_(nbytes, control=False, instead_of=permits[:number])
-        assert isinstance(permit, Permit), "it has just been seen to fit"
+        assert isinstance(permit, Permit), "fits_() just confirmed the capacity"
         for _ in range(number):
             self._displace(self.data.popleft(), "displaced")
         return _charged(item, permit)
@@ -215,7 +217,7 @@ class BudgetedMessageQueue(MessageQueue):
     def free(self) -> int:
         return max(0, min(super().free(), self._budget.free_count_()))
 
-    # -- waiting for room
+    # -- backpressure
 
     def _needs_receiver(self, item: MessageEnvelope) -> bool:
         if super()._needs_receiver(item):
@@ -284,7 +286,7 @@ class BudgetedMessageQueue(MessageQueue):
             ask.fail(error)
         elif parked.task is not None:
             parked.error = error
-        else:  # it was told in another process
+        else:  # a remote tell or a timer tick: no task to raise in
             self.cell.dead_letter(message, sender, "full")
         parked.wake()
         self.admit()
@@ -300,7 +302,7 @@ class BudgetedMessageQueue(MessageQueue):
         if waiter is not None:
             waiter.withdraw()
 
-    # -- the end
+    # -- opening and closing
 
     def open(self) -> None:
         super().open()
@@ -317,7 +319,7 @@ class BudgetedMessageQueue(MessageQueue):
 
 @final
 class TracedBudgetedMessageQueue(TracingMixin, BudgetedMessageQueue):
-    """The same in a system with a tracer."""
+    """A budgeted message queue in a system with a tracer."""
 
     __slots__ = ()
 
@@ -343,7 +345,7 @@ def _charged(item: MessageEnvelope, permit: Permit) -> BudgetedEnvelope:
 
 
 def charged_handlers(cell: Cell) -> tuple[dict[type[object], Any], dict[type[object], Any]]:
-    """The handlers that the actor has now, sync_handlers and async_handlers, each of which ends the charge of its message."""
+    """Wrap the actor's sync and async handlers so that each releases its message's permit."""
     sync_handlers = {message: _wrap_sync(cell, fn) for message, fn in cell.sync_handlers.items()}
     async_handlers = {message: _wrap_async(cell, fn) for message, fn in cell.async_handlers.items()}
     return sync_handlers, async_handlers

@@ -1,4 +1,4 @@
-"""Dead letters: messages that nobody will handle, counted, kept for a while, and told to those who ask."""
+"""Count, retain and publish messages that will never be processed."""
 
 from __future__ import annotations
 
@@ -22,8 +22,7 @@ _log = logging.getLogger("tenure.actors")
 
 @final
 class DeadLetters:
-    """The dead letters of one system. Every one is counted; the last 100 are kept; subscribers are told all they
-    take."""
+    """A system's dead letters: counts of all, the last 100, and subscriptions to new ones."""
 
     __slots__ = ("_by_reason", "_recent", "_refused", "_subscribers")
 
@@ -35,27 +34,30 @@ class DeadLetters:
 
     @property
     def count(self) -> int:
-        """How many there have been."""
+        """The total number of dead letters."""
         return self._by_reason.total()
 
     @property
     def by_reason(self) -> Mapping[DeadReason, int]:
-        """How many there have been, by reason."""
+        """The number of dead letters for each reason."""
         return dict(self._by_reason)
 
     @property
     def recent(self) -> tuple[DeadLetter, ...]:
-        """The last ones, oldest first."""
+        """The last 100 dead letters, oldest first."""
         return tuple(self._recent)
 
     def subscribe(self, ref: Ref[DeadLetter], /) -> None:
-        """Tell `ref` every dead letter from now on, as far as its mailbox takes them, but for its own. Ends with it."""
+        """Send future dead letters to `ref` until it terminates.
+
+        Letters that do not fit in its mailbox, and those about messages addressed to `ref` itself, are skipped.
+        """
         if ref.alive and ref not in self._subscribers:
             self._subscribers[ref] = None
             ref.box_.cell.extras.exit_callbacks.append(self._remove)
 
     def unsubscribe(self, ref: Ref[DeadLetter], /) -> None:
-        """Tell `ref` no more."""
+        """Stop sending dead letters to `ref`."""
         if ref in self._subscribers:
             del self._subscribers[ref]
             ref.box_.cell.extras.exit_callbacks.remove(self._remove)
@@ -73,18 +75,19 @@ class DeadLetters:
         if reason == "refused":
             self._warn(path, type(message))
         if isinstance(message, DeadLetter):
-            return  # a dead letter about a dead letter would never end
+            return  # avoid an infinite loop
         for ref in tuple(self._subscribers):
             if ref.box_.cell is not recipient:
                 ref.box_.offer_quietly((letter, None, None))
 
     def _warn(self, path: str, message_type: type[object]) -> None:
-        """A message that its recipient does not take is a mistake in the program: say so, once for each class."""
+        """Log a refused message, which indicates a programming error, once per message class."""
         if message_type in self._refused or len(self._refused) == MAX_RECENT:
             return
         self._refused.add(message_type)
         _log.warning(
-            "%s does not take %s: add a handler for it, or send it to an actor that takes it (said once per class)",
+            "Actor %s does not accept %s. Add a handler for it, or send it to another actor. (Logged once per "
+            "message class.)",
             path,
             message_type.__qualname__,
         )

@@ -1,4 +1,4 @@
-"""The inbox: what the body of a function actor reads its messages from."""
+"""`Inbox`: the receiving side of a function actor's mailbox."""
 
 from __future__ import annotations
 
@@ -26,12 +26,13 @@ R = TypeVar("R")
 
 @final
 class Inbox(Generic[M_co]):
-    """An actor's messages, one at a time: `async for msg in inbox`.
+    """An async iterator over a function actor's messages: `async for msg in inbox`.
 
-    Each turn of the loop ends the message before: a request that was neither answered nor deferred by then answers
-    `NoReply` to its asker. The loop ends when the actor is told to stop, or, on a drain, when the mailbox is empty.
-    A turn is a checkpoint at least once per slice and whenever the mailbox is empty, always before a message is taken,
-    so that a cancellation loses none. One task reads at a time: a second one gets `trio.BusyResourceError`.
+    Each iteration finishes the previous message. If that was an ask and was neither answered nor deferred, its caller
+    gets `NoReply`. Iteration ends when the actor is asked to stop or, in a drain, when the mailbox is empty.
+
+    There is a checkpoint at least once per time slice and whenever the mailbox is empty. It comes before a message is
+    dequeued, so cancellation never loses one. A second concurrent reader gets `trio.BusyResourceError`.
     """
 
     __slots__ = ("_answered", "_cell", "_end", "_fresh", "_left", "_taken")
@@ -47,7 +48,7 @@ class Inbox(Generic[M_co]):
 
     @property
     def context(self) -> ActorContext[M_co]:
-        """What the actor may do to the world around it."""
+        """The actor's interface to the system."""
         return self._cell.context
 
     def __aiter__(self) -> Self:
@@ -95,19 +96,20 @@ class Inbox(Generic[M_co]):
                 return message  # type: ignore[return-value]  # pyright: ignore[reportReturnType]  # typed by the ref
 
     def ready(self) -> None:
-        """Say that the actor has started: for a body that waits for something else before it reads its inbox. Sync;
-        does nothing the second time."""
+        """Mark the actor as started, so that `spawn` returns before the first read of the inbox. Idempotent."""
         if self._cell.state == "starting":
             self._cell.ready()
 
     def done(self) -> None:
-        """Say that the message in hand is done: for a body that waits for something else before it takes the next one,
-        and would seem to work on this one all the time. Sync; does nothing the second time."""
+        """Mark the current message as finished. Idempotent.
+
+        Call this before waiting for something other than the inbox, or the actor appears busy during that wait.
+        """
         if self._taken:
             self._finish()
 
     def _finish(self) -> None:
-        """The turn of the message before is over, also if it was put stashed."""
+        """Finish the previous message, even if it was stashed or deferred."""
         cell = self._cell
         self._taken = False
         cell.handled += 1
@@ -120,7 +122,10 @@ class Inbox(Generic[M_co]):
                 uncharge(item)
 
     def reply(self, msg: Request[R], value: R, /) -> None:
-        """Answer the message in hand. Sync. Raises `AlreadyReplied` the second time; does nothing if it was told."""
+        """Reply to the current message `msg`. The value is dropped if no caller is waiting.
+
+        Raises `AlreadyReplied` on a second reply, and `NotInHand` if `msg` is not the current message.
+        """
         ask = self._current_ask(msg)
         if ask is not None:
             ask.settle(value)
@@ -129,7 +134,7 @@ class Inbox(Generic[M_co]):
         self._answered = True
 
     def fail(self, msg: Asked[object, object], error: BaseException, /) -> None:
-        """Let the ask for the message in hand raise `error`. The actor goes on. Otherwise like `reply`."""
+        """Make the ask for `msg` raise `error`, without crashing the actor. Otherwise like `reply`."""
         ask = self._current_ask(msg)
         if self._answered:
             raise AlreadyReplied(self._cell.path, msg)
@@ -139,8 +144,7 @@ class Inbox(Generic[M_co]):
             ask.fail(error)
 
     def refuse(self, msg: object, /) -> None:
-        """Give the message in hand up as one that this actor does not take: it becomes a dead letter with its sender,
-        and an ask raises `MessageRefused`."""
+        """Reject the current message as unsupported. It becomes a dead letter, and an ask raises `MessageRefused`."""
         cell = self._cell
         item = cell.current
         self._current_ask(msg)
@@ -149,7 +153,7 @@ class Inbox(Generic[M_co]):
             cell.refuse(item)
 
     def later(self, msg: Request[R], /) -> Later[R]:
-        """Take the message out of hand and answer it later, from anywhere in the actor."""
+        """Defer the reply to the current message. See `ActorContext.later`."""
         self._current_ask(msg)
         return self._cell.later(msg)
 
@@ -161,7 +165,7 @@ class Inbox(Generic[M_co]):
         return ask
 
     async def serve_(self, actor: Actor[M_co]) -> None:
-        """Handle the messages with the methods of `actor` until the end. `Actor.__call__` is this."""
+        """Dispatch messages to the handlers of `actor` until it stops. Implements `Actor.__call__`."""
         cell = self._cell
         cell.bind(actor)
         if self._fresh and "started" in actor.hooks_:

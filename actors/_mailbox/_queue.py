@@ -1,9 +1,10 @@
-"""The mailbox: two bounded lanes, a policy for when there is no room, one wake-up slot.
+"""The mailbox implementation: bounded data and control lanes, an overflow policy and one waiting reader.
 
-A deque and a slot, not a memory channel: the loop that empties it takes many messages for one trip through the
-scheduler. The lanes are made on first use, so that an idle actor costs little. `data` is looked into by `Ref.tell` and
-`Ref.ask` directly; everything that is not the sync_handlers case (closed, full, first use, another policy, control) goes
-through `MessageQueue.offer`, to which `fast_path_limit = 0` leads.
+It uses deques instead of a memory channel, so that the loop can process many messages per trip through the scheduler.
+The lanes are allocated on first use to keep idle actors small.
+
+`Ref.tell` and `Ref.ask` append to `data` directly while it is shorter than `fast_path_limit`. Everything else goes
+through `MessageQueue.offer`. The limit is 0 if the mailbox is closed or unallocated, or its policy needs bookkeeping.
 """
 
 from __future__ import annotations
@@ -35,34 +36,33 @@ if TYPE_CHECKING:
     from ._settings import Mailbox
 
 MessageEnvelope: TypeAlias = "tuple[object, Cell | None, Ask | None]"
-"""A message, the actor that sent it, and the ask that waits for its answer."""
+"""A tuple of the message, the sending actor and the reply slot."""
 
 NO_ITEM: MessageEnvelope = (None, None, None)
 """A placeholder to unpack when there is no message."""
 
 INLINE: Any = "inline"
-"""Stands in an item for the sender of an ask that is handled inline: who that is, is looked up only if asked for."""
+"""The placeholder sender of an inline ask. The real sender is looked up on demand."""
 
 NO_HANDLERS: dict[type[object], Any] = {}
-"""What stands for the handlers of an actor that must not be run inline now: it is closed, crashed, or not in its
-loop."""
+"""The inline handler table of an actor that is closed, crashed or outside its loop. Compared by identity."""
 
 NONE_INLINE: dict[type[object], Any] = {}
-"""The same for one that could, were it not switched off."""
+"""The inline handler table of a running actor that has inline dispatch disabled."""
 
 _NO_ITEMS: deque[MessageEnvelope] = deque(maxlen=0)
 
 
 @final
 class SystemEnvelope(tuple[object, "Cell | None", "Ask | None"]):
-    """An item of the framework's own. `about` is the actor whose end it tells of, None for other matters."""
+    """A message from the framework. For a termination notice, `about` is the terminated actor."""
 
     about: Cell | None = None
 
 
 @final
 class TracedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
-    """An item that is in a trace, and has no ask to say so."""
+    """A traced tell. An ask stores its trace in the `Ask` instead."""
 
     trace: TracedMessage
 
@@ -76,13 +76,13 @@ class TimerEnvelope(tuple[object, "Cell | None", "Ask | None"]):
 
 @final
 class BudgetedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
-    """An item of a mailbox with a budget, and the permit that covers it."""
+    """A message with the budget permit that covers it."""
 
     permit: Permit
     stashed: bool = False
-    """Whether it is stashed: it is charged on when its turn has ended."""
+    """Whether the message is stashed, in which case it keeps its permit after the handler returns."""
     trace: TracedMessage | None = None
-    """As that of `TracedEnvelope`."""
+    """See `TracedEnvelope`."""
     timer: Timer | None = None
 
 
@@ -98,14 +98,14 @@ def is_abandoned(item: MessageEnvelope) -> bool:
 
 
 def uncharge(item: MessageEnvelope) -> None:
-    """The item is out of hand."""
+    """Release the message's budget permit, unless it is stashed."""
     if isinstance(item, BudgetedEnvelope) and not item.stashed:
         item.permit.release()
 
 
 @final
 class BlockedSend:
-    """A message that waits for room, and the sender's task (None for an ask, which waits for its answer)."""
+    """A message waiting for mailbox space. `task` is the sender, or None for an ask, which waits for its reply."""
 
     __slots__ = ("box", "cancelled", "error", "item", "notify_on_close", "on_admitted", "task")
 
@@ -116,13 +116,13 @@ class BlockedSend:
         self.error: ActorStopped | MailboxFull | None = None
         self.cancelled: bool = False
         self.on_admitted: Callable[[], None] | None = None
-        """Called when there is room, for one that came from another process and has no task here."""
+        """Called when the wait ends, for a sender without a local task: a remote node, a timer or a router."""
         self.notify_on_close: bool = False
         """Whether `on_admitted` is also called when the mailbox closes."""
 
     @property
     def is_cancelled(self) -> bool:
-        """Whether the sender or asker was cancelled meanwhile."""
+        """Whether the sender has been cancelled."""
         _, _, ask = self.item
         return self.cancelled if ask is None else ask.abandoned
 
@@ -141,10 +141,10 @@ class BlockedSend:
 
 
 class MessageQueue:
-    """One actor's mailbox, as the framework sees it."""
+    """The message queue of one actor."""
 
     charged: ClassVar[bool] = False
-    """Whether its messages are charged to a budget: a `BudgetedMessageQueue`."""
+    """Whether this is a `BudgetedMessageQueue`."""
 
     __slots__ = (
         "abandoned_count",
@@ -180,19 +180,19 @@ class MessageQueue:
         self.inline: dict[type[object], Any] = NO_HANDLERS
         self.waiting: deque[BlockedSend] | None = None
         self.cancelled_count: int = 0
-        """Of those that wait for room, how many have given up, at most."""
+        """An upper bound for the number of cancelled sends in `waiting`."""
         self.abandoned_count: int = 0
-        """Of the asks that are queued, how many have been abandoned, at most."""
+        """An upper bound for the number of abandoned asks in `data`."""
         self.closed: bool = False
         self.dropped: int = 0
-        # Of the two policies that need them.
+        # Bookkeeping for `coalesce` (a sequence number per key) and `drop_stale` (enqueue times).
         self.accepted: int = 0
         self.keys: dict[Hashable, int] | None = None
         self.times: deque[float] | None = None
 
     @property
     def depth(self) -> int:
-        """Messages queued, those that wait for room left out."""
+        """The number of queued messages, excluding blocked sends."""
         return len(self.data) + len(self.control)
 
     @property
@@ -219,7 +219,7 @@ class MessageQueue:
     # -- waking the loop
 
     def wake(self) -> None:
-        """Let the loop look again. Sync; does nothing if it is awake."""
+        """Wake the message loop if it is parked."""
         waiter = self.waiter
         if waiter is not None:
             reschedule(waiter)
@@ -230,25 +230,27 @@ class MessageQueue:
         return Abort.SUCCEEDED
 
     async def park(self) -> None:
-        """Wait until there may be something to do. A cancel point."""
+        """Wait for the next call of `wake`. Cancellable."""
         if self.waiter is not None:
-            raise trio.BusyResourceError(f"another task waits for the inbox of {self.cell.path}")
+            raise trio.BusyResourceError(f"Another task is already reading the inbox of {self.cell.path}")
         self.waiter = current_task()
         await wait_task_rescheduled(self.abort_park)
 
-    # -- putting in
+    # -- enqueuing
 
     def post(self, message: object, about: Cell | None = None) -> None:
-        """A message of the framework's own: into the control lane, whatever its depth, unless the actor has closed."""
+        """Queue a framework message in the control lane, ignoring its limit. Does nothing if the mailbox is closed."""
         if not self.closed:
             notice = SystemEnvelope((message, None, None))
             notice.about = about
             self._put_control(notice)
 
     def offer(self, item: MessageEnvelope) -> bool:
-        """Accept the message if that needs no waiting. False if it must wait for room; otherwise it is queued, dropped
-        by the policy, a dead letter (a tell to a closed mailbox), or an error (`MailboxFull`, `ActorStopped` for an
-        ask)."""
+        """Try to enqueue without blocking. Return False if the sender must wait for space.
+
+        True means that the message was queued, dropped by the policy, or dead-lettered because the mailbox is closed.
+        Raise `MailboxFull` if the policy rejects it, and `ActorStopped` for an ask to a closed mailbox.
+        """
         if self.slice.thread != get_ident():
             raise WrongThread(self.cell.path)
         if self.closed:
@@ -283,8 +285,7 @@ class MessageQueue:
         return True
 
     def offer_quietly(self, item: MessageEnvelope) -> bool:
-        """`offer` for senders that neither wait nor make a dead letter of a closed mailbox. False if the message was
-        not accepted."""
+        """Try to enqueue, and return whether that succeeded. A closed mailbox produces no error or dead letter."""
         dropped = self.dropped
         try:
             if self.closed or not self.offer(item):
@@ -319,7 +320,7 @@ class MessageQueue:
             raise MailboxFull(self.cell.path, limit, len(control))
 
     def free(self) -> int:
-        """Room in the data lane."""
+        """Return the free space in the data lane, after removing stale and abandoned messages."""
         if isinstance(self.spec.policy, DropStale) and self.times:
             self._drop_stale(self.spec.policy, trio.current_time())
         if self.abandoned_count:
@@ -327,19 +328,18 @@ class MessageQueue:
         return self.spec.limit - len(self.data)
 
     def full(self) -> MailboxFull:
-        """The error for a message that found no room."""
+        """Return the error for a message that does not fit."""
         return MailboxFull(self.cell.path, self.spec.limit, len(self.data) + len(self.waiting or ()))
 
     async def send(self, item: MessageEnvelope) -> None:
-        """Put the message in, waiting for room if the policy says so. A cancel point; suspends only to wait for
-        room."""
+        """Enqueue a message, blocking if the policy requires it. See `Ref.send`."""
         await trio.lowlevel.checkpoint_if_cancelled()
         if self.closed:
             raise ActorStopped(self.cell.path, self.cell.exit)
         if not self.offer(item):
             _, sender, _ = item
             if sender is self.cell and self.cell.must_await(current_task()):
-                raise self.full()  # it would wait for itself
+                raise self.full()  # waiting for its own mailbox would deadlock
             await self._send_when_space(item)
 
     async def _send_when_space(self, item: MessageEnvelope) -> None:
@@ -362,7 +362,7 @@ class MessageQueue:
         return len(self.data) >= self.spec.limit
 
     def open(self) -> None:
-        """Make the data lane, if that is not done."""
+        """Allocate the data lane. Idempotent."""
         if self.data is not _NO_ITEMS:
             return
         self.data = deque()
@@ -382,7 +382,7 @@ class MessageQueue:
             self.control = deque()
         return self.control
 
-    # -- the policies that need more than a deque
+    # -- coalesce and drop_stale
 
     def _coalesce(self, policy: Coalesce, item: MessageEnvelope) -> None:
         assert self.keys is not None
@@ -399,14 +399,14 @@ class MessageQueue:
         self._put_keyed(key, item)
 
     def _index_of(self, key: Hashable) -> int:
-        """Where the message of that key is queued; below 0 if it is not."""
+        """Return the index of the queued message with `key`, or a negative number if there is none."""
         assert self.keys is not None
         number = self.keys.get(key)
         return -1 if number is None else number - (self.accepted - len(self.data))
 
     def _put_keyed(self, key: Hashable, item: MessageEnvelope) -> None:
         assert self.keys is not None
-        if len(self.keys) > 2 * self.spec.limit:  # keys of messages that were taken long ago
+        if len(self.keys) > 2 * self.spec.limit:  # prune the keys of dequeued messages
             taken = self.accepted - len(self.data)
             self.keys = {k: n for k, n in self.keys.items() if n >= taken}
         self.keys[key] = self.accepted
@@ -415,7 +415,7 @@ class MessageQueue:
         self.wake()
 
     def _reindex(self) -> None:
-        """Under `coalesce`: note again where each key is queued, its newest message counts."""
+        """Rebuild the `coalesce` index. Each key maps to its newest message."""
         policy = self.spec.policy
         if isinstance(policy, Coalesce):
             self.keys = {key_of(policy, message): number for number, (message, _, _) in enumerate(self.data)}
@@ -439,14 +439,14 @@ class MessageQueue:
         if self.waiting:
             self.admit()
 
-    # -- taking out
+    # -- dequeuing
 
     def taker(self) -> Callable[[], MessageEnvelope | None]:
-        """The function that takes the next message of the data lane; the caller has seen that there is one."""
+        """Return the function that pops the data lane. Call it only while the lane is not empty."""
         return self.data.popleft if self.times is None else self._take_fresh
 
     def take(self) -> MessageEnvelope | None:
-        """The next message of both lanes, and room for one that waits. None if there is none."""
+        """Dequeue the next message, control lane first, and admit a blocked sender. Return None if empty."""
         if self.control:
             return self.control.popleft()
         if not self.data:
@@ -467,12 +467,11 @@ class MessageQueue:
         return self.data.popleft()
 
     def put_first(self, item: MessageEnvelope) -> None:
-        """Put back the message that was just taken: it is the next one again."""
+        """Requeue the message that was just dequeued, so that it is next."""
         self._control_lane().appendleft(item)
 
     def put_back(self, items: list[MessageEnvelope]) -> None:
-        """Put messages that were taken ahead of all that is queued in their lanes, in their order. Limits do not hold,
-        and what is put back is as fresh as what is put in now."""
+        """Requeue messages at the front of their lanes, in order. Ignores limits and resets `drop_stale` ages."""
         self.open()
         control: list[MessageEnvelope] = []
         data: list[MessageEnvelope] = []
@@ -490,20 +489,20 @@ class MessageQueue:
         self.wake()
 
     def has_notice(self, about: Cell) -> bool:
-        """Whether a notice of the end of `about` is unread."""
+        """Return whether a termination notice for `about` is queued."""
         return any(isinstance(item, SystemEnvelope) and item.about is about for item in self.control)
 
     def take_notices(self, about: Cell | None = None) -> None:
-        """Take out the unread notices of the end of `about`, or of every actor's end."""
+        """Remove the queued termination notices for `about`, or all of them if it is None."""
         for place in range(len(self.control) - 1, -1, -1):
             item = self.control[place]
             if isinstance(item, SystemEnvelope) and item.about is not None and about in (None, item.about):
                 del self.control[place]
 
-    # -- waiting for room
+    # -- backpressure
 
     def add_blocked_send(self, item: MessageEnvelope, on_admitted: Callable[[], None] | None = None) -> BlockedSend:
-        """Queue the message behind the full mailbox, first come, first served. `on_admitted` is for one from elsewhere."""
+        """Append a message to the FIFO queue of sends that wait for space."""
         parked = BlockedSend(self, item)
         parked.on_admitted = on_admitted
         _, _, ask = item
@@ -515,7 +514,7 @@ class MessageQueue:
         return parked
 
     def admit(self) -> None:
-        """Room has been made: move in those that have waited longest."""
+        """Move blocked sends into the data lane, oldest first, while there is space."""
         waiting = self.waiting
         while waiting and len(self.data) < self.spec.limit:
             parked = waiting.popleft()
@@ -547,7 +546,7 @@ class MessageQueue:
         parked.cancelled = parked.notify_on_close = True
 
     def on_sender_cancelled(self) -> None:
-        """Somebody that waited for room has gone. Now and then, remove those from the queue."""
+        """Count a cancelled send, and purge `waiting` when more than half of it may be cancelled."""
         self.cancelled_count += 1
         if self.waiting and 2 * self.cancelled_count > len(self.waiting):
             self.cancelled_count = 0
@@ -560,15 +559,14 @@ class MessageQueue:
             self.waiting = waiting
 
     def forget(self, ask: Ask) -> None:
-        """An ask that the actor has not in hand was abandoned."""
+        """Count an abandoned ask that is not being processed, so that its space can be reclaimed."""
         if ask.parked:
             self.on_sender_cancelled()
         else:
             self.abandoned_count += 1
 
     def _reclaim(self) -> None:
-        """Give the room of abandoned asks to others, those that wait first. In place, since the loop holds the
-        deque."""
+        """Remove abandoned asks and admit blocked sends. Works in place, because the loop caches the deque."""
         self.abandoned_count = 0
         kept: list[MessageEnvelope] = []
         times: list[float] = []
@@ -597,10 +595,10 @@ class MessageQueue:
         if parked.on_admitted is not None:
             parked.on_admitted()
 
-    # -- the end
+    # -- closing
 
     def close(self) -> None:
-        """Take nothing more. Those that wait for room fail at once; what is queued stays."""
+        """Stop accepting messages. Blocked sends fail immediately; queued messages stay."""
         self.closed = True
         self.fast_path_limit = 0
         self.inline = NO_HANDLERS
@@ -618,13 +616,13 @@ class MessageQueue:
                 parked.wake()
 
     def reopen(self) -> None:
-        """Take messages again."""
+        """Accept messages again."""
         self.closed = False
         if self.data is not _NO_ITEMS and self.keys is None and self.times is None:
             self.fast_path_limit = self.spec.limit
 
     def flush(self, reason: DeadReason) -> None:
-        """Give up all that is queued, in order: asks fail, tells become dead letters."""
+        """Discard all queued messages in order. Asks fail, and tells become dead letters."""
         for lane in (self.control, self.data):
             while lane:
                 self.cell.discard(lane.popleft(), reason)
@@ -658,7 +656,7 @@ class MessageQueue:
 
 
 def key_of(policy: Coalesce, message: object) -> Hashable:
-    """The key of a message. One that the function has none for is like no other: the sender cannot help it."""
+    """Return the coalescing key. If the key function fails, return a unique key instead of failing the sender."""
     try:
         key = policy.key(message)
         hash(key)

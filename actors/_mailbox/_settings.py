@@ -1,4 +1,4 @@
-"""The settings of a mailbox: how much it takes, and what happens beyond that."""
+"""Mailbox limits and overflow policies."""
 
 from __future__ import annotations
 
@@ -19,36 +19,36 @@ _NAMED_POLICIES = ("wait", "reject", "drop_newest", "drop_oldest")
 
 @attrs.frozen
 class Coalesce:
-    """Keep the newest message of each key: a newer one takes the place of the one that is queued."""
+    """The policy in which a new message replaces the queued message with the same key."""
 
     key: Callable[[Any], Hashable]
 
     def __attrs_post_init__(self) -> None:
         if not callable(self.key):
-            raise InvalidMailbox(f"coalesce(key) takes a function of the message, not {self.key!r}")
+            raise InvalidMailbox(f"coalesce(key) requires a function that takes a message (got {self.key!r})")
 
 
 @attrs.frozen
 class DropStale:
-    """Drop messages that have been queued for longer than `age` seconds; when full, refuse like `reject`."""
+    """The policy that drops messages queued for more than `age` seconds, and rejects new ones when full."""
 
     age: float
 
     def __attrs_post_init__(self) -> None:
         if not is_number(self.age) or self.age <= 0:
-            raise InvalidMailbox(f"drop_stale(age) must be a finite number of seconds above 0, not {self.age!r}")
+            raise InvalidMailbox(f"drop_stale(age) must be a finite number of seconds above 0 (got {self.age!r})")
 
 
 def coalesce(key: Callable[[Any], Hashable]) -> Coalesce:
-    """The policy that keeps only the newest queued message of each `key(message)`.
+    """Return a mailbox policy that keeps only the newest queued message for each `key(message)`.
 
-    A message for which `key` raises, or gives something that cannot be hashed, takes nobody's place.
+    If `key` raises or returns an unhashable value, the message replaces no other.
     """
     return Coalesce(key)
 
 
 def drop_stale(age: float) -> DropStale:
-    """The policy that drops what has waited for longer than `age` seconds."""
+    """Return a mailbox policy that drops messages queued for more than `age` seconds."""
     return DropStale(age)
 
 
@@ -57,32 +57,41 @@ Policy = Literal["wait", "reject", "drop_newest", "drop_oldest"] | Coalesce | Dr
 
 @attrs.frozen
 class Mailbox:
-    """How much an actor's mailbox takes, and what happens beyond that.
+    """The capacity and overflow policy of an actor's mailbox.
 
-    `wait`: `tell` raises `MailboxFull`, `send` and `ask` wait for room, first come, first served. `reject`: all three
-    raise. `drop_newest`, `drop_oldest`, `coalesce(key)` and `drop_stale(age)` never make anyone wait: a displaced ask
-    is answered with `MessageDropped`, a displaced tell is a dead letter. Under `coalesce`, a message with a new key is
-    refused with `MailboxFull` when `limit` keys are queued; under `drop_stale`, every message when `limit` fresh ones
-    are.
+    When the mailbox is full, `policy` applies:
+
+    - `wait`: backpressure. `send` and `ask` block in FIFO order, and `tell` raises `MailboxFull`.
+    - `reject`: all three raise `MailboxFull`.
+    - `drop_newest`, `drop_oldest`: the incoming or the oldest message is dropped.
+    - `coalesce(key)`: a message with a new key raises `MailboxFull`.
+    - `drop_stale(age)`: raises `MailboxFull` unless a queued message has expired.
+
+    Only `wait` blocks. A dropped ask raises `MessageDropped`, and a dropped tell becomes a dead letter. Invalid
+    settings raise `InvalidMailbox`.
     """
 
     limit: int = 1000
-    """Messages in the data lane, at most."""
+    """The maximum number of queued messages, excluding control messages."""
 
     policy: Policy = "wait"
 
     control_limit: int = 100
-    """Messages in the control lane, at most; beyond it `MailboxFull` is raised under every policy."""
+    """The maximum number of queued control messages. Exceeding it raises `MailboxFull` under every policy."""
 
     budget: Budget | None = None
-    """What each message is charged to, one and its bytes, from when it is accepted until it is out of hand: handled,
-    promised an answer by `later`, or given up. One that is stashed stays charged. Control messages are control work
-    there. Where the budget has no room, `policy` says what happens, as it does at `limit`; under `wait`, no message
-    passes those of other mailboxes that wait for the budget."""
+    """A budget that is charged one permit, and `size(message)` bytes, for each accepted message.
+
+    The permit is released when the message is processed, deferred with `later` or discarded. A stashed message keeps
+    it. Control messages may use the control reserve. An exhausted budget triggers `policy`, like a full mailbox. Under
+    `wait`, a message never overtakes others that are waiting for the same budget.
+    """
 
     size: Callable[[Any], int] | None = None
-    """The bytes of a message, for the budget; None: they are not counted. A message that it raises for, or gives no
-    whole number of at least 0, counts none."""
+    """A function that returns a message's size in bytes, for `budget`.
+
+    The size counts as 0 if this is None, raises, or returns anything but a nonnegative integer.
+    """
 
     def __attrs_post_init__(self) -> None:
         _check_limit("limit", self.limit)
@@ -90,14 +99,14 @@ class Mailbox:
         if not isinstance(self.policy, (Coalesce, DropStale)) and self.policy not in _NAMED_POLICIES:
             names = ", ".join(_NAMED_POLICIES)
             raise InvalidMailbox(
-                f"policy must be one of {names}, coalesce(key) or drop_stale(age), not {self.policy!r}"
+                f"Mailbox policy must be one of {names}, coalesce(key) or drop_stale(age) (got {self.policy!r})"
             )
 
         _check_budget(self.budget, self.size)
 
     @property
     def policy_name(self) -> str:
-        """The policy as counters and errors name it."""
+        """The policy's name in counters and error messages."""
         if isinstance(self.policy, Coalesce):
             return "coalesce"
         return "drop_stale" if isinstance(self.policy, DropStale) else self.policy
@@ -105,7 +114,7 @@ class Mailbox:
 
 def _check_limit(name: str, value: object) -> None:
     if not isinstance(value, int) or isinstance(value, bool) or value < 1:
-        raise InvalidMailbox(f"{name} must be a whole number of at least 1, not {value!r}")
+        raise InvalidMailbox(f"Mailbox {name} must be an integer of at least 1 (got {value!r})")
 
 
 def _check_budget(budget: object, size: object) -> None:
@@ -113,6 +122,6 @@ def _check_budget(budget: object, size: object) -> None:
         from lifecycle import Budget
 
         if not isinstance(budget, Budget):
-            raise InvalidMailbox(f"budget is a lifecycle.Budget, not {budget!r}")
+            raise InvalidMailbox(f"Mailbox budget must be a lifecycle.Budget (got {budget!r})")
     if size is not None and (budget is None or not callable(size)):
-        raise InvalidMailbox("size is a function of the message, for a mailbox that has a budget")
+        raise InvalidMailbox("Mailbox size must be a function that takes a message, and requires a budget")

@@ -1,6 +1,6 @@
-"""Mailboxes of a system with a tracer, which is told of every message that is told.
+"""Mailboxes that report each `tell` and `send` to the system's tracer.
 
-They send everything through `offer` (`fast_path_limit` is 0), so that a mailbox without a tracer pays nothing for it.
+`fast_path_limit` stays 0, so every message goes through `offer` and the fast path needs no tracing check.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ else:
 
 
 class TracingMixin(_Base):
-    """What any mailbox has beside, under a tracer."""
+    """A mixin that adds tracing to a message queue."""
 
     __slots__ = ()
 
@@ -31,7 +31,7 @@ class TracingMixin(_Base):
         return super().offer(_with_trace(self.cell, item))
 
     async def send(self, item: MessageEnvelope) -> None:
-        await super().send(_with_trace(self.cell, item))  # now, in the task of the sender: it may have to wait for room
+        await super().send(_with_trace(self.cell, item))  # capture the sender's context before it blocks
 
     def open(self) -> None:
         super().open()
@@ -43,7 +43,7 @@ class TracingMixin(_Base):
 
 
 def _with_trace(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
-    """The same item, with what the tracer has said of it. It is asked once."""
+    """Return `item` with trace data attached, if the tracer wants it. Already wrapped envelopes are unchanged."""
     message, sender, ask = item
     tracer = cell.system.tracer
     if tracer is None or ask is not None or item.__class__ is not tuple:
@@ -58,13 +58,13 @@ def _with_trace(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
 
 @final
 class TracedMessageQueue(TracingMixin, MessageQueue):
-    """A mailbox without a budget."""
+    """A traced message queue without a budget."""
 
     __slots__ = ()
 
 
 def create_traced_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:
-    """The mailbox of an actor."""
+    """Create the message queue of an actor in a system with a tracer."""
     system = cell.system
     if spec.budget is None:
         return TracedMessageQueue(spec, cell, system.slice, system.control_types)

@@ -1,4 +1,4 @@
-"""Groups and routers: several actors of one kind, addressed together or one at a time."""
+"""Groups of actors, and routers that load balance messages across them."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ R = TypeVar("R")
 
 
 class Group(Generic[M]):
-    """Actors that take messages of type `M`, in the order in which they joined: `workers = Group[Job]("workers")`.
+    """An ordered set of actors that accept messages of type `M`: `workers = Group[Job]("workers")`.
 
-    An object like any other; an actor may be in several, and may be in another process. A member leaves by itself as
-    soon as it has been told to end, or has ended. A restart changes nothing.
+    An actor can be in several groups, and can be remote. A member leaves automatically when it is asked to stop or
+    terminates, but not when it restarts.
     """
 
     def __init__(self, name: str) -> None:
@@ -39,7 +39,7 @@ class Group(Generic[M]):
         return f"<Group {self.name}, {len(self.members)} members>"
 
     def join(self, ref: Ref[M], /) -> None:
-        """Take `ref` in. Sync; twice is once, and an actor that has been told to end has left again at once."""
+        """Add `ref` to the group. Does nothing if it is already a member or is stopping."""
         if ref not in self._joined and not ref.box_.cell.is_leaving:
             self._joined[ref] = None
             self._members = None
@@ -47,7 +47,7 @@ class Group(Generic[M]):
             self.backpressure_.wake()
 
     def leave(self, ref: Ref[M], /) -> bool:
-        """Let `ref` go. Sync; False if it was no member."""
+        """Remove `ref` from the group. Return False if it was not a member."""
         if ref not in self._joined:
             return False
         ref.box_.cell.extras.groups.remove(self.left_)
@@ -61,39 +61,43 @@ class Group(Generic[M]):
 
     @property
     def members(self) -> tuple[Ref[M], ...]:
-        """The members; the same tuple until one joins or leaves."""
+        """The members in join order. The same tuple is returned until membership changes."""
         if self._members is None:
             self._members = tuple(self._joined)
         return self._members
 
     def broadcast(self, msg: M, /) -> int:
-        """Tell every member; returns how many accepted. Sync. A full mailbox does not raise: its member is left out."""
+        """Send `msg` to every member, skipping full mailboxes. Return the number of members that accepted it."""
         return sum([ref.tell_quietly_(msg) for ref in self.members])
 
     def round_robin(self) -> Router[M]:
-        """A router that takes each member in turn."""
+        """Return a router that cycles through the members."""
         return Router(self, RoundRobin())
 
     def least_loaded(self) -> Router[M]:
-        """A router that takes the member with the fewest messages, queued or in hand; those with equally many take
-        turns. One that is being restarted, or out of reach for a moment, is taken when there is no other. Of members in
-        other processes it knows what they tell, some hundredths of a second late, and what it has sent since."""
+        """Return a router that picks the member with the fewest queued and in-flight messages.
+
+        Ties rotate. Restarting or disconnected members are a last resort. The load of a remote member is its last
+        report, tens of milliseconds old, plus the messages sent to it since.
+        """
         return Router(self, LeastLoaded(_load))
 
     def hash_by(self, key: Callable[[M], Key]) -> Router[M]:
-        """A router that sends messages with the same key to the same member, as long as it is one: rendezvous hashing,
-        so a member that leaves moves its own keys only. The key is text, bytes or a whole number. Every process that
-        sees the same members takes the same one."""
+        """Return a router that shards messages by `key(message)`, which must be a `str`, `bytes` or `int`.
+
+        It uses rendezvous hashing, so when a member leaves, only its keys move. Processes that see the same members
+        pick the same one.
+        """
         return Router(self, HashBy(key, _identity))
 
     def at_random(self, rng: random.Random) -> Router[M]:
-        """A router that takes any member, each with the same chance."""
+        """Return a router that picks a member uniformly at random, using `rng`."""
         return Router(self, RandomChoice(rng))
 
 
 @final
 class Router(Generic[M]):
-    """Sends each message to one member of a group. Used like a ref. Raises `NoMembers` when the group is empty.
+    """A ref-like object that sends each message to one member of a group. Raises `NoMembers` if it is empty.
 
     All routers but `hash_by` skip members that are full or restarting. If every member is, `send` and `ask` wait for
     the first one that becomes available. If none is running, the message is queued for a member that is restarting.
@@ -108,7 +112,7 @@ class Router(Generic[M]):
         return f"<Router {type(self._route).__name__} over {self.group!r}>"
 
     def pick(self, msg: object, /) -> Ref[M]:
-        """The member that would take `msg`. Sync; counts as a turn."""
+        """Return the member for `msg` without sending it. This advances the rotation."""
         members = self.group.members
         if not members:
             raise NoMembers(self.group.name)
@@ -123,7 +127,7 @@ class Router(Generic[M]):
                     ref = self._route.pick(msg, members)
             elif others:
                 ref = self._route.pick(msg, others)
-        if ref.box_.closed:  # it has stopped itself, and is about to be started again
+        if ref.box_.closed:  # it stopped itself and is about to restart
             others = tuple(member for member in members if not member.box_.closed)
             if others:
                 ref = self._route.pick(msg, others)
@@ -162,7 +166,7 @@ def _load(ref: Ref[Any]) -> int:
 
 
 def _identity(ref: Ref[Any]) -> str:
-    """What the actor is called in every process: its path, and the node that leads there."""
+    """Return the node-qualified path, which is the same in every process."""
     cell = ref.box_.cell
     path, node = cell.path, cell.system.node_id
     return path if not node or path.startswith("//") else f"//{node}{path}"

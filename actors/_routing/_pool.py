@@ -1,4 +1,4 @@
-"""A pool: several supervised actors from one body, behind a router."""
+"""Worker pools: identical supervised actors behind a router."""
 
 from __future__ import annotations
 
@@ -19,24 +19,24 @@ R = TypeVar("R")
 
 @final
 class Pool(Generic[M]):
-    """What `pool` returns. Send to it as to a ref: the router picks the member."""
+    """A worker pool, created by `System.pool`. Use it like a ref; the router picks a member for each message."""
 
     def __init__(self, name: str, supervision: Supervision, members: tuple[Ref[M], ...]) -> None:
         self.supervision = supervision
         """The supervisor of the members."""
         self.group: Group[M] = Group(name)
-        """The members that have not ended."""
+        """The group of live members."""
         for ref in members:
             self.group.join(ref)
         self.router: Router[M] = self.group.least_loaded()
-        """The route in use; assign another one of the group's to change it."""
+        """The router, least-loaded by default. To change it, assign another, such as `pool.group.round_robin()`."""
 
     def __repr__(self) -> str:
         return f"<Pool {self.group.name}, {len(self.group.members)} members>"
 
     @property
     def members(self) -> tuple[Ref[M], ...]:
-        """The members, in the order of their numbers."""
+        """The live members, in start order."""
         return self.group.members
 
     def tell(self, msg: M, /) -> None:
@@ -56,5 +56,5 @@ class Pool(Generic[M]):
         return self.group.broadcast(msg)
 
     async def stop(self) -> Exit:
-        """End the members, then their supervisor. A checkpoint."""
+        """Stop the members, then their supervisor. See `Ref.stop`."""
         return await self.supervision.stop()

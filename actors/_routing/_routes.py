@@ -1,4 +1,4 @@
-"""Which of several members takes a message: the choice alone, over anything hashable."""
+"""Sans-I/O load balancing algorithms, generic over the member type."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ Key: TypeAlias = str | bytes | int
 
 
 class Route(Protocol[M_contra, T]):
-    """Chooses one of the members for a message."""
+    """An algorithm that picks a member for each message."""
 
     def pick(self, message: M_contra, members: tuple[T, ...], /) -> T:
-        """One of the members. `NoMembers` if there are none."""
+        """Return one of `members`. Raise `NoMembers` if it is empty."""
         ...
 
 
 class RoundRobin(Generic[T]):
-    """Each member in turn; while they stay the same, each gets as many messages as the others, but for one."""
+    """A route that cycles through the members. With stable membership, their counts differ by at most one."""
 
     def __init__(self) -> None:
         self._next = 0
@@ -39,7 +39,7 @@ class RoundRobin(Generic[T]):
 
 
 class LeastLoaded(Generic[T]):
-    """The member with the smallest depth; those with equal depths take turns. Looks at each until one has depth 0."""
+    """A route to the member with the smallest depth. Ties rotate, and the scan stops at the first idle member."""
 
     def __init__(self, depth: Callable[[T], int]) -> None:
         self._depth = depth
@@ -63,7 +63,7 @@ class LeastLoaded(Generic[T]):
 
 
 class RandomChoice(Generic[T]):
-    """Each member with the same chance."""
+    """A route that picks uniformly at random."""
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
@@ -75,11 +75,11 @@ class RandomChoice(Generic[T]):
 
 
 class HashBy(Generic[M_contra, T]):
-    """Messages with the same key go to the same member: rendezvous hashing by XXH3.
+    """A route that maps each key to one member, by rendezvous hashing with XXH3.
 
-    A member that leaves moves its own keys only, spread over the others; one that joins takes its share from each. The
-    choice depends on the key and on `identity(member)` alone, neither on the order of the members nor on the process.
-    A key or an identity that is not str, bytes or int raises `InvalidRoute`. A pick costs a hash per member.
+    The keys of a departing member are spread over the others, and a new member takes a share from each. The result
+    depends only on the key and on `identity(member)`, not on member order or the process. Both must be `str`, `bytes`
+    or `int`, or `InvalidRoute` is raised. A pick costs one hash per member.
     """
 
     def __init__(self, key: Callable[[M_contra], Key], identity: Callable[[T], Key]) -> None:
@@ -94,15 +94,15 @@ class HashBy(Generic[M_contra, T]):
             raise NoMembers("hash_by")
         if members is not self._members:
             self._hash_members(members)
-        key = _as_bytes("the key of a message", self._key(message))
-        # Equal scores are decided by the digest, so that the order of the members never matters.
+        key = _as_bytes("The routing key", self._key(message))
+        # The digest breaks ties, so member order never matters.
         _, _, index = max((self._score(digest + key), digest, index) for index, digest in enumerate(self._digests))
         return members[index]
 
     def _hash_members(self, members: tuple[T, ...]) -> None:
-        from xxhash import xxh3_64_digest, xxh3_64_intdigest  # on first use: not every system routes by key
+        from xxhash import xxh3_64_digest, xxh3_64_intdigest  # imported lazily to keep startup fast
 
-        identities = [_as_bytes("the identity of a member", self._identity(member)) for member in members]
+        identities = [_as_bytes("The member identity", self._identity(member)) for member in members]
         self._digests = [xxh3_64_digest(identity) for identity in identities]
         self._members = members
         self._score = xxh3_64_intdigest
@@ -115,4 +115,4 @@ def _as_bytes(what: str, value: object) -> bytes:
         return value.encode("utf-8", "surrogatepass")
     if isinstance(value, int):
         return value.to_bytes(value.bit_length() // 8 + 1, "little", signed=True)
-    raise InvalidRoute(f"{what} is str, bytes or int, not {type(value).__qualname__}: convert it in the function given")
+    raise InvalidRoute(f"{what} must be str, bytes or int (got {type(value).__qualname__})")

@@ -1,4 +1,4 @@
-"""Topics: publish and subscribe, typed."""
+"""Typed publish/subscribe."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ class _Subscriber:
 
 @final
 class Topic(Generic[T]):
-    """A subject that messages of type `T` are published on: `prices = Topic[Price]("prices")`.
+    """A publish/subscribe topic for messages of type `T`: `prices = Topic[Price]("prices")`.
 
-    An object like any other: whoever has it may publish and subscribe. A subscription ends with its actor. Each
-    subscriber's own mailbox and its policy decide what it can take; what it could not is counted, and told if it wants.
+    Any code with a reference to the topic can publish and subscribe. A subscription ends when its actor stops. Each
+    subscriber's mailbox policy applies separately; messages that it does not accept are counted in `missed`.
     """
 
     def __init__(self, name: str) -> None:
@@ -40,12 +40,11 @@ class Topic(Generic[T]):
         return f"<Topic {self.name}, {len(self._subscribers)} subscribers>"
 
     def subscribe(self, ref: Ref[T], /) -> None:
-        """Send `ref` every message published from now on. Sync; twice is once."""
+        """Send all future messages to `ref`. Idempotent."""
         self._subscribe(ref)
 
     def subscribe_lagged(self, ref: Ref[T | Lagged], /) -> None:
-        """Like `subscribe`, and send `Lagged` ahead of the first message after some that the mailbox had no room
-        for."""
+        """Subscribe `ref`, and send it `Lagged` before the next message whenever it has missed some."""
         subscriber = self._subscribe(ref)
         if subscriber is not None:
             subscriber.report_lag = True
@@ -60,7 +59,7 @@ class Topic(Generic[T]):
         return subscriber
 
     def unsubscribe(self, ref: Ref[T], /) -> bool:
-        """End the subscription. Sync; False if there was none."""
+        """Unsubscribe `ref`. Return False if it was not subscribed."""
         if ref not in self._subscribers:
             return False
         ref.box_.cell.extras.groups.remove(self._forget)
@@ -72,16 +71,16 @@ class Topic(Generic[T]):
 
     @property
     def subscribers(self) -> tuple[Ref[T], ...]:
-        """The subscribers."""
+        """The current subscribers, in subscription order."""
         return tuple(self._subscribers)
 
     def missed(self, ref: Ref[T], /) -> int:
-        """How many messages this subscriber's mailbox had no room for."""
+        """Return the total number of messages that the mailbox of `ref` did not accept."""
         subscriber = self._subscribers.get(ref)
         return 0 if subscriber is None else subscriber.total_missed
 
     def publish(self, msg: T, /) -> int:
-        """Send `msg` to every subscriber; returns how many mailboxes took it. Sync; waits for nobody, never raises."""
+        """Send `msg` to every subscriber without blocking, skipping full mailboxes. Return how many accepted it."""
         accepted = 0
         sender = current_cell()
         for ref, subscriber in tuple(self._subscribers.items()):
@@ -95,13 +94,13 @@ class Topic(Generic[T]):
         return accepted
 
     def _report_lag(self, box: MessageQueue, subscriber: _Subscriber, sender: Cell | None) -> bool:
-        """Say how many messages were missed, if there is room for that and for the next one; False if not."""
+        """Send `Lagged` if both it and the next message fit. Return whether it was sent."""
         free = box.free()
         lagged = Lagged(self, subscriber.missed)
         if free >= 2:
             box.offer_quietly((lagged, sender, None))
         elif free == 1 and not box.data:
-            box.post(lagged)  # a mailbox of one message; nothing is queued that this could overtake
+            box.post(lagged)  # only one slot, so use the control lane; there is nothing to overtake
         else:
             return False
         subscriber.missed = 0

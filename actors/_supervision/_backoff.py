@@ -1,4 +1,4 @@
-"""How long to wait before the next restart."""
+"""Exponential backoff for restarts and retries."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ MOST = 2**62  # of attempts: every factor above 1 has overflowed by then
 
 @attrs.frozen
 class Backoff:
-    """Delays in seconds that grow from `initial` by `factor` at each restart in a row, up to `max`.
+    """Exponential backoff: the delay starts at `initial` seconds and grows by `factor` per attempt, up to `max`.
 
-    With `jitter` (0 to 1) each delay is drawn evenly between `(1 - jitter)` and `(1 + jitter)` times its value, and
-    `max` holds after the draw as well. Raises `InvalidBackoff`, naming the mistake.
+    With `jitter` (0 to 1), each delay is multiplied by a uniform random value between `1 - jitter` and `1 + jitter`,
+    and is still capped at `max`. Invalid settings raise `InvalidBackoff`.
     """
 
     initial: float
@@ -30,21 +30,23 @@ class Backoff:
 
     def __attrs_post_init__(self) -> None:
         if not is_number(self.initial) or self.initial < 0:
-            raise InvalidBackoff(f"initial is a number of seconds, 0 or more, not {self.initial!r}")
+            raise InvalidBackoff(f"initial must be a finite number of seconds, at least 0 (got {self.initial!r})")
         if not is_number(self.max) or self.max < self.initial:
-            raise InvalidBackoff(f"max is a number of seconds, at least initial ({self.initial!r}), not {self.max!r}")
+            raise InvalidBackoff(
+                f"max must be a finite number of seconds, at least initial={self.initial!r} (got {self.max!r})"
+            )
         if not is_number(self.factor) or self.factor < 1:
-            raise InvalidBackoff(f"factor is a number, 1 or more, not {self.factor!r}")
+            raise InvalidBackoff(f"factor must be a finite number of at least 1 (got {self.factor!r})")
         if not is_number(self.jitter) or not 0 <= self.jitter <= 1:
-            raise InvalidBackoff(f"jitter is a number from 0 to 1, not {self.jitter!r}")
+            raise InvalidBackoff(f"jitter must be a number from 0 to 1 (got {self.jitter!r})")
 
     def delay(self, attempt: int, rng: random.Random) -> float:
-        """The seconds to wait before restart number `attempt` in a row, counted from 1. Any count is safe.
+        """Return the delay in seconds before consecutive attempt number `attempt`, counted from 1.
 
-        At most one number is drawn from `rng`, and none without jitter.
+        Large attempt numbers do not overflow. Draws at most one value from `rng`, and none without jitter.
         """
         if attempt < 1:
-            raise ValueError(f"attempts count from 1, not {attempt}")
+            raise ValueError(f"attempt must be at least 1 (got {attempt})")
         if self.initial == 0:
             return 0.0
         try:

@@ -1,4 +1,4 @@
-"""A child specification: what a supervisor starts, and when it starts it again."""
+"""Child specifications for supervisors."""
 
 from __future__ import annotations
 
@@ -25,10 +25,13 @@ Ts = TypeVarTuple("Ts")
 
 @final
 class Child(Generic[M_contra]):
-    """One child of a supervisor: a body with its arguments, and how it is to be supervised.
+    """The specification of a supervised actor. See `System.spawn` for `body`, `args`, `name`, `mailbox` and `inline`.
 
-    `restart`: a *permanent* child is always started again, a *transient* one after a failure, a *temporary* one never.
-    `shutdown` is how many seconds it may take to end before the child started before it is told to end too.
+    `restart` is *permanent* (always restarted), *transient* (restarted after a failure) or *temporary* (never
+    restarted). `shutdown` is the number of seconds that the supervisor waits for this child to stop before it moves on
+    to the previous one.
+
+    Raises `InvalidStrategy`, `NameInvalid`, or `NotABody` for an `Actor` instance that is not temporary.
     """
 
     @overload
@@ -49,13 +52,13 @@ class Child(Generic[M_contra]):
         inline: bool | None = None,
     ) -> None:  # fmt: skip
         if is_actor(body) and restart != "temporary":
-            raise NotABody(repr(body), "an object, which cannot be made afresh at a restart")
+            raise NotABody(repr(body), "an instance, which cannot be recreated on restart")
         if name is not None:
             check_name(name)
         if restart not in ("permanent", "transient", "temporary"):
-            raise InvalidStrategy(f"restart is permanent, transient or temporary, not {restart!r}")
+            raise InvalidStrategy(f"restart must be permanent, transient or temporary (got {restart!r})")
         if shutdown is not None and not (is_number(shutdown) and shutdown >= 0):
-            raise InvalidStrategy(f"shutdown is a number of seconds, 0 or more, not {shutdown!r}")
+            raise InvalidStrategy(f"shutdown must be a finite number of seconds, at least 0 (got {shutdown!r})")
         self.body = body
         self.args = args
         self.name = name
@@ -70,4 +73,4 @@ class Child(Generic[M_contra]):
 
 
 AnyChild: TypeAlias = Child[Never]
-"""A child of any kind."""
+"""A `Child` with any message type."""

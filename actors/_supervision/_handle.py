@@ -1,4 +1,4 @@
-"""What `supervise` returns: a handle on the supervisor, and its children by name."""
+"""The application's handle to a running supervisor."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ ActorType: TypeAlias = "type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Aw
 
 @final
 class Supervision:
-    """What `supervise` returns: the supervisor's ref, and its children by name."""
+    """A handle to a supervisor and its children, returned by `supervise`."""
 
     def __init__(self, cell: Cell, /) -> None:
         self._cell = cell
@@ -38,16 +38,16 @@ class Supervision:
 
     @property
     def ref(self) -> AnyRef:
-        """The supervisor itself: watch it, stop it."""
+        """The supervisor's ref, for watching or stopping it."""
         return self._cell.ref
 
     def children(self) -> tuple[AnyRef, ...]:
-        """The living children, in start order. None when the supervisor has ended."""
+        """Return the live children in start order, or an empty tuple if the supervisor has terminated."""
         supervisor = self._supervisor
         return () if supervisor is None else tuple(cell.ref for cell, _ in supervisor.children)
 
     def child(self, name: str, specimen: ActorType[M], /) -> Ref[M]:
-        """The child with this name, made from `specimen`. Raises `NoSuchActor`, `WrongSpecimen`."""
+        """Return the child `name`, whose class or function is `specimen`. Raises `NoSuchActor` or `WrongSpecimen`."""
         supervisor = self._supervisor
         for cell, _ in () if supervisor is None else supervisor.children:
             if cell.name == name:
@@ -56,9 +56,9 @@ class Supervision:
         raise NoSuchActor(self._cell.extras.child_namespace().path_of(name))
 
     async def start(self, child: Child[M], /) -> Ref[M]:
-        """Start one more child, after all others, and return its ref when it is ready.
+        """Add a child at the end of the start order, and return its ref when it is ready.
 
-        Raises `StartFailed`; `ActorStopped` when the supervisor is ending, or is itself being restarted. A checkpoint.
+        Raises `StartFailed`, or `ActorStopped` if the supervisor is stopping or restarting. This is a checkpoint.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         supervisor = self._supervisor
@@ -67,7 +67,7 @@ class Supervision:
         return await supervisor.start_child(child)
 
     async def stop(self) -> Exit:
-        """End the children in reverse start order, then the supervisor. A checkpoint."""
+        """Stop the children in reverse start order, then the supervisor. See `Ref.stop`."""
         return await self._cell.ref.stop()
 
     def before_stop_(self, hook: Callable[[], Awaitable[None]], /) -> None:
@@ -84,7 +84,7 @@ class Supervision:
 
 
 def check_actor_type(cell: Cell, specimen: object) -> None:
-    """Raise `WrongSpecimen` unless the actor is made from `specimen`."""
+    """Raise `WrongSpecimen` unless the actor was spawned from `specimen`."""
     if not cell.body.is_made_from(specimen):
         raise WrongSpecimen(cell.path, _name_of(specimen), _name_of(cell.body.factory))
 

@@ -1,6 +1,6 @@
-"""What a supervisor does when a child ends: the decision alone, as a sync_handlers object that is told the time.
+"""Restart strategies, and the sans-I/O policy that decides what happens when a child exits.
 
-The supervisor that carries the decisions out is elsewhere. Times are in seconds, on one clock that never goes back.
+`Supervisor` executes the decisions. Times are passed in as seconds on a monotonic clock.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ BY_SEVERITY: tuple[Directive, ...] = ("resume", "restart", "stop", "escalate")
 
 @attrs.frozen
 class Strategy:
-    """Which children a failure restarts, how often that may happen, and how long to wait; see `one_for_one`.
+    """A restart strategy: which children restart, how often, and after what delay. See `one_for_one`.
 
-    Raises `InvalidIntensity` for `max_restarts` and `within`, `InvalidStrategy` for the rest.
+    Raises `InvalidIntensity` for an invalid `max_restarts` or `within`, and `InvalidStrategy` for other settings.
     """
 
     kind: StrategyKind
@@ -43,14 +43,14 @@ class Strategy:
     def __attrs_post_init__(self) -> None:
         _check_intensity(self.max_restarts, self.within)
         _check_choices(self.kind, self.backoff, self.on)
-        # A copy, so that the strategy cannot change under the supervisors that share it.
+        # Copy the mapping, so that the caller cannot change a strategy that is in use.
         object.__setattr__(self, "on", MappingProxyType(dict(self.on)))
 
     def directive(self, failure: Exception) -> Directive:
-        """The choice for a failure: that of its most specific class in `on`, "restart" if none is there.
+        """Return the directive for the most specific class of `failure` in `on`, or "restart" if none matches.
 
-        An exception group whose own class is not in `on` gets the most severe choice among its members:
-        escalate, stop, restart, resume.
+        An exception group whose own class is not in `on` gets the most severe directive among its members. From most to
+        least severe: escalate, stop, restart, resume.
         """
         severity = 0
         rest: list[BaseException] = [failure]
@@ -75,10 +75,11 @@ def one_for_one(
     backoff: Backoff | None = None,
     on: Mapping[type[Exception], Directive] | None = None,
 ) -> Strategy:
-    """Only the child that failed is restarted.
+    """Return a strategy that restarts only the failed child.
 
-    A supervisor gives up at the failure that would need more than `max_restarts` restarts within any `within` seconds
-    (0: it never restarts). `backoff` delays restarts; `on` chooses by exception type: the most specific class wins.
+    If more than `max_restarts` restarts would occur in any `within` seconds, the supervisor fails with
+    `RestartLimitExceeded`; 0 allows none. `backoff` delays restarts. `on` maps exception classes to `"restart"`,
+    `"stop"`, `"escalate"` or `"resume"`, and the most specific class wins.
     """
     return Strategy("one_for_one", max_restarts, within, backoff, on or {})
 
@@ -89,7 +90,7 @@ def one_for_all(
     backoff: Backoff | None = None,
     on: Mapping[type[Exception], Directive] | None = None,
 ) -> Strategy:
-    """All children are restarted together: the others are stopped first. See `one_for_one` for the options."""
+    """Return a strategy that stops the other children, then restarts all. See `one_for_one` for the arguments."""
     return Strategy("one_for_all", max_restarts, within, backoff, on or {})
 
 
@@ -99,15 +100,15 @@ def rest_for_one(
     backoff: Backoff | None = None,
     on: Mapping[type[Exception], Directive] | None = None,
 ) -> Strategy:
-    """The child and those started after it are restarted. See `one_for_one` for the options."""
+    """Return a strategy that restarts the failed child and all later ones. See `one_for_one` for the arguments."""
     return Strategy("rest_for_one", max_restarts, within, backoff, on or {})
 
 
 @attrs.frozen
 class Restart:
-    """Stop `halt` in its order, wait `delay` seconds, start `start` in its order.
+    """The decision to stop `halt` in order, wait `delay` seconds, and start `start` in order.
 
-    A child in `halt` may not be running at the time, and one that is not in `start` (it is temporary) is gone.
+    Children in `halt` may already be down. Those missing from `start` are temporary and are removed.
     """
 
     halt: tuple[str, ...]
@@ -117,28 +118,28 @@ class Restart:
 
 @attrs.frozen
 class Resume:
-    """The child goes on with its state and its next message."""
+    """The decision to keep the child's state and continue with its next message."""
 
     key: str
 
 
 @attrs.frozen
 class RemoveChild:
-    """The child is gone; the supervisor and its other children go on."""
+    """The decision to remove the child without affecting its siblings."""
 
     key: str
 
 
 @attrs.frozen
 class Escalate:
-    """The supervisor fails with the cause."""
+    """The decision to fail the supervisor with `cause`."""
 
     cause: Exception
 
 
 @attrs.frozen
 class GiveUp:
-    """The supervisor fails: too many restarts. The causes in the window, oldest first, at least one."""
+    """The decision to fail at the restart limit. `causes` has the window's failures, oldest first; never empty."""
 
     causes: tuple[Exception, ...]
 
@@ -148,7 +149,7 @@ Decision: TypeAlias = Restart | Resume | RemoveChild | Escalate | GiveUp
 
 @attrs.define(eq=False)
 class _Streak:
-    """Restarts in a row. `since` is the start of the life now running, None while there is none."""
+    """A count of consecutive restarts. `since` is the start time of the running incarnation, or None."""
 
     attempts: int = 0
     last_delay: float = 0.0
@@ -168,10 +169,10 @@ class _Child:
 
 
 class SupervisionPolicy:
-    """Decides for one supervisor. It is told of every child (`add`, `remove`), start and end, and keeps their order.
+    """The restart policy of one supervisor, which reports every added, removed, started and exited child to it.
 
-    An end that the supervisor brought about itself (`halt`, a stop that was asked for) is not reported; a restart
-    whose start fails is, as `ended` without a `started` before it. Restarts older than `within` seconds are forgotten.
+    Exits that the supervisor requested are not reported. A failed restart is reported as `ended` without a preceding
+    `started`. Restarts older than `within` seconds expire.
     """
 
     def __init__(self, strategy: Strategy, rng: random.Random) -> None:
@@ -180,48 +181,48 @@ class SupervisionPolicy:
         self._children: dict[str, _Child] = {}
         self._restarts: deque[tuple[float, Exception]] = deque()
         self._group = _Streak() if strategy.kind == "one_for_all" else None
-        self._unstarted: set[str] = set()  # of the group's restart under way
+        self._unstarted: set[str] = set()  # children that the current group restart has yet to start
 
     @property
     def children(self) -> tuple[str, ...]:
-        """The keys, in start order."""
+        """The children's keys, in start order."""
         return tuple(self._children)
 
     def __contains__(self, key: str) -> bool:
         return key in self._children
 
     def add(self, key: str, restart: RestartKind) -> None:
-        """A child that is to be started after all others. ValueError if the key is there or the kind unknown."""
+        """Append a child to the start order. Raise `ValueError` for a duplicate key or an invalid `restart`."""
         if key in self._children:
-            raise ValueError(f"child {key!r} is there already")
+            raise ValueError(f"Child {key!r} is already registered")
         if restart not in get_args(RestartKind):
-            raise ValueError(f"restart is one of {', '.join(get_args(RestartKind))}, not {restart!r}")
+            raise ValueError(f"restart must be one of {', '.join(get_args(RestartKind))} (got {restart!r})")
         self._children[key] = _Child(restart, self._group or _Streak())
 
     def remove(self, key: str) -> None:
-        """The child is no longer supervised. KeyError if it is unknown, as in the other methods."""
+        """Remove a child. Like the other methods, raise `KeyError` if it is unknown."""
         del self._children[key]
         self._unstarted.discard(key)
 
     def started(self, key: str, now: float) -> None:
-        """The child is ready, for the first time or again."""
+        """Record a successful start or restart."""
         self.expire(now)
         child = self._children[key]
         child.running = True
         if self._group is None:
             child.streak.since = now
         elif key in self._unstarted:
-            # The group lives from its last start on; a child that joins it later changes nothing.
+            # The group's uptime counts from its last restarted child. Children added later do not reset it.
             self._unstarted.remove(key)
             self._group.since = now
 
     def ended(
         self, key: str, failure: Exception | None, now: float, *, resumable: bool = True, alone: bool = False
     ) -> Decision:
-        """The child ended by itself: by a failure, or normally (None). What the supervisor does about it.
+        """Return the decision for a child that exited with `failure`, or normally if that is None.
 
-        A failed start cannot be resumed, nor what is not `resumable`: it is restarted instead. One that is `alone` is
-        restarted without its group and backs off only after a failed start; that counts like any restart.
+        "resume" becomes a restart after a failed start or if `resumable` is false. With `alone`, the child restarts
+        without its siblings and backs off only after a failed start; this still counts toward the limit.
         """
         self.expire(now)
         child = self._children[key]
@@ -247,7 +248,7 @@ class SupervisionPolicy:
     def _restart(self, key: str, child: _Child, now: float) -> Restart:
         affected = self._affected(key)
         if self._group is not None and self._unstarted:
-            self._group.since = None  # the group did not come to life
+            self._group.since = None  # the previous group restart never completed
         for name in affected:
             other = self._children[name]
             other.running = False
@@ -286,20 +287,20 @@ class SupervisionPolicy:
 
 def _check_intensity(max_restarts: object, within: object) -> None:
     if isinstance(max_restarts, bool) or not isinstance(max_restarts, int) or max_restarts < 0:
-        raise InvalidIntensity(f"max_restarts is a count, 0 or more, not {max_restarts!r}")
+        raise InvalidIntensity(f"max_restarts must be an integer of at least 0 (got {max_restarts!r})")
     if not (is_number(within) or within == math.inf) or cast("float", within) <= 0:
-        raise InvalidIntensity(f"within is a number of seconds above 0 (math.inf for ever), not {within!r}")
+        raise InvalidIntensity(f"within must be a number of seconds above 0, or math.inf (got {within!r})")
 
 
 def _check_choices(kind: object, backoff: object, on: object) -> None:
     if kind not in get_args(StrategyKind):
-        raise InvalidStrategy(f"kind is one of {', '.join(get_args(StrategyKind))}, not {kind!r}")
+        raise InvalidStrategy(f"kind must be one of {', '.join(get_args(StrategyKind))} (got {kind!r})")
     if backoff is not None and not isinstance(backoff, Backoff):
-        raise InvalidStrategy(f"backoff is a Backoff, such as Backoff(0.1), or None, not {backoff!r}")
+        raise InvalidStrategy(f"backoff must be None or a Backoff, such as Backoff(0.1) (got {backoff!r})")
     if not isinstance(on, Mapping):
-        raise InvalidStrategy(f"on is a mapping of exception classes to directives, not {on!r}")
+        raise InvalidStrategy(f"`on` must be a mapping of exception classes to directives (got {on!r})")
     for cls, directive in cast("Mapping[object, object]", on).items():
         if not isinstance(cls, type) or not issubclass(cls, Exception):
-            raise InvalidStrategy(f"on has exception classes as keys, not {cls!r}")
+            raise InvalidStrategy(f"The keys of `on` must be exception classes (got {cls!r})")
         if directive not in BY_SEVERITY:
-            raise InvalidStrategy(f"on[{cls.__qualname__}] is one of {', '.join(BY_SEVERITY)}, not {directive!r}")
+            raise InvalidStrategy(f"on[{cls.__qualname__}] must be one of {', '.join(BY_SEVERITY)} (got {directive!r})")

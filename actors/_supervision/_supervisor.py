@@ -1,7 +1,7 @@
-"""The supervisor: an actor that carries out what `SupervisionPolicy` decides.
+"""The supervisor actor, which executes the decisions of `SupervisionPolicy`.
 
-A child whose life has ended waits in its own task for the supervisor's word. So a restart keeps the child's ref and
-mailbox, and a supervisor that is busy with one group of children delays others but loses none.
+A child that goes down waits for the decision in its own task. It therefore keeps its ref and mailbox, and a busy
+supervisor can delay a restart but never miss one.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ EXPIRY_SLACK = 0.001
 """Seconds added to the end of the restart window, so that rounding cannot make the expiry timer fire early."""
 
 DEFAULT_SHUTDOWN_TIMEOUT = 5.0
-"""Seconds that a child may take to end where no deadline and no `shutdown` says otherwise."""
+"""Seconds that a child gets to stop if there is no shutdown deadline and no `Child.shutdown`."""
 
 
 @attrs.frozen(eq=False)
 class ChildDown:
-    """A child's life has ended; it waits for a word."""
+    """Notification that a child's incarnation has ended and needs a decision."""
 
     cell: Cell
     generation: int
@@ -65,17 +65,17 @@ class RestartDue:
 
 @attrs.frozen(eq=False)
 class RestartWanted:
-    """Somebody outside the tree wants a child to begin anew."""
+    """A request to restart a child manually, such as from the dashboard."""
 
     cell: Cell
 
 
 @final
 class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
-    """Starts its children in order, restarts them by its strategy, ends them in reverse order, a rank at a time.
+    """An actor that starts its children in order, restarts them by `strategy`, and stops them in reverse order.
 
-    Made by `supervise`, or nested: `Child(Supervisor, one_for_all(), Child(...), Child(...), name="db")`. It fails with
-    `RestartLimitExceeded` when it gives up, or with the failure that it escalates.
+    Create one with `supervise`, or nest one with `Child(Supervisor, one_for_all(), Child(...), name="db")`. It fails
+    with `RestartLimitExceeded` at the restart limit, or with a child's exception when it escalates.
     """
 
     interrupt_on_stop_: ClassVar[bool] = True
@@ -86,7 +86,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self._children: dict[Cell, AnyChild] = {}
         self.before_stop_: Callable[[], Awaitable[None]] | None = None
         self.outlasts_ = 0
-        """Its rank for `others_end`."""
+        """The rank for `wait_for_other_actors`."""
         self.is_draining_ = False
         """Whether the supervisor is draining its children, which then carry out their own restarts."""
         self._scheduled: dict[Cell, RestartDue] = {}
@@ -94,7 +94,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         # In a group restart: the children still to be started, with the cause, and the one that failed to start.
         self._pending_starts: OrderedDict[Cell, Exception] = OrderedDict()
         self._failed_start: Cell | None = None
-        # While the children end: the wait for the present rank.
+        # During shutdown: the scope of the wait for the current child.
         self._child_wait: trio.CancelScope | None = None
 
     async def started(self) -> None:
@@ -109,11 +109,11 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     @property
     def children(self) -> tuple[tuple[Cell, AnyChild], ...]:
-        """The living children, in start order."""
+        """The live children, in start order."""
         return tuple(self._children.items())
 
     async def start_child(self, spec: AnyChild) -> Ref[Any]:
-        """Start one more child, after all others. Raises `StartFailed`."""
+        """Add a child at the end of the start order, and return its ref when it is ready. Raises `StartFailed`."""
         node = self.context.cell_.extras.child_namespace()
         cell = start_cell(
             node, spec.body, spec.args, spec.name, mailbox_of(spec.body, spec.mailbox), spec.inline, supervisor=self,
@@ -124,20 +124,20 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         await await_ready(cell)
         return cell.ref
 
-    # -- what the cells of the children tell; sync, in their tasks
+    # -- callbacks that run in the children's tasks
 
     def child_ready(self, cell: Cell) -> None:
-        """A child's life has begun."""
+        """Record that a child has started or restarted."""
         self._unschedule(cell)
         if cell in self._children and _key(cell) in self._policy:
             self._policy.started(_key(cell), trio.current_time())
 
     def child_down(self, cell: Cell, exit_: Exit) -> None:
-        """A child's life has ended; the child waits for a word."""
+        """Queue a request for a decision about a child whose incarnation has ended."""
         self.context.cell_.box.post(ChildDown(cell, cell.generation, exit_))
 
     def child_gone(self, cell: Cell) -> None:
-        """A child has ended."""
+        """Remove a terminated child."""
         self._unschedule(cell)
         if self._failed_start is cell:
             self._failed_start = None
@@ -145,7 +145,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             self._policy.remove(_key(cell))
 
     def may_resume(self, cell: Cell, exit_: Exit) -> bool:
-        """Whether the child whose life has ended may be told to go on with it."""
+        """Return whether the decision for this exit can be "resume", in which case the child keeps its own children."""
         spec = self._children.get(cell)
         failure = exit_.cause
         return (
@@ -217,9 +217,9 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     @handles(ChildDown)
     async def on_child_down(self, msg: ChildDown) -> None:
-        """Decide what comes after the end of a child's life, and carry it out."""
+        """Decide how to handle a child's exit, and execute the decision."""
         cell = msg.cell
-        # Otherwise it has ended, or was restarted with the others meanwhile.
+        # The message is stale if the child has since terminated or restarted with its siblings.
         if cell in self._children and cell.generation == msg.generation and cell.waits:
             await self._decide(cell, msg.exit)
         await self._start_pending()
@@ -258,7 +258,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     @handles(RestartWanted)
     async def on_restart_wanted(self, msg: RestartWanted) -> None:
-        """Restart one child alone, whatever the strategy says of failures, and at once. It is not counted."""
+        """Restart one child immediately, regardless of the strategy. This does not count toward the restart limit."""
         cell = msg.cell
         if self.can_restart(cell):
             cause = RestartOrdered(cell.path)
@@ -267,12 +267,12 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         await self._start_pending()
 
     def restart_of(self, cell: Cell) -> RestartKind | None:
-        """After which ends a child is started again; None for what is no living child."""
+        """Return the child's restart setting, or None if `cell` is not a live child."""
         spec = self._children.get(cell)
         return None if spec is None else spec.restart
 
     def can_restart(self, cell: Cell) -> bool:
-        """Whether a child could be restarted now: it runs, and is not *temporary*."""
+        """Return whether a manual restart is possible: the child is running and is not *temporary*."""
         return self.restart_of(cell) not in (None, "temporary") and cell.state == "running" and cell.ending is None
 
     def _schedule(self, due: RestartDue, delay: float) -> None:
@@ -299,7 +299,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 due.timer = None
 
     async def _halt(self, cells: list[Cell], restarted: set[str], cause: Exception) -> None:
-        """End the present lives of these children, one after the other, and the temporary ones for good."""
+        """Halt these children one at a time. Terminate those not in `restarted`, which are temporary."""
         for cell in cells:
             self._unschedule(cell)
             if cell.is_draining:
@@ -331,24 +331,23 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 cell.decide("restart", due.cause)
 
     async def _start_pending(self) -> None:
-        """Start what is left of a group, each child when the one before runs."""
+        """Continue a group restart, starting each child after the previous one is ready."""
         while self._pending_starts and (
             self._failed_start is None or self._failed_start.supervision == "decided" or not self._failed_start.waits
         ):
             cell, cause = self._pending_starts.popitem(last=False)
             cell.decide("restart", cause)
-            # One that fails again says so in a message of its own; the others go on after the decision about that.
+            # A failed start posts its own `ChildDown`. Later children wait until that is decided.
             self._failed_start = None if await _wait_restarted(cell) else cell
 
     def _cells(self, keys: tuple[str, ...]) -> list[Cell]:
         by_key = {_key(cell): cell for cell in self._children}
         return [by_key[key] for key in keys if key in by_key]
 
-    # -- the end
+    # -- shutdown
 
     async def end_children_(self) -> None:
-        """End the children in reverse start order. A rank that uses up its share keeps running; the next one is
-        told."""
+        """Stop the children in reverse start order. One that times out keeps running while the next is stopped."""
         told: list[Cell] = []
         if self._mode == "drain":
             self.is_draining_ = True
@@ -364,7 +363,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             await self._wait_child_stopped(cell, self._child_deadline(cell, len(waiting) + 1), told)
         if self.context.cell_.group.deadline.work < inf:
             for cell in told:
-                await self._wait_child_stopped(cell, inf, told)  # the work deadline ends them
+                await self._wait_child_stopped(cell, inf, told)  # the work deadline cancels them
         elif self._mode == "drain":
             for cell in told:  # those still running are killed next
                 if cell.exit is None and (unprocessed := cell.backlog() + (cell.current is not None)):
@@ -396,7 +395,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         return self.context.cell_.ending or "stop"
 
     def escalate_child_stop_(self) -> None:
-        """The supervisor was told to end more strongly: what was told already is told so too."""
+        """Forward a stronger stop mode to the children that are already stopping."""
         if self._child_wait is not None:
             self._child_wait.cancel()
 

@@ -1,4 +1,4 @@
-"""The tree as it stands, for people and programs that ask what the actors are doing."""
+"""Diagnostic snapshots of the actor tree."""
 
 from __future__ import annotations
 
@@ -20,41 +20,41 @@ if TYPE_CHECKING:
 MAX_ACTORS = 100_000
 
 MAX_INDENT = 32
-"""Levels that the drawing indents; deeper ones stand below one another."""
+"""The maximum number of indentation levels in the text output."""
 
 _FRAMEWORK_FRAMES = tuple(os.path.join("actors", "_core", f"{module}.py:") for module in ("_runner", "_body", "_loop"))
-"""Where the frames are that every actor's stack has."""
+"""Files whose frames appear in every actor's stack and are omitted from dumps."""
 
 
 @attrs.frozen
 class ActorDump:
-    """One actor at one moment."""
+    """A snapshot of one actor."""
 
     path: str
     level: int
-    """How deep it is in the tree; 0 for the top."""
+    """The depth in the tree; 0 for a top-level actor."""
     body: str
     state: str
     generation: int
     queued: int
     capacity: int
-    """How many messages may be queued."""
+    """The mailbox limit."""
     handled: int
     abandoned: int
     message: str | None
-    """The class of the message in hand."""
+    """The class name of the message being processed, if any."""
     age: float
-    """Seconds since the message in hand was taken."""
+    """Seconds spent on the current message."""
     error: str | None
-    """What the last life that crashed has failed with."""
+    """A summary of the most recent crash, if any."""
     stack: tuple[str, ...]
-    """Where its code stands, innermost last; empty for an idle actor."""
+    """The stack, innermost frame last. Empty for an idle actor."""
 
 
 @final
 @attrs.frozen
 class TreeDump:
-    """A whole system at one moment. `str()` draws it."""
+    """A snapshot of all actors in a system. `str()` formats it as a tree."""
 
     name: str
     actors: tuple[ActorDump, ...]
@@ -71,7 +71,7 @@ class TreeDump:
             if actor.generation > 1:
                 line += f", started {actor.generation} times"
             if actor.message is not None:
-                line += f", {actor.message} in hand for {actor.age:.3f} s"
+                line += f", handling {actor.message} for {actor.age:.3f} s"
             if actor.error is not None:
                 line += f", last error {actor.error}"
             yield line
@@ -82,7 +82,7 @@ class TreeDump:
 
 
 def dump_system(system: System) -> TreeDump:
-    """Take the dump: parents before their children, siblings in start order. Sync, so it is one moment."""
+    """Take a consistent snapshot, with parents before children and siblings in start order."""
     actors: list[ActorDump] = []
     omitted = 0
     for cell, level, path, _ in walk(system):
@@ -94,8 +94,10 @@ def dump_system(system: System) -> TreeDump:
 
 
 def walk(system: System) -> Iterator[tuple[Cell, int, str, int]]:
-    """Every actor with its level, its path and the number of its children: parents before their children, siblings in
-    start order. Who lets others run in between may miss one that comes, or see one that goes."""
+    """Yield `(cell, level, path, child count)` for each actor, depth first and in start order.
+
+    A caller that awaits during iteration may miss new actors or see terminated ones.
+    """
     todo: list[tuple[Cell, int, str]] = [(cell, 0, "") for cell in cells_of(system.group)]
     while todo:
         cell, level, above = todo.pop()
@@ -107,19 +109,19 @@ def walk(system: System) -> Iterator[tuple[Cell, int, str, int]]:
 
 
 def cells_of(group: TaskGroup) -> list[Cell]:
-    """The actors of a group, last first."""
+    """Return the actors of a task group, newest first."""
     return [record for record in group.records() if isinstance(record, Cell)][::-1]
 
 
 def body_name(cell: Cell) -> str:
-    """What the actor is made from."""
+    """Return the qualified name of the actor's class, factory or function."""
     factory = cell.body.factory
     name: str = getattr(factory, "__qualname__", type(factory).__qualname__)
     return name
 
 
 def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> ActorDump:
-    """One actor. Its stack takes by far the most time."""
+    """Return a snapshot of one actor. Capturing the stack dominates the cost."""
     item = cell.current
     message, _, _ = item or NO_ITEM
     busy = cell.box.waiter is None and cell.task is not None

@@ -1,4 +1,4 @@
-"""Log events of actors: each says of which actor it is, in which life of it, and in which trace it happened."""
+"""Structured logging with the actor's path, generation and trace ID."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ if TYPE_CHECKING:
 
 @final
 class ActorLog(EventLog):
-    """The log of one actor: `context.log`. Its events have `path` and `generation` beside what those of a component
-    have, which is the system."""
+    """An actor's structured logger, `context.log`. It adds `path` and `generation` to the system's log fields."""
 
     __slots__ = ("_cell",)
 
@@ -27,10 +26,10 @@ class ActorLog(EventLog):
 
 
 def log_fields() -> dict[str, object]:
-    """What an event that is logged now should say of where it happened, for loggers of the program's own.
+    """Return the current logging context, for use with your own logger.
 
-    Within an actor `component`, `path`, `generation` and `trace_id`; elsewhere `trace_id` alone, which may be None.
-    Sync, in any thread; one that an actor waits for knows of it as well.
+    Inside an actor, the keys are `component`, `path`, `generation` and `trace_id`. Elsewhere there is only `trace_id`,
+    which may be None. Works in any thread; a worker thread that an actor awaits inherits that actor's fields.
     """
     cell = current_cell()
     return {"trace_id": current_trace_id()} if cell is None else _where(cell)

@@ -1,4 +1,4 @@
-"""Metrics for Prometheus about the actors of a system. Needs the extra `metrics`."""
+"""Prometheus metrics for actors. Requires the `metrics` extra."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from lifecycle._metrics._collector import Sample
 
 EVENTS: Final = ("handled", "abandoned", "dead")
-"""What can become of a message: values of the label `event`, and fields of `ClassCounts`."""
+"""Message outcomes: the values of the `event` label, which are also fields of `ClassCounts`."""
 
 REASONS: Final[tuple[DeadReason, ...]] = get_args(DeadReason)
 
@@ -27,46 +27,49 @@ _COMPONENT: Final = {"component": NAMES}
 _CLASS: Final = {**_COMPONENT, "actor": NAMES}
 
 METRICS: Final = (
-    Metric("tenure_actors_started", "counter", "Actors that were started, restarts left out.", _CLASS),
-    Metric("tenure_actors_restarts", "counter", "Lives that followed an earlier one of the same actor.", _CLASS),
+    Metric("tenure_actors_started", "counter", "Actors started, excluding restarts.", _CLASS),
+    Metric("tenure_actors_restarts", "counter", "Actor restarts.", _CLASS),
     Metric("tenure_actors_crashes", "counter", "Unhandled exceptions in handlers, hooks and background tasks.", _CLASS),
     Metric("tenure_actors_interrupted_errors", "counter", "Exceptions whose handling was cancelled.", _CLASS),
     Metric("tenure_actors_late_replies", "counter", "Replies that came after the caller stopped waiting.", _CLASS),
-    Metric("tenure_actors_messages", "counter", "What became of messages.", {**_CLASS, "event": EVENTS}),
-    Metric("tenure_actors_alive", "gauge", "Actors that have not ended.", _CLASS),
-    Metric("tenure_actors_busy", "gauge", "Those that have a message in hand.", _CLASS),
-    Metric("tenure_actors_queued_messages", "gauge", "Messages in their mailboxes.", _CLASS),
-    Metric("tenure_actors_waiting_asks", "gauge", "Answers that they wait for.", _CLASS),
+    Metric("tenure_actors_messages", "counter", "Messages, by outcome.", {**_CLASS, "event": EVENTS}),
+    Metric("tenure_actors_alive", "gauge", "Actors that have not terminated.", _CLASS),
+    Metric("tenure_actors_busy", "gauge", "Actors that are processing a message.", _CLASS),
+    Metric("tenure_actors_queued_messages", "gauge", "Messages queued in mailboxes.", _CLASS),
+    Metric("tenure_actors_waiting_asks", "gauge", "Asks sent by actors that are awaiting a reply.", _CLASS),
     Metric(
         "tenure_actors_dead_letters",
         "counter",
-        "Messages that nobody has handled, by the reason.",
+        "Undelivered or unprocessed messages, by reason.",
         {**_COMPONENT, "reason": REASONS},
     ),
 )
-"""Every metric there is. `component` is the name of the system; `actor` is the class or function whose code runs, and
-*elsewhere* for all actors of other processes."""
+"""All actor metrics.
+
+`component` is the system's name. `actor` is the class or function name, or *elsewhere* for remote actors.
+"""
 
 
 @final
 class ActorMetrics(Collector):
-    """The numbers of a system's actors as metrics, summed up by class. No more than 200 classes have labels of their
-    own, the first that were used; all others are *other*.
+    """A Prometheus collector for a system's actors, aggregated by class.
 
-    What an actor has handled, and what is queued for it, is looked up in turn by a task of the system: where there are
-    more than 100 actors such numbers are up to `every` seconds old. So a scrape takes no longer for many actors than
-    for few, and handling a message costs nothing more.
+    The first 200 classes get their own label value, and the rest share *other*. Counters do not decrease when actors
+    terminate.
 
-    Make it in the system's own thread, best before the first actor; to be read in any: a registry of another thread
-    waits for that one to answer, and gets nothing once it is over. Counters never go down, whoever ends.
+    A background task samples message counts and mailbox depths. With more than 100 actors, these values are up to
+    `every` seconds old. Scrape time therefore does not grow with the number of actors, and messages cost nothing extra.
 
-    Registers itself nowhere: `page` is its own, `registry.register(metrics)` gives it to a registry. Raises
-    `MetricsUnavailable` where prometheus-client is not installed, `InvalidSetting`, `SystemStopped`.
+    Create the collector in the system's thread, preferably before the first actor. A scrape from another thread waits
+    for the system's thread, and is empty once that has exited. The collector does not register itself: use `page`, or
+    call `registry.register(metrics)`.
+
+    Raises `MetricsUnavailable` if prometheus-client is not installed, `InvalidSetting` or `SystemStopped`.
     """
 
     def __init__(self, system: System, *, every: float = 5.0) -> None:
         if not 0 < every < inf:
-            raise InvalidSetting(f"every is a number of seconds above 0, not {every!r}")
+            raise InvalidSetting(f"`every` must be a finite number of seconds above 0 (got {every!r})")
         super().__init__(METRICS)
         self._system = system
         if system.census is None:
@@ -91,5 +94,5 @@ class ActorMetrics(Collector):
             yield "tenure_actors_queued_messages", labels, sums.queued
             yield "tenure_actors_waiting_asks", labels, sums.asks
         dead = self._system.dead_letters.by_reason
-        for reason in REASONS:  # all of them: Prometheus sees no step where a series begins
+        for reason in REASONS:  # include zeros, or Prometheus would miss the first increase
             yield "tenure_actors_dead_letters", (component, reason), dead.get(reason, 0)

@@ -1,7 +1,7 @@
-"""The census: the numbers of a system's actors, summed up by class. For those who want metrics.
+"""Actor statistics, aggregated by class for metrics.
 
-Handling a message costs nothing more for it. Each cell has counters anyway; a task looks at all of them in turn, some
-at a time, and adds what is new to the sums. What is rare (a start, an end, a crash, a dead letter) is counted at once.
+To keep the message path free of overhead, a task samples each cell's counters in batches and adds the differences to
+the totals. Rare events (starts, exits, crashes and dead letters) are counted immediately.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from actors._core._system import System
 
 SAMPLE_BATCH: Final = 100
-"""Actors that are looked at without letting others run: a tenth of a millisecond."""
+"""The number of actors sampled between checkpoints."""
 
 
 @final
 class ClassCounts:
-    """The sums of one class. The first ones only grow; those from `alive` on are how it is now."""
+    """The totals for one actor class. `alive`, `busy`, `queued` and `asks` are gauges; the rest are counters."""
 
     __slots__ = (
         "abandoned", "alive", "asks", "busy", "crashes", "dead", "handled", "interrupted_errors", "late_replies",
@@ -48,7 +48,7 @@ class ClassCounts:
 
 @final
 class _ActorSample:
-    """What of one actor's numbers is in the sums."""
+    """One actor's last sampled values, which are already included in the totals."""
 
     __slots__ = ("abandoned", "asks", "busy", "handled", "queued", "sums")
 
@@ -58,7 +58,7 @@ class _ActorSample:
         self.busy = False
 
     def update(self, cell: Cell) -> None:
-        """Add what is new."""
+        """Add the changes since the last sample to the totals."""
         sums, box = self.sums, cell.box
         if cell.handled != self.handled:
             sums.handled += cell.handled - self.handled
@@ -71,7 +71,7 @@ class _ActorSample:
         )
 
     def set_gauges(self, queued: int, busy: bool, asks: int) -> None:
-        """How it is now."""
+        """Replace this actor's contribution to the gauges."""
         sums = self.sums
         if queued != self.queued:
             sums.queued += queued - self.queued
@@ -86,14 +86,13 @@ class _ActorSample:
 
 @final
 class ActorStats:
-    """The sums of one system, from when it was made. Actors that were there before count with all that they have
-    done."""
+    """The statistics of one system. Actors that are alive at its creation contribute their full history."""
 
     def __init__(self, system: System) -> None:
         self._names = LabelLimiter()
         self._sums: dict[str, ClassCounts] = {}
         self._seen: OrderedDict[Cell, _ActorSample] = OrderedDict()
-        """All that have not ended. Whoever was looked at last is the last."""
+        """All live actors, least recently sampled first."""
         for group in system.group.walk():
             for record in group.records():
                 if isinstance(record, Cell) and record.generation and record.exit is None:
@@ -101,14 +100,16 @@ class ActorStats:
                     self._counts_for(record).restarts += record.generation - 1
 
     def classes(self) -> dict[str, ClassCounts]:
-        """The sums by the name of the class: of this moment if there are few actors, else as old as a round of
-        `run`."""
+        """Return the totals by class name.
+
+        With more than one batch of actors, they date from the last pass of `run`.
+        """
         if len(self._seen) <= SAMPLE_BATCH:
             self._sample(SAMPLE_BATCH)
         return self._sums
 
     async def run(self, every: float) -> None:
-        """Look at all actors, again and again, with a pause of so many seconds. Until it is cancelled."""
+        """Sample all actors every `every` seconds until cancelled."""
         while True:
             await trio.sleep(every)
             for _ in range(0, len(self._seen), SAMPLE_BATCH):
@@ -128,10 +129,10 @@ class ActorStats:
             sums = self._sums[name] = ClassCounts()
         return sums
 
-    # -- what happens to actors
+    # -- events
 
     def begun(self, cell: Cell) -> None:
-        """There is one more, or a life follows another one."""
+        """Count a start or restart."""
         sums = self._counts_for(cell)
         if cell in self._seen:
             sums.restarts += 1
@@ -141,7 +142,7 @@ class ActorStats:
         self._seen[cell] = _ActorSample(sums)
 
     def crashed(self, cell: Cell) -> None:
-        """An exception has left a handler or a hook."""
+        """Count an unhandled exception."""
         self._counts_for(cell).crashes += 1
 
     def interrupted_error(self, cell: Cell) -> None:
@@ -153,11 +154,11 @@ class ActorStats:
         self._counts_for(cell).late_replies += 1
 
     def dead_letter(self, recipient: Cell) -> None:
-        """A message was not handled."""
+        """Count a dead letter addressed to `recipient`."""
         self._counts_for(recipient).dead += 1
 
     def ended(self, cell: Cell) -> None:
-        """There is one less."""
+        """Take the final sample of a terminated actor."""
         seen = self._seen.pop(cell, None)
         if seen is not None:
             seen.update(cell)

@@ -1,4 +1,4 @@
-"""How a system with a tracer tells it of its messages: around the wait of an asker, and around the handler."""
+"""Wrappers that call the tracer around asks and handlers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 async def ask_traced(tracer: Tracer, ask: Ask, answer: Coroutine[Any, Any, Any]) -> Any:
-    """Await `answer` under the tracer's eyes."""
+    """Await `answer` inside `tracer.traced`."""
     ask.trace = TracedMessage(None if ask.sender is None else ask.sender.path, ask.cell.path, ask.message)
     try:
         return await tracer.traced(ask.trace, answer)
@@ -30,16 +30,17 @@ async def ask_traced(tracer: Tracer, ask: Ask, answer: Coroutine[Any, Any, Any])
 
 
 def trace_of(item: MessageEnvelope | None) -> TracedMessage | None:
-    """The trace that a message belongs to, if there is one."""
+    """Return the trace data of a message, if any."""
     if item is None:
         return None
-    return getattr(item if item[2] is None else item[2], "trace", None)
+    _, _, ask = item
+    return getattr(item if ask is None else ask, "trace", None)
 
 
 def traced_handlers(
     tracer: Tracer, cell: Cell, table: HandlerTable
 ) -> tuple[dict[type[object], Any], dict[type[object], Any]]:
-    """The handlers of a table, sync_handlers and async_handlers, with the tracer around them."""
+    """Wrap the sync and async handlers of `table` in `tracer.handling`."""
     sync_handlers = {message: _wrap_sync(tracer, cell, fn) for message, fn in table.sync_handlers.items()}
     async_handlers = {message: _wrap_async(tracer, cell, fn) for message, fn in table.async_handlers.items()}
     return sync_handlers, async_handlers
@@ -69,7 +70,7 @@ def _wrap_async(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Ca
 
 @final
 class TracedInbox:
-    """An inbox that tells the tracer when the turn of a message begins and ends. Left when the body ends."""
+    """An inbox proxy that processes each message inside `tracer.handling`. Exiting it ends the last span."""
 
     def __init__(self, tracer: Tracer, cell: Cell, inbox: Inbox[Any]) -> None:
         self._tracer = tracer

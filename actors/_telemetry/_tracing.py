@@ -1,5 +1,4 @@
-"""Request tracing: who asked whom, and who told whom. For those who want it; without a tracer a message pays nothing
-for it."""
+"""The `Tracer` interface for optional request tracing."""
 
 from __future__ import annotations
 
@@ -17,21 +16,23 @@ R = TypeVar("R")
 
 @attrs.define(eq=False)
 class TracedMessage:
-    """One message, as a tracer sees it: the same object where it is sent and where it is handled. In another process it
-    is another one, which has `traceparent` and no `note`."""
+    """The trace data of one message.
+
+    Within a process, sender and handler see the same object. A remote handler gets a copy that has the W3C headers but
+    no `note`.
+    """
 
     asker: str | None
-    """The path of the actor that sends it; None for a sender outside the actors."""
+    """The sender's path, or None if the message was not sent by an actor."""
     target: str
-    """The path of the actor that gets it."""
+    """The recipient's path."""
     message: object
     is_told: bool = False
-    """Whether nobody waits for an answer."""
+    """Whether the message was sent with `tell` or `send`, so that no reply is expected."""
     note: object = None
-    """The tracer's own: what goes with the message to `handling`."""
+    """Arbitrary data that the tracer passes from the sender to `handling`."""
     traceparent: str | None = None
-    """What goes with it to another process, if the tracer has set it: the span that the message belongs to, as W3C's
-    *Trace Context* has it."""
+    """The W3C `traceparent` header that is sent to other processes, if the tracer sets it."""
     tracestate: str | None = None
     """The W3C `tracestate` header that is sent to other processes, if the tracer sets it."""
     baggage: str | None = None
@@ -39,20 +40,21 @@ class TracedMessage:
 
 
 class Tracer(Protocol):
-    """What `open_system(tracer=...)` takes. A system with a tracer dispatches nothing inline."""
+    """The interface for `open_system(tracer=...)`. A tracer disables inline dispatch."""
 
     async def traced(self, ask: TracedMessage, answer: Awaitable[R], /) -> R:
-        """Await `answer` and return it, and note what happened around it. In the task of the asker."""
+        """Trace an ask: await `answer` and return its result. Runs in the caller's task."""
         ...
 
     def telling(self, told: TracedMessage, /) -> bool:
-        """A message is sent for which nobody waits. Whether `handling` is to be called for it. In the task of the
-        sender."""
+        """Trace a `tell` or `send`, and return whether to call `handling` for it. Runs in the sender's task."""
         ...
 
     def handling(self, traced: TracedMessage, /) -> AbstractContextManager[object]:
-        """Entered before the handler of the message and left after it, by its exception if it raises. In the actor's
-        task; context variables that it sets are seen by the handler, and so by what this asks and tells."""
+        """Return a context manager that wraps the handler and sees its exception, if any.
+
+        It runs in the actor's task. Context variables that it sets are visible to the handler and its outgoing calls.
+        """
         ...
 
 

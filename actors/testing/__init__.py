@@ -1,6 +1,8 @@
-"""The test kit: systems on a virtual clock that are checked at their end, probes, faults by seed, repeatable runs.
+"""The test kit: virtual time, probes, fault injection, schedule exploration and power loss simulation.
 
-With pytest and pytest-trio there are fixtures too: `actor_system`, `actor_system_both` and `inline_dispatch`.
+All randomness comes from a seed, so failures are reproducible. Test systems are checked for leaks and unobserved
+failures when they close. With pytest and pytest-trio, the fixtures `actor_system`, `actor_system_both` and
+`inline_dispatch` are also available.
 """
 
 from __future__ import annotations

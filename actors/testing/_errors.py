@@ -1,4 +1,4 @@
-"""What the test kit raises. All but `InjectedCrash` are assertion errors: they fail the test."""
+"""Exceptions of the test kit. All except `InjectedCrash` are assertion errors."""
 
 from __future__ import annotations
 
@@ -12,105 +12,105 @@ if TYPE_CHECKING:
 
 @attrs.define(eq=False)
 class UncleanSystem(AssertionError):
-    """A system of the test kit has ended, and not as it should."""
+    """A test system had an unhealthy shutdown or an unobserved actor failure."""
 
     report: ShutdownReport | None
-    """How the tree ended; None if there is nothing wrong with that."""
+    """The shutdown report if it is unhealthy, otherwise None."""
     unread: tuple[tuple[str, BaseException], ...]
-    """Actors that failed for good without anybody being told: path and cause."""
+    """The path and cause of each permanent failure that was not observed."""
 
     def __str__(self) -> str:
         parts = [
-            f"actor {path} failed for good with {cause!r}, and nobody was told: watch it or await `wait_stopped()` "
-            "before it fails, or open the system with unread_failures=True"
+            f"Actor {path} failed permanently with {cause!r}, and the failure was not observed. Watch it or "
+            "await `wait_stopped()` before it fails, or pass unread_failures=True."
             for path, cause in self.unread
         ]
         if self.report is not None:
             if self.report.totals().leaked:
-                parts.append("tasks have leaked: they ran on past the shutdown deadline, where the report shows them")
-            parts.append(f"the shutdown report is unhealthy:\n{self.report.render()}")
+                parts.append("Tasks leaked: they were still running after the shutdown deadline. See the report.")
+            parts.append(f"The shutdown report is unhealthy:\n{self.report.render()}")
         return "\n".join(parts)
 
 
 @attrs.define(eq=False)
 class Deadlocked(AssertionError):
-    """On the virtual clock: every task waits, and nothing is due that could ever wake one."""
+    """All tasks are blocked on the virtual clock, and no timer or timeout can wake one."""
 
     tasks: tuple[str, ...]
-    """Who waits where: a line for each task."""
+    """The name and source location of each blocked task."""
 
     def __str__(self) -> str:
         lines = "".join(f"\n  {task}" for task in self.tasks)
-        return f"every task waits and no timer or time limit is due, so nothing can happen any more:{lines}"
+        return f"Deadlock: all tasks are blocked and no timer or timeout is pending:{lines}"
 
 
 @attrs.define(eq=False)
 class Endless(AssertionError):
-    """An explored schedule has gone on for too long."""
+    """An explored schedule exceeded its turn limit, which suggests a livelock."""
 
     turns: int
-    """How often a task has run."""
+    """The total number of turns that tasks ran."""
     time: float
-    """On the virtual clock."""
+    """The virtual time, in seconds."""
     tasks: tuple[str, ...]
-    """Who stood where: a line for each task."""
+    """The name and source location of each task."""
 
     def __str__(self) -> str:
         lines = "".join(f"\n  {task}" for task in self.tasks)
         return (
-            f"the test still runs after {self.turns} turns of its tasks, at {self.time:g} s; if it needs more, allow "
-            f"more by `longest`:{lines}"
+            f"The test is still running after {self.turns} turns (virtual time {self.time:g} s). Raise `longest`"
+            f" if it needs more:{lines}"
         )
 
 
 @attrs.define(eq=False)
 class NotReplayed(AssertionError):
-    """A test has passed, but not in the order that it was to be run in."""
+    """A test passed without following its `replay` schedule."""
 
     missed: tuple[tuple[str, int], ...]
-    """Tasks and turns that the `replay` names and that have not come."""
+    """The `(task, turn)` pairs in `replay` that were never reached."""
 
     def __str__(self) -> str:
         turns = ", ".join(f"turn {turn} of {task}" for task, turn in self.missed)
-        return f"the replay names what has not come: {turns}. The test is another one by now: explore it again"
+        return f"The replay is out of date: the test never reached {turns}. Remove `replay` and explore again."
 
 
 @attrs.define(eq=False)
 class Unexpected(AssertionError):
-    """A probe was sent something else than the test expected, or nothing in time."""
+    """A probe received an unexpected message or timed out."""
 
     probe: str
     """The probe's path."""
     expected: str
     got: str
     seen: tuple[object, ...] = ()
-    """What else was received: passed over before, or still unread. Oldest first."""
+    """Other messages that were skipped or are still unread, oldest first."""
 
     def __str__(self) -> str:
         others = "".join(f"\n  {message!r}" for message in self.seen)
-        also = f"; it also has{others}" if others else ""
+        also = f"; other messages received:{others}" if others else ""
         return f"{self.probe} expected {self.expected} and got {self.got}{also}"
 
 
 @attrs.define(eq=False)
 class InjectedCrash(Exception):
-    """Raised by a `FaultPlan` in an actor that it wraps."""
+    """The exception that a `FaultPlan` raises in a wrapped actor."""
 
     path: str
     message: object
     number: int
-    """Which of the actor's messages it was, from 1."""
+    """The message's sequence number for this actor, starting at 1."""
 
     def __str__(self) -> str:
-        return f"the fault plan crashed {self.path} at message {self.number}, {type(self.message).__qualname__}"
+        return f"Injected crash in {self.path} at message {self.number} ({type(self.message).__qualname__})"
 
 
 @attrs.define(eq=False)
 class PowerCutFailed(AssertionError):
-    """Recovery from what a power cut may leave is wrong."""
+    """Recovery from a simulated power loss raised an exception or returned a wrong result."""
 
     state: tuple[str, ...]
-    """What was cut when, and what was lost: lines."""
+    """Lines that describe when power was lost and which changes did not survive."""
     problem: str
 
     def __str__(self) -> str:

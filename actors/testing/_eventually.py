@@ -1,4 +1,4 @@
-"""Waiting for something that threads, processes or sockets bring about."""
+"""Poll for a condition that depends on threads, processes or sockets."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ async def eventually(condition: Callable[[], Awaitable[T]], /, within: float = 5
 @overload
 async def eventually(condition: Callable[[], T], /, within: float = 5.0, poll: float = 0.01) -> T: ...
 async def eventually(condition: Callable[[], Any], /, within: float = 5.0, poll: float = 0.01) -> Any:
-    """Call `condition`, sync or async, every `poll` seconds until it returns something true, and return that.
+    """Call `condition` (sync or async) every `poll` seconds until its result is truthy, and return the result.
 
-    An AssertionError in it means "not yet". After `within` seconds on Trio's clock raises an AssertionError that names
-    the condition and what it returned or raised last; an async condition is cancelled then. A checkpoint.
+    An `AssertionError` from the condition counts as false. After `within` seconds on Trio's clock, cancels a running
+    call and raises `AssertionError` with the condition's name and last outcome. This is a checkpoint.
     """
     last: object = None
     cause: AssertionError | None = None
@@ -41,8 +41,8 @@ async def eventually(condition: Callable[[], Any], /, within: float = 5.0, poll:
                     await trio.lowlevel.checkpoint()
                     return last
             await trio.sleep(poll)
-    outcome = f"raised {cause!r}" if cause is not None else f"was {last!r}"
-    failure = f"{_name(condition)} did not hold within {within:g} s ({calls} calls): at last it {outcome}"
+    outcome = f"raised {cause!r}" if cause is not None else f"returned {last!r}"
+    failure = f"{_name(condition)} did not become true within {within:g} s ({calls} calls); the last call {outcome}"
     raise AssertionError(failure) from cause
 
 

@@ -1,4 +1,4 @@
-"""A fault plan: which messages of which actors go wrong, decided by a seed."""
+"""Seeded fault injection for actor messages."""
 
 from __future__ import annotations
 
@@ -23,41 +23,41 @@ _KINDS: tuple[FaultKind, ...] = ("crash", "delay", "drop", "duplicate")
 
 @attrs.frozen
 class Fault:
-    """What happens to one message."""
+    """A fault injected into one message."""
 
     kind: FaultKind
     path: str
-    """The actor that the message is for."""
+    """The recipient's path."""
     number: int
-    """Which of that actor's messages it is, from 1."""
+    """The message's sequence number for that actor, starting at 1."""
     message: object
     seconds: float = 0.0
-    """How long a *delay* lasts."""
+    """The duration of a *delay*."""
     after: bool = False
-    """Whether a *crash* comes after the message has been handled, and not before."""
+    """Whether a *crash* happens after the handler instead of before it."""
 
 
 @final
 class FaultPlan:
-    """Decides by seed which messages go wrong, and does it to the actors that `wrap` makes.
+    """A seeded plan that injects faults into the actors created through `wrap`.
 
-    `crash`, `delay`, `drop` and `duplicate` are probabilities per message, 1 together at most. They do only what can
-    happen to an actor anyway, and the accounting stays right:
+    `crash`, `delay`, `drop` and `duplicate` are probabilities per message, and must sum to at most 1. Each simulates a
+    failure that can occur in production, and is counted like one:
 
-    - *crash*: `InjectedCrash` is raised, half of the time before the message is handled, half of the time after, so
-      that the answer of a handler is lost: the asker gets `ActorCrashed`. (What a function actor has answered by
-      `inbox.reply` stays.) The supervisor decides.
-    - *delay*: the actor is slow: it has the message in hand for up to `longest` seconds before it handles it. The order
-      stays; abandoned asks and stops work as ever. With delays, plain handlers are not run inline.
-    - *drop*: the message is not handled. A tell becomes a dead letter ("displaced"), an ask raises `MessageDropped`.
-    - *duplicate*: the message is queued once more, as a tell with the same sender, behind what is queued already. That
-      copy goes wrong no more. A full mailbox takes no copy.
+    - *crash*: raises `InjectedCrash` before or after the handler, with equal probability. The caller gets
+      `ActorCrashed`, unless a function actor has already called `inbox.reply`. Supervision applies as usual.
+    - *delay*: waits up to `longest` seconds before the handler. Ordering, cancellation and stopping work as usual. A
+      nonzero probability disables inline dispatch.
+    - *drop*: skips the handler. A tell becomes a dead letter ("displaced"), and an ask raises `MessageDropped`.
+    - *duplicate*: appends a copy to the mailbox, if there is space, as a tell from the same sender. The copy gets no
+      further faults.
 
-    Each actor, by its path, draws from a stream of its own: one seed gives an actor the same faults at the same numbers
-    of its messages, whatever the others do. `only` names the message classes that may go wrong; `Terminated` and
-    `Lagged`, which the framework sends, never do. `limit` ends it after so many faults.
+    Each actor path has its own random stream, so a seed gives an actor the same faults regardless of other actors.
+    `only` restricts faults to the given message classes; `Terminated` and `Lagged` are always exempt. `limit` caps the
+    total number of faults.
 
-    One plan may wrap several bodies. It touches those alone: not links, timers or stores, nor the order of messages.
+    One plan can wrap several actors. It does not affect links, timers or stores, and does not reorder messages. Raises
+    `InvalidSetting` for invalid probabilities or a negative `longest`.
     """
 
     def __init__(
@@ -75,9 +75,9 @@ class FaultPlan:
         self.seed = seed
         self.odds: dict[FaultKind, float] = {"crash": crash, "delay": delay, "drop": drop, "duplicate": duplicate}
         if any(not 0 <= odds <= 1 for odds in self.odds.values()) or sum(self.odds.values()) > 1 + 1e-9:
-            raise InvalidSetting(f"the odds of a fault plan are from 0 to 1, and 1 together at most, not {self.odds!r}")
+            raise InvalidSetting(f"Fault probabilities must be from 0 to 1 and sum to at most 1 (got {self.odds!r})")
         if longest < 0:
-            raise InvalidSetting(f"the longest delay is a number of seconds, 0 or more, not {longest!r}")
+            raise InvalidSetting(f"longest must be at least 0 seconds (got {longest!r})")
         self._longest = longest
         self._only = only
         self._limit = limit
@@ -90,13 +90,13 @@ class FaultPlan:
 
     @property
     def log(self) -> tuple[Fault, ...]:
-        """All that it has decided to do, in order."""
+        """All faults chosen so far, in order."""
         return tuple(self._log)
 
     def decide(self, path: str, message: object) -> Fault | None:
-        """The fate of the next message of the actor at `path`; None if nothing is wrong with it.
+        """Choose and log the fault for the next message of the actor at `path`, or return None.
 
-        Sync, does nothing but decide: a test may drive something of its own with it.
+        This does not apply the fault, so a test can use it for custom fault injection.
         """
         if isinstance(message, (Terminated, Lagged)):
             return None
@@ -104,7 +104,7 @@ class FaultPlan:
         stream = self._streams.get(path)
         if stream is None:
             stream = self._streams[path] = random.Random(f"{self.seed} {path}")
-        # Three draws per message, needed or not, so that one decision does not shift those after it.
+        # Always draw three values, so that one decision does not shift later ones.
         draw, after, share = stream.random(), stream.random() < 0.5, stream.random()
         if not isinstance(message, self._only) or (self._limit is not None and len(self._log) >= self._limit):
             return None
@@ -124,11 +124,11 @@ class FaultPlan:
         return None
 
     def wrap(self, body: Body, /) -> Body:
-        """The same body with faults, for `spawn`, `pool` and `Child`. Nothing is changed in the original.
+        """Return a fault-injecting version of `body` for `spawn`, `pool` or `Child`. The original is unchanged.
 
-        An actor class gives a class derived from it, so names and lookups (`find("/till", Account)`) stay; a function
-        that returns an actor gives one whose actors have faults; a function over an inbox gives one whose inbox has
-        them (look it up by what `wrap` returns). What an actor becomes (`context.become`) has none. Raises `NotABody`.
+        An actor class yields a subclass, so names and lookups such as `find("/alice", Account)` still work. A factory
+        or function actor yields a wrapper; pass that wrapper to `find`. Behaviors installed with `context.become` get
+        no faults. Raises `NotABody` for an instance, a supervisor or a class that is not an `Actor`.
         """
         from ._injector import with_faults
 

@@ -1,4 +1,4 @@
-"""Applying a fault plan to actors: in front of their handlers, or of their inbox."""
+"""Apply a fault plan by wrapping an actor's handlers or inbox."""
 
 from __future__ import annotations
 
@@ -29,10 +29,12 @@ def with_faults(plan: FaultPlan, body: Body) -> Body:
     given: object = body
     if isinstance(given, type):
         if not issubclass(given, Actor) or issubclass(given, Supervisor):
-            raise NotABody(repr(body), "a class that takes no faults: wrap the actors that it starts")
+            raise NotABody(
+                repr(body), "faults require an Actor class other than Supervisor; wrap a supervisor's children instead"
+            )
         return cast("Body", _faulty_class(injector, body))
     if isinstance(given, Actor):
-        raise NotABody(repr(body), "an actor already: give its class, or a function that makes one")
+        raise NotABody(repr(body), "an instance; wrap its class or a factory instead")
     if inspect.iscoroutinefunction(given):
         return cast("Body", _faulty_function(injector, given))
     return cast("Body", _faulty_factory(injector, body))
@@ -40,7 +42,7 @@ def with_faults(plan: FaultPlan, body: Body) -> Body:
 
 def _faulty_class(injector: Injector, cls: Any) -> object:
     names: dict[str, Any] = {"__module__": cls.__module__, "__qualname__": cls.__qualname__, "__doc__": cls.__doc__}
-    if cls.__call__ is not vars(Actor)["__call__"]:  # it reads its inbox itself
+    if cls.__call__ is not vars(Actor)["__call__"]:  # a custom loop reads the inbox
 
         async def call(self: Any, inbox: Inbox[Any]) -> None:
             await cls.__call__(self, injector.inbox(inbox))
@@ -57,7 +59,7 @@ def _faulty_factory(injector: Injector, make: Callable[..., Any]) -> Callable[..
         actor = make(*args, **kwargs)
         table = getattr(actor, "handlers_", None)
         if isinstance(table, HandlerTable):
-            vars(actor)["handlers_"] = injector.table(table)  # of this one object
+            vars(actor)["handlers_"] = injector.table(table)  # affects only this instance
         return actor
 
     return factory
@@ -73,11 +75,11 @@ def _faulty_function(injector: Injector, body: Callable[..., Awaitable[None]]) -
 
 @final
 class Injector:
-    """Does to messages in hand what the plan decides. One for each body that is wrapped."""
+    """An object that applies a plan's faults to messages. Each wrapped body has one."""
 
     def __init__(self, plan: FaultPlan) -> None:
         self._plan = plan
-        self._copies: dict[int, list[object]] = {}  # by identity; holds them, so that no other message gets their id
+        self._copies: dict[int, list[object]] = {}  # keyed by id(); the references prevent id reuse
 
     def decide(self, cell: Cell, message: object) -> Fault | None:
         copies = self._copies.get(id(message))
@@ -89,7 +91,7 @@ class Injector:
         return self._plan.decide(cell.path, message)
 
     def table(self, table: HandlerTable) -> HandlerTable:
-        """The same handlers with faults before them."""
+        """Return a handler table that injects faults."""
         plain: dict[type[object], Any] = {}
         awaiting = {cls: self._wrap_async(handler) for cls, handler in table.async_handlers.items()}
         for cls, handler in table.sync_handlers.items():
@@ -100,7 +102,7 @@ class Injector:
         return HandlerTable(plain, awaiting)
 
     def inbox(self, inbox: Inbox[Any]) -> Inbox[Any]:
-        """The same inbox with faults in front of it."""
+        """Return an inbox proxy that injects faults."""
         return cast("Inbox[Any]", _FaultyInbox(self, inbox))
 
     def _wrap_sync(self, handler: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
@@ -135,7 +137,7 @@ class Injector:
         return _unprotected(faulty)
 
     def apply_before_handler(self, cell: Cell, fault: Fault) -> bool:
-        """Do what is to be done before the message in hand is handled. True if it is not to be handled any more."""
+        """Apply the part of `fault` that precedes the handler. Return True if the handler must be skipped."""
         if fault.kind == "crash" and not fault.after:
             raise InjectedCrash(fault.path, fault.message, fault.number)
         if fault.kind == "duplicate":
@@ -153,30 +155,30 @@ class Injector:
 
 
 def _unprotected(handler: Any) -> Callable[[Any, Any], Any]:
-    """As `@handles` does for the handlers themselves: Ctrl-C may interrupt them, unlike the message loop."""
+    """Allow `KeyboardInterrupt` inside the wrapper, as `@handles` does for handlers."""
     trio.lowlevel.disable_ki_protection(handler)
     return cast("Callable[[Any, Any], Any]", handler)
 
 
 def crash_after(fault: Fault | None) -> None:
-    """The second half of the crashes: the message has been handled."""
+    """Raise a planned crash after the handler has run."""
     if fault is not None and fault.kind == "crash":
         raise InjectedCrash(fault.path, fault.message, fault.number)
 
 
 def _drop(cell: Cell, message: object) -> None:
     item = cell.current
-    assert item is not None, "a fault is injected into the message in hand"
+    assert item is not None, "faults apply only to the current message"
     _, sender, ask = item
     later = cell.extras.later(message)
-    if ask is None and later.abandoned:  # it was told
+    if ask is None and later.abandoned:  # sent with tell or send
         cell.dead_letter(message, sender, "displaced")
     later.fail(MessageDropped(cell.path, "fault plan"))
 
 
 @final
 class _FaultyInbox:
-    """Stands in for the inbox of a function actor."""
+    """A fault-injecting proxy for a function actor's inbox."""
 
     def __init__(self, injector: Injector, inbox: Inbox[Any]) -> None:
         self._injector = injector
@@ -191,7 +193,7 @@ class _FaultyInbox:
 
     async def __anext__(self) -> Any:
         fault, self._fault = self._fault, None
-        crash_after(fault)  # the body is done with the message, which is still in hand
+        crash_after(fault)  # the previous message is still current, so the crash fails its ask
         cell = self._inbox.context.cell_
         while True:
             message = await self._inbox.__anext__()

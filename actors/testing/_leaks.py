@@ -10,13 +10,13 @@ if TYPE_CHECKING:
     from actors import System
 
 LEAK_GRACE = 1.0
-"""Seconds after the shutdown deadline, on Trio's clock, until tasks that still run lose their shields."""
+"""Seconds after the shutdown deadline, on Trio's clock, before leaked tasks are unshielded."""
 
 
 async def end_leaked_tasks(system: System) -> None:
-    """Once the shutdown deadline is over, take the shields off what still runs, so that it ends after all.
+    """Unshield tasks that outlive the shutdown deadline, so that the test fails instead of hanging.
 
-    The report has been made by then, with those tasks in it. One that goes on after every cancellation cannot be ended.
+    The report already lists them by then. A task that swallows every cancellation cannot be stopped.
     """
     await system.stopping.wait()
     while (end := system.deadline.end + LEAK_GRACE) > trio.current_time():

@@ -1,4 +1,4 @@
-"""A system for one test."""
+"""An actor system for tests, checked for leaked tasks and unobserved failures."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from actors import System, Tracer
 
 SHUTDOWN_WITHIN = 5.0
-"""Seconds that a system of the kit has to end."""
+"""The default shutdown timeout of a test system, in seconds."""
 
 
 @asynccontextmanager
@@ -32,16 +32,18 @@ async def open_test_system(
     unread_failures: bool = False,
     unhealthy: bool = False,
 ) -> AsyncGenerator[System]:
-    """`open_system` for tests: slices by count, seeded, and checked at its end.
+    """Open a seeded system with count-based time slices, and check it on exit. See `open_system`.
 
-    When the block has ended without an exception, `UncleanSystem` is raised if the shutdown report is unhealthy
-    (something failed, ran into the deadline or was still running at it), unless `unhealthy` is True; and if a
-    supervised actor has failed for good without anybody being told, unless `unread_failures` is True. To be told is to
-    watch the actor or to wait for its end at that time. Other failures leave the block as they do from `open_system`.
+    If the block exits normally, `UncleanSystem` is raised in these cases:
 
-    A task that still runs at the deadline loses its shields, so that a test that leaks one fails and does not hang.
+    - The shutdown report is unhealthy, because something failed, timed out or leaked. `unhealthy=True` allows this.
+    - A supervised actor failed permanently while nothing watched it or waited for it. `unread_failures=True` allows
+      this.
 
-    The clock is that of the test; for the virtual one see the fixture `actor_system`, `simulated` and `run_virtual`.
+    Other failures propagate as from `open_system`. Tasks that outlive the shutdown deadline are unshielded, so a leak
+    fails the test instead of hanging it.
+
+    This uses the caller's clock. For virtual time, see the `actor_system` fixture, `simulated` and `run_virtual`.
     """
     caught: BaseException | None = None
     async with trio.open_nursery() as nursery:
@@ -62,4 +64,4 @@ async def open_test_system(
         try:
             raise caught
         finally:
-            del caught  # the frame and the exception would keep each other alive
+            del caught  # avoid a reference cycle between the frame and the exception

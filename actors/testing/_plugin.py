@@ -1,6 +1,6 @@
-"""The pytest plugin. It imports nothing but pytest until a test asks for one of its fixtures.
+"""The pytest plugin. It imports only pytest until a test uses one of its fixtures.
 
-It is found by its entry point where Tenure is installed; elsewhere run `pytest -p actors.testing._plugin`.
+If Tenure is installed, pytest loads it through an entry point. Otherwise run `pytest -p actors.testing._plugin`.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 FIXTURES = frozenset({"actor_system", "actor_system_both"})
 OPTIONS = frozenset({"seed", "inline", "shutdown_within", "unread_failures", "unhealthy", "real_clock"})
 MARK = (
-    "actor_system(seed=0, inline=True, shutdown_within=5.0, unread_failures=False, unhealthy=False, real_clock=False): "
-    "options of the system that the fixture of this name gives to the test"
+    "actor_system(seed=0, inline=True, shutdown_within=5.0, unread_failures=False, unhealthy=False, "
+    "real_clock=False): configure the actor_system fixture"
 )
 
 
@@ -40,7 +40,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             )
         options = _options(item)
         if not options.pop("real_clock", False):
-            # pytest-trio runs a test by the `run` of its nearest mark. Ours goes first and gives the virtual clock.
+            # pytest-trio uses the `run` of the closest marker, so prepend ours to install the virtual clock.
             run = functools.partial(_run, options.get("seed", 0))
             item.add_marker(pytest.mark.trio(run=run), append=False)
         elif item.get_closest_marker("trio") is None:
@@ -48,13 +48,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def _options(item: Any) -> dict[str, Any]:
-    """The options of the marks of a test, of which the nearest wins."""
+    """Merge the options of a test's `actor_system` markers. The closest marker wins."""
     options: dict[str, Any] = {}
     for mark in item.iter_markers("actor_system"):
         unknown = sorted(set(mark.kwargs) - OPTIONS)
         if unknown or mark.args:
-            what = ", ".join(unknown) or "an option without its name"
-            raise pytest.UsageError(f"{item.nodeid}: the mark actor_system does not take {what}; it is {MARK}")
+            what = ", ".join(unknown) or "positional arguments"
+            raise pytest.UsageError(f"{item.nodeid}: the actor_system marker does not accept {what}. Usage: {MARK}")
         options = {**mark.kwargs, **options}
     return options
 
@@ -79,7 +79,7 @@ def _run(
 
 
 def _waited_for_a_thread(error: Exception) -> bool:
-    """Whether a blocking call ran into its time-out, or that is the cause of it."""
+    """Return whether `error` is, contains or was caused by a timeout of a blocking call."""
     from lifecycle import LaneTaskTimedOut, leaves
 
     causes: list[BaseException | None] = [*leaves(error)]
@@ -94,10 +94,10 @@ def _waited_for_a_thread(error: Exception) -> bool:
 
 @pytest.fixture
 async def actor_system(request: pytest.FixtureRequest) -> AsyncIterator[System]:
-    """A system of its own for the test, on a virtual clock and with a seeded scheduler.
+    """Provide a new actor system with a virtual clock and a seeded scheduler.
 
-    The test fails with `UncleanSystem` if a task leaks, an actor fails for good without anybody being told, or the
-    shutdown report is unhealthy. See `actors.testing.open_test_system`; the mark `actor_system(...)` sets options.
+    The test fails with `UncleanSystem` on a leaked task, an unobserved permanent failure or an unhealthy shutdown. Set
+    options with `@pytest.mark.actor_system(...)`. See `actors.testing.open_test_system`.
     """
     from ._open import open_test_system
 
@@ -109,15 +109,15 @@ async def actor_system(request: pytest.FixtureRequest) -> AsyncIterator[System]:
 
 @pytest.fixture(params=[True, False], ids=["inline", "queued"])
 def inline_dispatch(request: pytest.FixtureRequest) -> bool:
-    """Runs the test twice: with True and with False, for `open_system(inline=...)`."""
+    """Parametrize the test with True and False, for `open_system(inline=...)`."""
     return bool(request.param)
 
 
 @pytest.fixture
 async def actor_system_both(request: pytest.FixtureRequest, inline_dispatch: bool) -> AsyncIterator[System]:
-    """`actor_system`, and the test runs twice: with inline dispatch and without.
+    """Provide `actor_system`, and run the test both with and without inline dispatch.
 
-    For a whole module: `@pytest.fixture` `def actor_system(actor_system_both): return actor_system_both`.
+    To apply it to a whole module, define the fixture `def actor_system(actor_system_both): return actor_system_both`.
     """
     from ._open import open_test_system
 

@@ -1,4 +1,4 @@
-"""Probes: actors that a test talks to others through, and looks at what they send."""
+"""Test probes: actors whose received messages a test can assert on."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 DEFAULT_TIMEOUT = 1.0
-"""Seconds that a probe waits where the test does not say."""
+"""The default timeout of a probe's expectations, in seconds."""
 
 
 @attrs.frozen(eq=False)
@@ -38,10 +38,10 @@ class _Received(Generic[M]):
 
 @final
 class Probe(Generic[M]):
-    """An actor in the hands of a test: it keeps what it is sent until the test asks for it. Made by `open_probe`.
+    """A test actor that buffers messages until the test reads them. Create one with `open_probe`.
 
-    `within` is in seconds on Trio's clock everywhere. Every failure is `Unexpected`, an AssertionError that says what
-    was received instead. All waits are checkpoints; cancelling one takes no message.
+    `within` is a timeout in seconds on Trio's clock. A failed expectation raises `Unexpected`, an `AssertionError` that
+    shows what arrived instead. All waits are checkpoints, and a cancelled wait consumes no further message.
     """
 
     def __init__(self, takes: tuple[type[Any], ...]) -> None:
@@ -59,23 +59,23 @@ class Probe(Generic[M]):
 
     @property
     def context(self) -> ActorContext[M]:
-        """The probe's own context, for what a test wants done by an actor."""
-        assert self._context is not None, "a probe is made by open_probe"
+        """The probe's context, for operations that require an actor."""
+        assert self._context is not None, "create probes with open_probe()"
         return self._context
 
     @property
     def ref(self) -> Ref[M]:
-        """The probe's address, to be given to the actors under test."""
+        """The ref to pass to the actors under test."""
         return self.context.ref
 
     @property
     def unread(self) -> tuple[M, ...]:
-        """What was received and not yet asked for, oldest first."""
+        """The received messages that the test has not read, oldest first."""
         return tuple(received.message for received in self._unread)
 
     @property
     def sender(self) -> AnyRef | None:
-        """The actor that sent the message that the test took last; None for a sender outside the actors."""
+        """The sender of the last message read, or None if it was not sent by an actor."""
         return self._last.sender if self._last is not None else None
 
     # -- messages
@@ -85,7 +85,7 @@ class Probe(Generic[M]):
     @overload
     async def expect(self, what: M, /, *, within: float = DEFAULT_TIMEOUT) -> M: ...
     async def expect(self, what: Any, /, *, within: float = DEFAULT_TIMEOUT) -> Any:
-        """Take the next message: it is an instance of the class `what`, or equal to the message `what`. Returns it."""
+        """Return the next message, asserting that it is an instance of the class `what` or equals the value `what`."""
         received = await self._next(trio.current_time() + within)
         if received is None:
             raise self._unexpected(_text(what), self._nothing(within))
@@ -94,7 +94,7 @@ class Probe(Generic[M]):
         return received.message
 
     async def expect_none(self, *, within: float = 0.1) -> None:
-        """No message comes for `within` seconds, and none is unread. The probe goes on when it has waited that long."""
+        """Assert that no message is unread and that none arrives for `within` seconds."""
         received = await self._next(trio.current_time() + within)
         if received is not None:
             raise self._unexpected("no message", repr(received.message), self.unread)
@@ -104,9 +104,9 @@ class Probe(Generic[M]):
     @overload
     async def fish_for(self, wanted: Callable[[M], bool], /, *, within: float = DEFAULT_TIMEOUT) -> M: ...
     async def fish_for(self, wanted: Any, /, *, within: float = DEFAULT_TIMEOUT) -> Any:
-        """Take messages until one is an instance of a class, or `wanted(message)` is true. Returns it.
+        """Discard messages until one matches `wanted`, a class or a predicate, and return it.
 
-        Those before it are passed over. `within` is for all of them together.
+        `within` limits the total time.
         """
         end = trio.current_time() + within
         passed: list[object] = []
@@ -119,14 +119,14 @@ class Probe(Generic[M]):
                 return message
             passed.append(message)
 
-    # -- answers
+    # -- replies
 
     def reply(self, msg: Request[R], value: R, /) -> None:
-        """Answer a request that the test has taken. Sync; does nothing if its asker has gone."""
+        """Reply to an ask that the test has read. The value is dropped if the caller has left."""
         self._later(msg).set(value)
 
     def fail(self, msg: Asked[object, object], error: BaseException, /) -> None:
-        """Let the ask for a request that the test has taken raise `error`. Sync."""
+        """Make an ask that the test has read raise `error`."""
         self._later(msg).fail(error)
 
     def _later(self, msg: object) -> Later[Any]:
@@ -135,17 +135,18 @@ class Probe(Generic[M]):
                 self._taken.remove(received)
                 return received.later
         raise self._unexpected(
-            f"an open request in {msg!r}", "none: it was told, has an answer, or was not taken from this probe"
+            f"a pending ask for {msg!r}",
+            "none: it was sent with tell, was already answered, or was not received from this probe",
         )
 
-    # -- ends
+    # -- termination
 
     def watch(self, ref: AnyRef, /) -> None:
-        """Be told when the actor ends, for `expect_terminated`. Sync."""
+        """Watch `ref`, for a later call of `expect_terminated`."""
         self.context.cell_.extras.watch(ref.box_.cell, None)
 
     async def expect_terminated(self, ref: AnyRef, /, *, within: float = DEFAULT_TIMEOUT) -> Exit:
-        """Wait until the actor has ended and return how. Watches it if `watch` has not been called."""
+        """Wait for the actor to terminate, and return its `Exit`. Calls `watch` if needed."""
         if ref not in self._ends:
             self.watch(ref)
         with trio.move_on_after(within):
@@ -153,13 +154,13 @@ class Probe(Generic[M]):
                 await self._changed.wait()
         await trio.lowlevel.checkpoint()
         if ref not in self._ends:
-            raise self._unexpected(f"the end of {ref.path}", self._nothing(within), self.unread)
+            raise self._unexpected(f"termination of {ref.path}", self._nothing(within), self.unread)
         return self._ends[ref]
 
-    # -- the actor
+    # -- implementation
 
     async def run_(self, inbox: Inbox[Any]) -> None:
-        """The body of the probe's actor."""
+        """Run the probe's message loop."""
         self._context = inbox.context
         try:
             async for msg in inbox:
@@ -176,7 +177,7 @@ class Probe(Generic[M]):
             sender = inbox.context.sender
             later: Later[Any] | None = inbox.later(msg) if isinstance(message, Request) else None
             if later is not None and later.abandoned:
-                later = None  # it was told
+                later = None  # sent with tell or send
             self._unread.append(_Received(cast("M", msg), sender, later))
         elif not isinstance(message, Terminated):
             inbox.refuse(msg)
@@ -187,7 +188,7 @@ class Probe(Generic[M]):
         self._changed = trio.Event()
 
     async def _next(self, end: float) -> _Received[M] | None:
-        """The next message, or None when the time is up or the probe has been stopped."""
+        """Return the next message, or None on timeout or if the probe has stopped."""
         with trio.move_on_at(end):
             while not self._unread and not self._stopped:
                 await self._changed.wait()
@@ -232,9 +233,9 @@ async def open_probe(
 async def open_probe(
     system: System | ActorContext[Never], /, *takes: type[Any], name: str | None = None, mailbox: Mailbox | None = None
 ) -> Probe[Any]:
-    """Start a probe that takes messages of these classes, below the system or an actor. A checkpoint.
+    """Spawn a probe that accepts the given message classes, as a child of a system or an actor.
 
-    Messages of other classes are refused, as by any actor. The probe ends with its system.
+    The probe refuses other messages, and stops with its parent. This is a checkpoint.
     """
     probe: Probe[Any] = Probe(takes)
     await system.spawn(_probe, probe, name=name, mailbox=mailbox)

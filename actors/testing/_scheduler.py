@@ -1,8 +1,8 @@
-"""Repeatable runs: Trio's scheduler with a seed, and the virtual clock.
+"""Reproducible runs with a seeded Trio scheduler and a virtual clock.
 
-Trio shuffles the tasks that are ready with a random generator of its own, and has no public way to seed it. Generator
-and the flag beside it are set for the time of one run and put back afterwards. Both are Trio's only ones, so two such
-runs at a time, in two threads, work but do not repeat.
+Trio shuffles runnable tasks with a private random generator that has no public seed. This module sets that generator
+and Trio's deterministic scheduling flag for one run, then restores them. Both are global, so concurrent runs in
+different threads work but are not reproducible.
 """
 
 from __future__ import annotations
@@ -23,16 +23,18 @@ T = TypeVar("T")
 
 @contextmanager
 def seeded_scheduler(seed: int) -> Generator[None]:
-    """Within the block, `trio.run` takes tasks that are ready in an order that depends on the seed alone.
+    """Make the task order of `trio.run` inside the block depend only on `seed`.
 
-    Wrap it around `trio.run`, in one thread at a time. Raises `RuntimeError` where Trio can no longer be seeded. What
-    else may differ between two runs is not its business: threads, sockets, the module `random`, the hashes of strings.
+    Use it in one thread at a time. It does not control threads, sockets, the `random` module or string hashes. Raises
+    `RuntimeError` if the installed Trio version is unsupported.
     """
     run: Any = sys.modules["trio._core._run"]
     generator: Any = getattr(run, "_r", None)
     flag: Any = getattr(run, "_ALLOW_DETERMINISTIC_SCHEDULING", None)
     if generator is None or flag is None:
-        raise RuntimeError(f"Trio {trio.__version__} cannot be made to repeat a run: use an earlier one with this kit")
+        raise RuntimeError(
+            f"Deterministic scheduling does not support Trio {trio.__version__}. Use an earlier Trio version."
+        )
     state = generator.getstate()
     generator.seed(seed)
     run._ALLOW_DETERMINISTIC_SCHEDULING = True
@@ -50,11 +52,11 @@ def run_virtual(
     clock: trio.abc.Clock | None = None,
     instruments: Sequence[trio.abc.Instrument] = (),
 ) -> T:
-    """`trio.run` with a seeded scheduler, on a virtual clock that starts at 0 and jumps to what is due next whenever
-    all tasks wait. Returns what `main` returns.
+    """Run `main` like `trio.run`, with a seeded scheduler and a virtual clock, and return its result.
 
-    Raises `Deadlocked` if all tasks wait and nothing is due, which would go on for ever. Threads, processes and sockets
-    take no virtual time: use the real clock with them. A `clock` that is given is used instead.
+    The clock starts at 0 and jumps to the next deadline whenever all tasks are blocked. If there is no deadline,
+    `Deadlocked` is raised. The clock does not wait for threads, processes or sockets, so use real time with those.
+    Passing `clock` replaces the virtual clock and disables deadlock detection.
     """
     return run_watched(main, Watchdog(), seed=seed, clock=clock, instruments=instruments)
 
@@ -67,7 +69,7 @@ def run_watched(
     clock: trio.abc.Clock | None = None,
     instruments: Sequence[trio.abc.Instrument] = (),
 ) -> T:
-    """`run_virtual` with this watchdog, which has no say where a clock is given."""
+    """Implement `run_virtual` with the given watchdog, which is unused if `clock` is passed."""
     from trio.testing import MockClock
 
     async def guarded() -> T:
@@ -80,7 +82,7 @@ def run_watched(
                 raise
             raise watchdog.found from exc  # noqa: ASYNC104 (the watchdog has cancelled it, and says so)
         if not result:
-            assert watchdog.found is not None, "nobody else has the scope"
+            assert watchdog.found is not None, "only the watchdog cancels this scope"
             raise watchdog.found
         return result[0]
 

@@ -1,4 +1,4 @@
-"""Property tests: a fresh clock, system and run for each example."""
+"""A decorator that gives each example of a property test its own clock, system and Trio run."""
 
 from __future__ import annotations
 
@@ -26,20 +26,24 @@ def simulated(
     unread_failures: bool = False,
     unhealthy: bool = False,
 ) -> Callable[[Callable[Concatenate[System, P], Awaitable[object]]], Callable[P, None]]:
-    """Make a sync test of `async def test(system, ...)` that runs it `examples` times, each time in a `trio.run` of its
-    own, with a virtual clock from 0, a fresh `open_test_system`, and a scheduler that depends on the seed alone.
+    """Turn `async def test(system, ...)` into a synchronous test that runs `examples` times.
 
-    Example `n`, counted from 0, has the seed `seed + n`; `inline="both"` runs each with inline dispatch and without.
-    One that fails says in a note to its exception how to see it again. The other parameters of the test are passed on,
-    so it works under hypothesis: `@given(...)` above `@simulated(...)`. The other options are `open_test_system`'s.
+    Each example gets its own `trio.run`, a virtual clock starting at 0, a seeded scheduler and a new system. Example
+    `n`, counted from 0, uses the seed `seed + n`. `inline="both"` runs each with and without inline dispatch. A failure
+    has a note that shows how to reproduce it.
+
+    The test's other parameters are passed through, so Hypothesis works: put `@given(...)` above `@simulated(...)`. See
+    `open_test_system` for the other arguments.
     """
     if examples < 1:
-        raise ValueError(f"examples is a whole number of at least 1, not {examples!r}")
+        raise ValueError(f"examples must be an integer of at least 1 (got {examples!r})")
     ways = (True, False) if inline == "both" else (inline,)
 
     def decorate(test: Callable[Concatenate[System, P], Awaitable[object]]) -> Callable[P, None]:
         if not inspect.iscoroutinefunction(test):
-            raise TypeError(f"@simulated takes an `async def test(system, ...)`, not {test!r}; it goes below @given")
+            raise TypeError(
+                f"@simulated requires an `async def test(system, ...)` (got {test!r}). Place it below @given."
+            )
 
         @functools.wraps(test)
         def run(*args: P.args, **kwargs: P.kwargs) -> None:
@@ -66,12 +70,12 @@ def _run_example(
         run_virtual(example, seed=seed)
     except BaseException as exc:
         again = f"@simulated(seed={seed}{'' if inline else ', inline=False'})"
-        exc.add_note(f"in example {number} of {name_of(test)}; to see it again: {again}")
+        exc.add_note(f"in example {number} of {name_of(test)}; to reproduce: {again}")
         raise
 
 
 def hide_first_parameter(run: Callable[..., object], test: Callable[..., object]) -> None:
-    """What is left of the signature is what pytest and hypothesis are to provide."""
+    """Remove `system` from the signature, so that pytest and Hypothesis do not try to provide it."""
     signature = inspect.signature(test)
     vars(run)["__signature__"] = signature.replace(parameters=list(signature.parameters.values())[1:])
 

@@ -1,4 +1,4 @@
-"""Finds what would keep a test busy for ever on the virtual clock: deadlocks, and runs that do not end."""
+"""Detect deadlocks and livelocks in tests that use the virtual clock."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 CHECK_EVERY = 1024
-"""Turns of Trio's loop between two looks."""
+"""Iterations of Trio's loop between deadlock checks."""
 
 GRACE = 2.0
-"""Seconds of real time for which nothing must happen before it is called a deadlock."""
+"""Seconds of real time without activity before a deadlock is reported."""
 
 MAX_TASKS = 50
-"""How many waiting tasks are listed."""
+"""The maximum number of tasks listed in an error."""
 
 _KIT = __name__.rpartition(".")[0]
 _FRAMEWORK_MODULES = ("actors._", "lifecycle._")
-"""The framework, which every actor's task is in."""
+"""Module prefixes of the framework frames that appear in every actor's stack."""
 
 
 @final
 class Watchdog(trio.abc.Instrument):
-    """Cancels `scope` when all tasks wait and nothing is due, and after `longest` turns, and notes where they stand."""
+    """An instrument that cancels `scope` on deadlock or after `longest` turns, and stores the error in `found`."""
 
     def __init__(self, longest: float = inf, check_every: int = CHECK_EVERY, grace: float | None = None) -> None:
         self.scope = trio.CancelScope()
@@ -41,7 +41,7 @@ class Watchdog(trio.abc.Instrument):
         self._quiet_since: float | None = None
 
     def before_io_wait(self, timeout: float) -> None:
-        """Called by Trio in every turn of its loop."""
+        """Count a turn and run the checks. Trio calls this in every loop iteration."""
         self._turns += 1
         if self.found is not None:
             return
@@ -64,11 +64,11 @@ class Watchdog(trio.abc.Instrument):
 
 
 def _all_blocked() -> bool:
-    """Whether nothing is left that could wake a task: no time limit, thread, socket or process."""
+    """Return whether all tasks are blocked with no timeout, thread, socket or process to wake them."""
     now = trio.lowlevel.current_statistics()
     if now.tasks_runnable or now.run_sync_soon_queue_size or now.seconds_to_next_deadline < inf:
         return False
-    # Trio itself waits for one socket: the one by which other threads wake it.
+    # Trio always has one reader: its own wakeup socket.
     readers = getattr(now.io_statistics, "tasks_waiting_read", 0)
     writers = getattr(now.io_statistics, "tasks_waiting_write", 0)
     if readers > 1 or writers:
@@ -90,8 +90,10 @@ def _task_locations() -> Iterator[str]:
 
 
 def task_location(task: trio.lowlevel.Task, *, in_actors: bool = True) -> str:
-    """The innermost frame that is neither Trio's nor the kit's nor, unless `in_actors`, one of the actor model's own.
-    Empty for tasks that have no other."""
+    """Describe the task's innermost frame outside Trio and the test kit, or return an empty string.
+
+    If `in_actors` is false, also skip the framework's frames.
+    """
     place = ""
     for frame, line in task.iter_await_frames():
         module = str(frame.f_globals.get("__name__", ""))

@@ -63,34 +63,37 @@ class Mute(Exception):
 
 EXAMPLES: list[tuple[ActorError, list[str]]] = [
     (MailboxFull("/a", 3, 2), ["/a", "limit 3", "2 messages", "send()"]),
-    (MessageDropped("/a", "drop_oldest"), ["/a", "drop_oldest", "ask again"]),
+    (MessageDropped("/a", "drop_oldest"), ["/a", "drop_oldest", "safe to retry"]),
     (MessageRefused("/a", Get), ["/a", "Get", "handler"]),
     (StashFull("/a", 5), ["/a", "5", "unstash_all()"]),
     (ActorStopped("/a"), ["/a", "is stopping", "watch()"]),
-    (ActorStopped("/a", Exit("killed")), ["/a", "has ended (killed)", "spawn"]),
+    (ActorStopped("/a", Exit("killed")), ["/a", "has terminated (killed)", "Spawn"]),
     (ActorStopped("/a", Exit("failed", ValueError("bad"))), ["/a", "failed: ValueError: bad"]),
-    (ActorCrashed("/a", Get(), ValueError("bad")), ["/a", "Get", "ValueError: bad", "ask again only"]),
+    (ActorCrashed("/a", Get(), ValueError("bad")), ["/a", "Get", "ValueError: bad", "retry only"]),
     (ActorCrashed("/a", Get(), Mute()), ["/a", "(Mute)"]),
-    (NoReply("/a", Get()), ["/a", "Get", "reply to every request"]),
+    (NoReply("/a", Get()), ["/a", "Get", "Reply to every request"]),
     (AlreadyReplied("/a", Get()), ["/a", "Get", "exactly once"]),
     (NotInHand("/a", Get), ["/a", "Get", "later()"]),
     (WrongThread("/a"), ["/a", "another thread", "trio.from_thread.run_sync"]),
     (EndedBeforeReady("/a"), ["/a", "returned before it was ready", "async for"]),
-    (NotABody("<function f>", "an object of int"), ["<function f>", "an object of int", "give an Actor class"]),
+    (NotABody("<function f>", "an object of int"), ["<function f>", "an object of int", "Pass an Actor class"]),
     (AskCycle(("/a", "/b", "/a")), ["/a -> /b -> /a", "tell()"]),
     (WouldDeadlock("/a", "ref.stop()"), ["/a", "ref.stop()", "context.stop()"]),
-    (NameTaken("b", "/a"), ["'b'", "/a", "choose another"]),
+    (NameTaken("b", "/a"), ["'b'", "/a", "Choose another"]),
     (NameInvalid("b/c", "it holds a slash"), ["'b/c'", "it holds a slash"]),
-    (NoSuchActor("/a"), ["/a", "spawn"]),
-    (NoSuchActor("/a", ending=True), ["/a", "the system is ending", "needs="]),
-    (WrongSpecimen("/a", "Till", "Account"), ["/a", "Till", "Account", "look it up"]),
-    (StartFailed("/a", ValueError("bad")), ["/a", "ValueError: bad", "mend"]),
-    (SystemStopped("shop"), ["shop", "inside its block"]),
+    (NoSuchActor("/a"), ["/a", "Spawn"]),
+    (NoSuchActor("/a", ending=True), ["/a", "the system is shutting down", "needs="]),
+    (WrongSpecimen("/a", "Till", "Account"), ["/a", "Till", "Account", "Look it up"]),
+    (StartFailed("/a", ValueError("bad")), ["/a", "ValueError: bad", "failed to start"]),
+    (SystemStopped("shop"), ["shop", "inside its open_system() block"]),
     (HandlerMissing(Mute, (Get, Add)), ["Mute", "Get, Add", "@handles"]),
-    (HandlerDoubled(Mute, Get, ("one", "two")), ["Mute", "Get", "one and two", "keep one"]),
+    (HandlerDoubled(Mute, Get, ("one", "two")), ["Mute", "Get", "one and two", "Remove one"]),
     (ChildEnded("till"), ["till", "transient"]),
-    (RestartLimitExceeded("/a", 3, 5.0, [ValueError()]), ["/a", "more than 3 restarts within 5 s", "mend"]),
-    (RestartOrdered("/a"), ["/a", "was ordered"]),
+    (
+        RestartLimitExceeded("/a", 3, 5.0, [ValueError()]),
+        ["/a", "more than 3 restarts within 5 s", "raise max_restarts"],
+    ),
+    (RestartOrdered("/a"), ["/a", "manual restart"]),
     (InvalidBackoff("initial is -1"), ["initial is -1"]),
     (InvalidIntensity("within is 0"), ["within is 0"]),
     (InvalidStrategy("kind is x"), ["kind is x"]),
@@ -152,7 +155,7 @@ def test_restart_limit_is_an_exception_group_whose_parts_keep_the_facts() -> Non
     assert rest.exceptions == (causes[1],)
     for part in (matched, rest):
         assert (part.supervisor, part.max_restarts, part.within, part.omitted) == ("/sup", 2, 5.0, 4)
-        assert str(part).startswith("supervisor /sup gave up")
+        assert str(part).startswith("Supervisor /sup exceeded its restart limit")
     assert error.subgroup(OSError) is None
     assert error.subgroup(RestartLimitExceeded) is error
 

@@ -96,7 +96,7 @@ async def test_a_refusal_is_answered_and_crashes_nothing(caplog: pytest.LogCaptu
             ref.tell(Submit(write("b", 1, b"secret")))
             await wait_all_tasks_blocked()
         (record,) = caplog.records
-        assert "refused b" in record.message
+        assert "rejected a write to b" in record.message
         assert "secret" not in record.message
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ref.ask, AwaitDurable(receipt))
@@ -261,7 +261,7 @@ async def test_what_is_not_written_by_the_deadline_is_said(caplog: pytest.LogCap
         await store.until_begun("a", 1)
     assert [receipt.outcome for receipt in receipts] == [None, FailedBeforeCommit(1, "never begun")]
     (record,) = [record for record in caplog.records if record.name == "tenure.actors.metadata_io"]
-    assert "1 writes had not begun and failed, 1 still run and are open" in record.message
+    assert "1 failed before starting, 1 still in flight" in record.message
     assert one.snapshot().pending_operations == 1
     store.let_go()
     assert await receipts[0].durable() == 1

@@ -1,4 +1,4 @@
-"""Many orders of one test, by seed: what fails is narrowed down, describe_schedule, and can be run again."""
+"""Run a test under many task interleavings, then shrink and report the first failure."""
 
 from __future__ import annotations
 
@@ -31,11 +31,9 @@ SCHEDULES = 200
 PATIENCE = 50
 MAX_TURNS = 20_000
 SHRINK_PATIENCE = (1, 2, 5)
-"""What is tried at the end: the less it takes, the more likely it is to happen."""
+"""Values of `patience` to try after shrinking. A failure that needs less is more likely in production."""
 
-NONDETERMINISM_HINT = (
-    "Something that does not follow from the seed has a part in it: a thread, `random`, the order of a set"
-)
+NONDETERMINISM_HINT = "Check for threads, unseeded `random` and set iteration order."
 
 
 def explore(
@@ -51,28 +49,29 @@ def explore(
     unread_failures: bool = False,
     unhealthy: bool = False,
 ) -> int:
-    """Run `async def test(system)` in many orders. Returns how many of them were different ones.
+    """Run `async def test(system)` under many task interleavings, and return the number of distinct ones.
 
-    Each schedule has a `trio.run` of its own, with a virtual clock from 0 and a fresh `open_test_system`. One task runs
-    at a time, up to its next checkpoint, and the explorer says who is next; every message and every ask is a
-    checkpoint. A task that is ready may be held back while others go on; no virtual time passes until it has run.
+    Each schedule gets its own `trio.run`, a virtual clock starting at 0, and a new `open_test_system`. The explorer
+    picks the next task at every checkpoint, message and ask. It may delay a runnable task; no virtual time passes until
+    that task has run.
 
-    Schedule `n`, counted from 0, has the seed `seed + n`, and every other one is without inline dispatch, unless
-    `inline` says otherwise. The first are first come, first served. The rest are drawn: half of them with a new rank
-    for each turn of each task, half with one for each task and up to three changes.
+    The first schedules are FIFO. Of the rest, half give every turn a random priority. The other half give every task a
+    random priority, with up to three changes.
 
-    The first failure ends it. The test is run again some dozens of times to find the few turns that matter, and the
-    exception gets notes: which they are, and the line that runs this one schedule again, with its `replay`. If the
-    test does not go the same way twice, the note says where it parts.
+    - `schedules`: the number of runs. Schedule `n`, counted from 0, uses the seed `seed + n`.
+    - `inline`: whether to use inline dispatch. `"both"` alternates.
+    - `replay`: run only this schedule, copied from a failure report.
+    - `patience`: the maximum number of turns that a task gets while another is runnable. 2 approximates Trio.
+    - `longest`: the total number of turns after which a schedule fails with `Endless`.
 
-    - `patience`: while a task waits, no other has more than so many turns. With 2 it is about what Trio does itself.
-    - `longest`: turns of all tasks together after which a schedule has failed, with `Endless`.
+    See `open_test_system` for the other arguments.
 
-    The other options are `open_test_system`'s. Raises what the test raises, and `Deadlocked`; with `replay`,
-    `NotReplayed` if the test passes and has not come to all turns that it names.
+    On the first failure, the test is rerun dozens of times to shrink the schedule. Its exception is then raised with
+    notes that give the relevant turns and the `replay`, or the point where a nondeterministic test diverged. Also
+    raises `Deadlocked`, and `NotReplayed` if the test passes without reaching every turn in `replay`.
     """
     if schedules < 1 or patience < 1 or longest < 1:
-        raise ValueError("schedules, patience and longest are whole numbers of at least 1")
+        raise ValueError("schedules, patience and longest must be integers of at least 1")
     options = {"shutdown_within": shutdown_within, "unread_failures": unread_failures, "unhealthy": unhealthy}
     runner = ScheduleRunner(test, patience, longest, options)
     ways = (True, False) if inline == "both" else (inline,)
@@ -105,14 +104,14 @@ def explored(
     unread_failures: bool = False,
     unhealthy: bool = False,
 ) -> Callable[[Callable[Concatenate[System, P], Awaitable[object]]], Callable[P, None]]:
-    """Make a sync test of `async def test(system, ...)` that explores it: see `explore`, which has the same options.
+    """Turn `async def test(system, ...)` into a synchronous test that calls `explore` with these arguments.
 
-    The other parameters of the test are passed on, the same objects to every schedule.
+    The test's other parameters, such as fixtures, are passed through and shared by all schedules.
     """
 
     def decorate(test: Callable[Concatenate[System, P], Awaitable[object]]) -> Callable[P, None]:
         if not inspect.iscoroutinefunction(test):
-            raise TypeError(f"@explored takes an `async def test(system, ...)`, not {test!r}")
+            raise TypeError(f"@explored requires an `async def test(system, ...)` (got {test!r})")
 
         @functools.wraps(test)
         def run(*args: P.args, **kwargs: P.kwargs) -> None:
@@ -132,13 +131,11 @@ def explored(
 
 
 def _shrink_failure(runner: ScheduleRunner, run: ScheduleRun, seed: int, inline: bool, where: str) -> BaseException:
-    """The failure of the smallest schedule that fails in the same way, with notes for the reader."""
+    """Return the exception of the smallest schedule that fails the same way, with explanatory notes."""
     with without_logs():
         again = runner.run(Planned(run.moves), seed, inline)
     if not again.is_like(run):
-        return _with_notes(
-            run, f"{where}, which does not go the same way again: {difference(run, again)}. {NONDETERMINISM_HINT}"
-        )
+        return _with_notes(run, f"{where}, which is nondeterministic: {difference(run, again)}. {NONDETERMINISM_HINT}")
     with without_logs():
         best = Shrinker(runner, again, seed, inline).shrink()
         runner = _minimize_patience(runner, best, seed, inline)
@@ -147,11 +144,11 @@ def _shrink_failure(runner: ScheduleRunner, run: ScheduleRun, seed: int, inline:
     options += [f"patience={runner.patience}"] if runner.patience != PATIENCE else []
     options += [f"longest={runner.longest}"] if runner.longest != MAX_TURNS else []
     options += [f"replay={list(best.moves)!r}"]
-    return _with_notes(best, f"{where}; to see it again: @explored({', '.join(options)})", describe_schedule(best))
+    return _with_notes(best, f"{where}; to reproduce: @explored({', '.join(options)})", describe_schedule(best))
 
 
 def _minimize_patience(runner: ScheduleRunner, best: ScheduleRun, seed: int, inline: bool) -> ScheduleRunner:
-    """The same with the least patience that the failure takes."""
+    """Return a runner with the lowest `patience` that still reproduces the failure."""
     for patience in SHRINK_PATIENCE:
         candidate = attrs.evolve(runner, patience=min(patience, runner.patience))
         run = candidate.run(Planned(best.moves), seed, inline)

@@ -15,11 +15,11 @@ MAX_NAMES = 4
 
 
 def describe_schedule(run: ScheduleRun) -> str:
-    """The moves of the schedule, a line for each, and what each has changed."""
+    """Describe each move of a failing schedule and its effect, one per line."""
     if not run.moves:
-        return "it fails when all tasks run in the order in which they became ready"
+        return "The test fails when all tasks run in FIFO order"
     lines = "".join(f"\n  {_describe_move(run, move)}" for move in run.moves)
-    return f"it fails when tasks run in the order in which they became ready, except that{lines}"
+    return f"The test fails when tasks run in FIFO order, except that{lines}"
 
 
 def _describe_move(run: ScheduleRun, move: Move) -> str:
@@ -29,7 +29,7 @@ def _describe_move(run: ScheduleRun, move: Move) -> str:
     where = run.places.get((task, turn), "")
     waited = Counter(other.task for other in run.steps[step.ready : place])
     others = f" until {_names(waited)} ran" if waited else ""
-    return f"{task} is held back from its turn {turn} on{where and f', {where},'}{others}"
+    return f"{task} is delayed from turn {turn}{where and f', {where},'}{others}"
 
 
 def _names(tasks: Counter[str]) -> str:
@@ -40,11 +40,11 @@ def _names(tasks: Counter[str]) -> str:
 
 
 def difference(first: ScheduleRun, second: ScheduleRun) -> str:
-    """Where two runs of one schedule part."""
+    """Describe where two runs of the same schedule diverge."""
     for number, (one, other) in enumerate(_pairs(first, second)):
         if one != other:
             return f"at step {number + 1}, {one or 'nothing'} ran the first time and {other or 'nothing'} the second"
-    return "they failed in different ways"
+    return "the two runs had different outcomes"
 
 
 def _pairs(first: ScheduleRun, second: ScheduleRun) -> Iterator[tuple[str | None, str | None]]:

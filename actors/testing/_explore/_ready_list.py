@@ -1,8 +1,8 @@
-"""Trio's ready list in the hands of an `RunQueue`: one task runs, and the others stay ready.
+"""Make Trio run tasks in the order that a `RunQueue` chooses.
 
-In every turn of its loop Trio takes all tasks out of its ready list, has them shuffled by a random generator of its
-own, and runs each once. That generator is what stands here: it leaves one task in the batch and puts the others back.
-So nothing else decides who runs; and the virtual clock stands still as long as anybody is ready.
+In each loop iteration, Trio takes all runnable tasks, shuffles them with a private random generator, and runs each
+once. `ReadyList` replaces that generator. It leaves one task in the batch and requeues the others, which also keeps the
+virtual clock from advancing while any task is runnable.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ MAIN = "test"
 
 @final
 class ReadyList(random.Random):
-    """Stands in for Trio's random generator during one run. Of the turns that are wanted it notes where the task is."""
+    """A replacement for Trio's random generator. It also records each task's location at the `wanted` turns."""
 
     def __init__(self, order: RunQueue, wanted: Collection[tuple[str, int]] = ()) -> None:
         super().__init__(0)
@@ -39,20 +39,20 @@ class ReadyList(random.Random):
         self._order = order
         self._wanted = wanted
         self._runner: object = None
-        self._names: dict[int, str] = {}  # by Trio's number of the task: nothing is kept alive
+        self._names: dict[int, str] = {}  # keyed by Trio's task counter, to avoid keeping tasks alive
         self._known: dict[str, int] = {}
         self._ready: dict[str, Task] = {}
         self._last: str | None = None
 
     def shuffle(self, x: MutableSequence[Any]) -> None:
-        """Called by Trio in every turn of its loop, with the tasks that are ready in the order of their creation."""
+        """Reduce the batch `x` to one task. Trio passes the runnable tasks in creation order."""
         if not x:
             self._last = None
             return
         runner = x[0]._runner
         if self._runner is None:
             self._runner = runner
-        elif runner is not self._runner:  # of another thread
+        elif runner is not self._runner:  # a Trio run in another thread
             super().shuffle(x)
             return
         for task in x:
@@ -69,7 +69,7 @@ class ReadyList(random.Random):
             x[:] = [chosen]
 
     def _name(self, task: Any) -> str:
-        """Names are the same in every run in which the tasks of one kind are made in the same order."""
+        """Assign a name that is stable across runs, provided that similar tasks are created in the same order."""
         plain = MAIN if task is task._runner.main_task else _kind(task)
         number = self._known[plain] = self._known.get(plain, 0) + 1
         name = self._names[task._counter] = plain if number == 1 else f"{plain} #{number}"
@@ -77,7 +77,7 @@ class ReadyList(random.Random):
 
 
 def _kind(task: Task) -> str:
-    """An actor's path, or the name of the function; with the path before it if it runs for an actor."""
+    """Return the actor's path, or the task's function name, prefixed by the path of its actor if it has one."""
     for frame, _ in task.iter_await_frames():
         if frame.f_code is run_actor.__code__:
             return str(frame.f_locals["cell"].path)
@@ -88,7 +88,7 @@ def _kind(task: Task) -> str:
 
 
 def _where(task: Task) -> str:
-    """The line that the task goes on with, or the message that its actor takes next."""
+    """Describe the line where the task resumes, or the message that its actor receives next."""
     place = task_location(task, in_actors=False)
     cell = task.context.get(CURRENT)
     if place:
@@ -96,19 +96,24 @@ def _where(task: Task) -> str:
     if cell is None or cell.task is not task:
         return ""
     item = next(iter((*cell.box.control, *cell.box.data)), None)
-    return "" if item is None else f"with {type(item[0]).__qualname__} to take"
+    if item is None:
+        return ""
+    message, _, _ = item
+    return f"about to receive {type(message).__qualname__}"
 
 
 @contextmanager
 def ready_list(tasks: ReadyList) -> Generator[None]:
-    """Within the block, the next `trio.run` runs its tasks in that order. In one thread at a time.
+    """Install `tasks` as the scheduler of the next `trio.run` in the block. Use in one thread at a time.
 
-    Raises `RuntimeError` where Trio has no such list any more.
+    Raise `RuntimeError` if the installed Trio version is unsupported.
     """
     run: Any = sys.modules["trio._core._run"]
     generator = getattr(run, "_r", None)
     if generator is None:
-        raise RuntimeError(f"Trio {trio.__version__} leaves nothing to explore: use an earlier one with this kit")
+        raise RuntimeError(
+            f"Schedule exploration does not support Trio {trio.__version__}. Use an earlier Trio version."
+        )
     run._r = tasks
     try:
         yield

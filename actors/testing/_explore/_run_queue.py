@@ -1,9 +1,8 @@
-"""Which task runs next in an explored schedule, as a plain object that knows nothing of Trio.
+"""A sans-I/O priority scheduler for explored runs.
 
-Each time that a task becomes ready is a *turn* of that task, counted from 1. Every task has a rank: of those that are
-ready the one with the highest rank runs, and of equals the one that has waited longest. All begin with rank 0, and a
-schedule is a list of moves, each of which gives a task another rank from one of its turns on. Without moves it is first
-come, first served.
+A task gets a *turn*, counted from 1, each time it becomes runnable. The runnable task with the highest *rank* runs
+next, in FIFO order among equals. All ranks start at 0. A schedule is a list of *moves*, each of which changes a task's
+rank from a given turn onward. The empty schedule is FIFO.
 """
 
 from __future__ import annotations
@@ -15,20 +14,20 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 Move: TypeAlias = tuple[str, int, int]
-"""A task, one of its turns, and its rank from then on."""
+"""A tuple of task name, turn number and new rank."""
 
 
 class ScheduleStrategy(Protocol):
-    """What makes a schedule: it is asked for a rank at every turn of every task."""
+    """A source of ranks, consulted at every turn of every task."""
 
     def rank(self, task: str, turn: int) -> int | None:
-        """The rank of the task from this turn on; None leaves it as it is."""
+        """Return the task's new rank, or None to keep the current one."""
         ...
 
 
 @final
 class Planned:
-    """The schedule that a list of moves stands for."""
+    """A strategy that replays a list of moves."""
 
     def __init__(self, moves: Iterable[Move]) -> None:
         self._ranks = {(task, turn): rank for task, turn, rank in moves}
@@ -39,45 +38,45 @@ class Planned:
 
     @property
     def missed(self) -> tuple[tuple[str, int], ...]:
-        """Tasks and turns of theirs that have not come."""
+        """The planned `(task, turn)` pairs that have not been reached."""
         return tuple(self._ranks)
 
 
 class Step(NamedTuple):
-    """One turn of a task that has run."""
+    """One executed turn of a task."""
 
     task: str
     turn: int
     ready: int
-    """How many steps had been made when it became ready."""
+    """The number of steps executed before the task became runnable."""
     by: str | None
-    """Who ran when it became ready; None if that was the clock."""
+    """The task that woke it, or None for the clock."""
 
 
 class _Ready(NamedTuple):
-    """Sorts as the tasks are to run."""
+    """A runnable task. Entries sort in execution order."""
 
     below: int
     """The rank, negated."""
     number: int
-    """Of all turns, in the order in which they came."""
+    """The wakeup sequence number, which breaks ties."""
     step: Step
 
 
 @final
 class RunQueue:
-    """The ready list of one run: is told what has become ready, and says what runs next.
+    """The queue of runnable tasks for one run.
 
-    While a task waits, no other has more than `patience` turns: so nobody waits for ever, whatever the ranks.
+    To prevent starvation, no task gets more than `patience` turns while another is waiting, regardless of rank.
     """
 
     def __init__(self, strategy: ScheduleStrategy, patience: int) -> None:
         self.steps: list[Step] = []
-        """What has run, in order."""
+        """The executed turns, in order."""
         self.moves: list[Move] = []
-        """What the strategy has changed."""
+        """The rank changes that the strategy made."""
         self.is_open: bool = False
-        """Whether the strategy is asked. What a run begins and ends with is the same in all."""
+        """Whether the strategy is consulted. False during setup and teardown, which are not explored."""
         self._strategy = strategy
         self._patience = patience
         self._ready: dict[str, _Ready] = {}
@@ -87,7 +86,7 @@ class RunQueue:
         self._woken = 0
 
     def wake(self, task: str, by: str | None) -> int:
-        """The task has become ready, while `by` ran. Returns which turn of its that will be."""
+        """Record that `by` made `task` runnable, and return the task's turn number."""
         turn = self._turns[task] = self._turns.get(task, 0) + 1
         rank = known = self._ranks.get(task, 0)
         if self.is_open:
@@ -100,7 +99,7 @@ class RunQueue:
         return turn
 
     def next(self) -> str:
-        """Take out the task that runs now. At least one must be ready."""
+        """Remove and return the next task to run. The queue must not be empty."""
         ready = self._ready
         first = min(ready.values())
         if len(ready) > 1 and self._exceeds_patience(first):
@@ -112,7 +111,7 @@ class RunQueue:
         return task
 
     def _exceeds_patience(self, entry: _Ready) -> bool:
-        """Whether the task has had all its turns since another began to wait. The one that waits longest has not."""
+        """Return whether the task has had `patience` turns while another waited. Never true for the oldest waiter."""
         runs = self._runs.get(entry.step.task)
         if runs is None or len(runs) < self._patience:
             return False

@@ -1,4 +1,4 @@
-"""One run of a test in one order, and how it ended."""
+"""Run a test under one schedule and record the result."""
 
 from __future__ import annotations
 
@@ -29,49 +29,49 @@ if TYPE_CHECKING:
     from ._run_queue import Move, ScheduleStrategy, Step
 
 FailureSite: TypeAlias = tuple[str, str, int]
-"""A type of exception, and the file and the line that raised it."""
+"""An exception's class name, and the file and line that raised it."""
 
 CHECK_EVERY = 64
-"""Turns between two looks for a deadlock. Two looks are enough: no thread takes part."""
+"""Turns between deadlock checks. No grace period is needed, because explored tests use no threads."""
 
 
 @attrs.frozen(eq=False)
 class ScheduleRun:
-    """What came of it."""
+    """The result of running one schedule."""
 
     steps: tuple[Step, ...]
     moves: tuple[Move, ...]
     failure: BaseException | None
     turns: dict[str, int]
-    """How many turns each task had while the test itself ran."""
+    """The number of turns per task, excluding setup and teardown."""
     places: dict[tuple[str, int], str]
-    """Where the tasks were at the turns that were wanted."""
+    """Task locations at the requested turns."""
 
     @property
     def failed_at(self) -> frozenset[FailureSite]:
-        """What failed where: two runs that have this in common have failed in the same way."""
+        """The failure's signature. Runs with equal signatures count as the same failure."""
         return frozenset(_failed_at(self.failure))
 
     def is_like(self, other: ScheduleRun) -> bool:
-        """Whether both have gone the same way, step by step, to the same end."""
+        """Return whether both runs had the same steps and outcome."""
         return self.steps == other.steps and self.failed_at == other.failed_at
 
 
 @final
 @attrs.frozen(eq=False)
 class ScheduleRunner:
-    """Runs one test as often as needed, each time in a `trio.run` of its own."""
+    """A runner that executes one test repeatedly, each time in a new `trio.run`."""
 
     test: Callable[[System], Awaitable[object]]
     patience: int
     longest: int
     options: dict[str, Any]
-    """Of `open_test_system`."""
+    """Keyword arguments for `open_test_system`."""
 
     def run(
         self, strategy: ScheduleStrategy, seed: int, inline: bool, wanted: Collection[tuple[str, int]] = ()
     ) -> ScheduleRun:
-        """Never raises what the test raises, but for what is meant to end the process."""
+        """Run one schedule and capture the test's exception. Only `KeyboardInterrupt` and `SystemExit` propagate."""
         order = RunQueue(strategy, self.patience)
         tasks = ReadyList(order, wanted)
         began = 0
@@ -103,8 +103,7 @@ class ScheduleRunner:
         return ScheduleRun(tuple(order.steps), tuple(order.moves), failure, dict(turns), tasks.places)
 
     def replay(self, moves: Iterable[Move], seed: int, inline: bool) -> ScheduleRun:
-        """Run the schedule that these moves stand for. If the test passes and has not come to all of them, that is a
-        failure too."""
+        """Run the schedule `moves`. Passing without reaching all of them counts as a `NotReplayed` failure."""
         plan = Planned(moves)
         run = self.run(plan, seed, inline)
         if run.failure is None and plan.missed:
@@ -114,7 +113,7 @@ class ScheduleRunner:
 
 @contextmanager
 def without_logs() -> Generator[None]:
-    """For runs that only look for a smaller schedule: what they log would bury the log of the one that is shown."""
+    """Disable logging, so that shrinking runs do not bury the logs of the reported run."""
     level = logging.root.manager.disable
     logging.disable()
     try:
@@ -124,7 +123,7 @@ def without_logs() -> Generator[None]:
 
 
 def _yield_often(system: System) -> None:
-    """Slices of one message, and a schedule point at every ask that is handled inline."""
+    """Make the system yield after every message and at every inline ask."""
     system.slice.messages = 1
     system.slice.seconds = 0.0
     system.slice.clock = count().__next__
@@ -132,7 +131,7 @@ def _yield_often(system: System) -> None:
 
 @contextmanager
 def _gc_disabled() -> Generator[None]:
-    """When the garbage collector runs depends on what the process has done before: not within a schedule."""
+    """Disable the garbage collector, whose timing depends on earlier allocations and would break determinism."""
     enabled = gc.isenabled()
     gc.disable()
     try:

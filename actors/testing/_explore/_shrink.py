@@ -1,4 +1,4 @@
-"""From a schedule that fails to the few moves of it that matter."""
+"""Shrink a failing schedule to the moves that cause the failure."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ if TYPE_CHECKING:
     from ._schedule_run import ScheduleRun, ScheduleRunner
 
 MAX_STEPS = 100_000
-"""Of all runs of one search together: some seconds."""
+"""The total step budget for shrinking one failure."""
 
 
 @final
 class Shrinker:
-    """Leaves moves out as long as the test fails in the same way, and lets those that stay come as late as they can."""
+    """A minimizer that removes moves, then delays the remaining ones, while the test fails the same way."""
 
     def __init__(self, runner: ScheduleRunner, found: ScheduleRun, seed: int, inline: bool) -> None:
         self.best = found
@@ -29,7 +29,7 @@ class Shrinker:
         self._left = MAX_STEPS
 
     def shrink(self) -> ScheduleRun:
-        """The smallest that was found; it has been run, and fails."""
+        """Return the smallest failing run found."""
         if len(self.best.moves) > 1:
             self._hold_one()
         size = len(self.best.moves)
@@ -42,14 +42,14 @@ class Shrinker:
         return self.best
 
     def _hold_one(self) -> None:
-        """Most of what fails does so when one task is held back once: look for that first, from the end."""
+        """Try delaying a single task once, latest turn first. That reproduces most failures."""
         plain = self._runner.run(Planned(()), self._seed, self._inline)
         for step in _contested(plain.steps):
             if self._left < MAX_STEPS // 2 or self._try(((step.task, step.turn, -1),)):
                 return
 
     def _remove_moves(self, size: int) -> bool:
-        """Try without each so many moves; whether any could go."""
+        """Try removing each chunk of `size` moves. Return whether any was removed."""
         start = 0
         before = len(self.best.moves)
         while start < len(self.best.moves):
@@ -59,7 +59,7 @@ class Shrinker:
         return len(self.best.moves) < before
 
     def _delay(self, number: int) -> None:
-        """A move shows where it matters if it comes no earlier than it must."""
+        """Shift a move to the latest turn that still fails, so that it points at the race."""
         while number < len(self.best.moves):
             moves = self.best.moves
             task, turn, rank = moves[number]
@@ -72,7 +72,7 @@ class Shrinker:
         run = self._runner.run(Planned(moves), self._seed, self._inline)
         self.runs += 1
         self._left -= len(run.steps)
-        # A move that has not come, or has changed nothing, is not among those of the run.
+        # `run.moves` omits moves that were not reached or had no effect.
         if run.failed_at != self.best.failed_at or len(run.moves) > len(self.best.moves):
             return False
         self.best = run
@@ -80,7 +80,7 @@ class Shrinker:
 
 
 def _contested(steps: tuple[Step, ...]) -> Iterator[Step]:
-    """The turns at which another task was ready too, the last one first."""
+    """Yield the steps at which another task was also runnable, latest first."""
     earliest = len(steps)
     for place in reversed(range(len(steps))):
         if earliest <= place:
@@ -89,7 +89,7 @@ def _contested(steps: tuple[Step, ...]) -> Iterator[Step]:
 
 
 def _normalize_ranks(moves: tuple[Move, ...]) -> tuple[Move, ...]:
-    """The same order with small numbers."""
+    """Replace the ranks with small integers in the same order."""
     ranks = sorted({0, *(rank for _, _, rank in moves)})
     zero = ranks.index(0)
     return tuple((task, turn, ranks.index(rank) - zero) for task, turn, rank in moves)

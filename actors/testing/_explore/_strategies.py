@@ -1,4 +1,4 @@
-"""The schedules that an explorer tries, by turns. None of two finds most of what the other does."""
+"""Random scheduling strategies. The explorer alternates between them, because they find different bugs."""
 
 from __future__ import annotations
 
@@ -18,8 +18,11 @@ MAX_CHANGES = 3
 
 @final
 class Shuffled:
-    """Every turn of every task has a rank of its own: partial order sampling (Yuan et al. 2018), without its second
-    draw for turns that race. Finds bugs between two tasks that do little, among many that do much."""
+    """A strategy that gives every turn a random rank.
+
+    This is partial order sampling (Yuan et al. 2018) without the second draw for racing turns. It finds races between
+    two mostly idle tasks among many busy ones.
+    """
 
     def __init__(self, seed: Random) -> None:
         self._random = seed
@@ -31,11 +34,11 @@ class Shuffled:
 
 @final
 class Priorities:
-    """Every task keeps a rank of its own, but for a few changes, at each of which the task falls below all others:
-    probabilistic concurrency testing (Burckhardt et al. 2010). Finds what takes one that is slow for long.
+    """A strategy that gives every task a random rank, and demotes a task below all others at a few random turns.
 
-    `turns` is how many turns each task had in another run. Where a change comes is drawn by task first, and then by
-    turn, so that the many turns of a busy task do not draw all of them.
+    This is probabilistic concurrency testing (Burckhardt et al. 2010). It finds bugs that need one task to stall for a
+    long time. `turns` has each task's turn count from an earlier run. Change points are drawn by task first and then by
+    turn, so that a busy task does not get all of them.
     """
 
     def __init__(self, seed: Random, changes: int, turns: Mapping[str, int]) -> None:
@@ -57,7 +60,7 @@ class Priorities:
 
 
 def strategy_for(number: int, seed: int, turns: Mapping[str, int]) -> ScheduleStrategy:
-    """What makes the schedule with this number. Number 0 is first come, first served."""
+    """Return the strategy for schedule `number`. Schedule 0 is FIFO."""
     random = Random(f"schedule {seed}")
     if number == 0:
         return Planned(())

@@ -1,4 +1,4 @@
-"""All that may be found on a disk after a power cut at one moment: every state, or some of them by seed."""
+"""Enumerate or sample the disk images that a power loss at one instant could leave."""
 
 from __future__ import annotations
 
@@ -19,25 +19,23 @@ if TYPE_CHECKING:
 
 V = TypeVar("V")
 
-_MAX_ENUMERATED_CHANGES: Final = (
-    10  # with more names in doubt than this, their combinations are counted and not looked at
-)
+_MAX_ENUMERATED_CHANGES: Final = 10  # with more unsynced name changes, `count` returns an upper bound
 
 
 @attrs.frozen
 class DiskImage:
-    """One tree of files that may be found."""
+    """One possible state of the file system after a power loss."""
 
     files: tuple[tuple[Path, bytes, int], ...]
     """Path, content and mode."""
     directories: tuple[Path, ...]
     lost: tuple[str, ...]
-    """What is missing of what was done."""
+    """Descriptions of the changes that were lost."""
 
 
 @attrs.frozen
 class _Layout:
-    """Where everything is, for one choice of lost names."""
+    """The directory tree that results from losing a given set of name changes."""
 
     files: tuple[tuple[Path, int], ...]
     directories: tuple[Path, ...]
@@ -54,14 +52,14 @@ class _FileVersion:
 
 
 class CrashPoint:
-    """A disk at the moment of a cut. Must be done with before the disk is history more."""
+    """A view of a disk at the instant of a power loss. Invalid once another change is applied to the disk."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
         self._versions: dict[int, tuple[list[_FileVersion], list[list[_FileVersion]]]] = {}
 
     def count(self) -> int:
-        """How many states there are: exact for few names in doubt, at most so many for more. Doubles are counted."""
+        """Return the number of images, including duplicates. With many unsynced names, this is an upper bound."""
         names = self._disk.unsynced_names()
         if len(names) <= _MAX_ENUMERATED_CHANGES:
             return sum(self._count_versions([node for _, node in layout.files]) for layout in self._layouts())
@@ -74,10 +72,10 @@ class CrashPoint:
         torn = ((options, number) for options in each for number, _ in options.torn)
         return whole + sum(whole // len(options.blocks[number]) for options, number in torn)
 
-    # -- every state
+    # -- exhaustive enumeration
 
     def enumerate_all(self) -> Iterator[DiskImage]:
-        """All states, each at least once. At most one block in a state is torn."""
+        """Yield every image at least once. Each has at most one torn block."""
         for layout in self._layouts():
             nodes = [node for _, node in layout.files]
             whole = [self._all_versions(node)[0] for node in nodes]
@@ -100,12 +98,12 @@ class CrashPoint:
 
     def _layout(self, lost: tuple[int, ...]) -> _Layout:
         files, directories = _walk(self._disk, self._disk.entries(frozenset(lost)))
-        # By number: names of temporary files differ from run to run, and the choice by seed must not.
+        # Sort by inode: temporary file names vary between runs, and sampling must be reproducible.
         files.sort(key=lambda file: file[1])
         return _Layout(tuple(files), tuple(directories), tuple(map(self._disk.call, lost)))
 
     def _all_versions(self, node: int) -> tuple[list[_FileVersion], list[list[_FileVersion]]]:
-        """Those with no block torn, and for each block torn in some way those with that."""
+        """Return a file's versions without torn blocks, and a list of versions for each possible torn block."""
         if node not in self._versions:
             options = self._disk.options(node)
             whole = list(_choose(options, {}))
@@ -113,10 +111,10 @@ class CrashPoint:
             self._versions[node] = (whole, torn)
         return self._versions[node]
 
-    # -- some states
+    # -- sampling
 
     def sample(self, number: int, rng: random.Random) -> Iterator[DiskImage]:
-        """So many: first those at the edges (nothing lost, all lost, one thing lost), then by the rng."""
+        """Yield `number` images: edge cases first (nothing, everything or one change lost), then random ones."""
         names = self._disk.unsynced_names()
         edges = [(lost, oldest) for lost in ((), tuple(names)) for oldest in (False, True)]
         single: list[tuple[tuple[int, ...], bool]] = [((name,), oldest) for name in names for oldest in (False, True)]
@@ -189,5 +187,5 @@ def _pick(versions: tuple[V, ...], age: float, rng: random.Random) -> V:
 def _image(layout: _Layout, found: tuple[_FileVersion, ...]) -> DiskImage:
     pairs = [(path, each) for (path, _), each in zip(layout.files, found, strict=True)]
     files = tuple((path, each.content, each.mode) for path, each in pairs)
-    old = tuple(f"part of what was done to {path}" for path, each in pairs if not each.newest)
+    old = tuple(f"some unsynced changes to {path}" for path, each in pairs if not each.newest)
     return DiskImage(files, layout.directories, layout.lost + old)

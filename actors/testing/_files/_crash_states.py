@@ -1,4 +1,4 @@
-"""The states that a power cut may leave: a recording is gone through again, up to each moment that matters."""
+"""Replay a recording of file operations to generate the states that a power loss could leave."""
 
 from __future__ import annotations
 
@@ -25,21 +25,21 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class Begun:
-    """From here on a value may be found."""
+    """The event after which recovery may return `value`."""
 
     value: object
 
 
 @attrs.frozen
 class Acknowledged:
-    """From here on a value must be found, or a later one."""
+    """The event after which recovery must return `value` or a later one."""
 
     value: object
 
 
 @attrs.frozen
 class Called:
-    """A change, and the call that made it, in words."""
+    """A file system change, with a description of the call that made it."""
 
     change: Change
     call: str
@@ -51,20 +51,20 @@ Event: TypeAlias = Begun | Acknowledged | Called
 @final
 @attrs.frozen
 class CutState:
-    """What a power cut may have left, and what had been promised when it came."""
+    """A crash state: the files left by a power loss, and the values that had been begun and acknowledged."""
 
     number: int
-    """From 1, in the order in which the states come."""
+    """The position in the iteration, starting at 1."""
     after: int
-    """How many changing calls had been carried out, or at least been begun."""
+    """The number of modifying calls that had started."""
     call: str
-    """The last of them; empty if there was none."""
+    """A description of the last such call, or an empty string."""
     begun: tuple[object, ...]
     """All values that had been begun, in order."""
     acknowledged: tuple[object, ...]
     """All values that had been acknowledged, in order."""
     lost: tuple[str, ...]
-    """What is missing of what had been done."""
+    """Descriptions of the changes that were lost."""
     _files: tuple[tuple[Path, bytes, int], ...] = attrs.field(repr=False)
     _directories: tuple[Path, ...] = attrs.field(repr=False)
 
@@ -75,7 +75,7 @@ class CutState:
 
     @property
     def possible(self) -> tuple[object, ...]:
-        """What a register may hold: the value acknowledged last (None without one), or one that was begun after it."""
+        """The valid results for a single replaced value: the last acknowledged one (or None), and any begun later."""
         if not self.acknowledged:
             return (None, *self.begun)
         last = self.acknowledged[-1]
@@ -83,11 +83,11 @@ class CutState:
         return self.begun[place:]
 
     def layer(self) -> FileLayer:
-        """These files, in memory. A new tree with each call: recovery may change it."""
+        """Return a new in-memory copy of the files, which recovery may modify."""
         return MemoryFiles({path: (content, mode) for path, content, mode in self._files}, self._directories)
 
     def write_to(self, directory: Path) -> None:
-        """Put these files, by their paths from the root, below a real directory: for recovery by another program."""
+        """Write the files under the real `directory`, which acts as the root, for recovery by an external program."""
         for path in self._directories:
             (directory / path.relative_to("/")).mkdir(parents=True, exist_ok=True)
         for path, content, mode in self._files:
@@ -98,7 +98,7 @@ class CutState:
 
 @attrs.define
 class Recording:
-    """What was there at the start, durable, and all that has happened since."""
+    """The initial durable files and all later events."""
 
     files: Mapping[int, tuple[bytes, int]]
     directories: Entries
@@ -108,7 +108,7 @@ class Recording:
 
 @final
 class CutStates:
-    """The states that a power cut could leave: an iterable, to be gone through as often as you like."""
+    """A reusable iterable of the crash states that a power loss could leave."""
 
     def __init__(self, recording: Recording, seed: int, limit: int) -> None:
         self.seed = seed
@@ -123,12 +123,12 @@ class CutStates:
 
     @property
     def total(self) -> int:
-        """How many there are, alike ones counted apart; at most so many if there are very many."""
+        """The number of states, including duplicates. For very large counts, an upper bound."""
         return sum(self._counts)
 
     @property
     def exhaustive(self) -> bool:
-        """Whether all of them come. Otherwise at most `limit` do, chosen by the seed, and these always the same."""
+        """Whether iteration yields every state, as opposed to a reproducible sample of up to `limit`."""
         return self.total <= self.limit
 
     def __iter__(self) -> Iterator[CutState]:
@@ -146,9 +146,9 @@ class CutStates:
                     yield history.state(number, image)
 
     def _crash_points(self) -> Iterator[tuple[CrashPoint, _History]]:
-        """Each moment at which a cut may leave what no later cut can.
+        """Yield each point at which a power loss can leave a state that no later one can.
 
-        Changes only add to what may be left, so it is enough to look before something narrows it or is promised.
+        Writes only add possible states, so it is enough to stop before each sync, `begin` and `acknowledge`.
         """
         disk = Disk(self._recording.files, self._recording.directories, self._recording.block)
         history = _History()
@@ -163,7 +163,7 @@ class CutStates:
 
 @attrs.define
 class _History:
-    """What has happened up to a moment."""
+    """The calls and values recorded up to a crash point."""
 
     calls: int = 0
     call: str = ""
@@ -194,7 +194,7 @@ class _History:
 
 
 def _shares(counts: list[int], limit: int, rng: random.Random) -> list[int]:
-    """How many states each moment gets: small ones all of theirs, the others the same number of the rest."""
+    """Divide `limit` among the crash points. Small ones are covered fully, and the rest get equal shares."""
     shares = [0] * len(counts)
     order = sorted(range(len(counts)), key=counts.__getitem__)
     if len(order) > limit:

@@ -1,6 +1,6 @@
-"""What is on a disk, and what may be: the contents that were synced, and each change that was not.
+"""A durability model: synced contents, plus the changes that have not been synced.
 
-Fed with the changes of a `MemoryFiles`, in order. Knows nothing of cuts: it answers what could be found right now.
+It receives the changes of a `MemoryFiles` in order, and reports what could currently be on disk.
 """
 
 from __future__ import annotations
@@ -20,32 +20,32 @@ if TYPE_CHECKING:
 
 V = TypeVar("V")
 
-Entries = dict[int, dict[str, int]]  # of each directory, by number
+Entries = dict[int, dict[str, int]]  # directory inode -> name -> inode
 
 
 @attrs.frozen
 class FileVersions:
-    """What may be found of one file: each list from the oldest, synced version to the newest."""
+    """The possible on-disk versions of a file. Each sequence runs from the synced version to the newest."""
 
     sizes: tuple[int, ...]
     modes: tuple[int, ...]
     blocks: Mapping[int, tuple[bytes, ...]]
-    """Versions of each block that has more than one, by its number; each is as long as a block."""
+    """The full-length versions of each block that has more than one, by block number."""
     torn: tuple[tuple[int, bytes], ...]
-    """Versions of a block that end halfway, with its number."""
+    """Partly written versions of blocks, each with its block number."""
     content: bytes
-    """The newest."""
+    """The content with all writes applied."""
     block: int
 
     @property
     def count(self) -> int:
-        """In how many ways the file may be found with no block torn."""
+        """The number of versions without a torn block."""
         return math.prod((len(self.sizes), len(self.modes), *(len(versions) for versions in self.blocks.values())))
 
     def build(self, size: int, blocks: Mapping[int, bytes]) -> bytes:
-        """The content of that size with the given versions of blocks; the others have only one."""
+        """Return the content for a given file size and choice of block versions."""
         if not blocks:
-            # All that was written is there, and only zeros can have been cut off or added.
+            # No block differs, so a size change can only add or remove zeros.
             return self.content if size == len(self.content) else self.content[:size].ljust(size, b"\0")
         longest = max(size, len(self.content), (max(blocks) + 1) * self.block)
         content = bytearray(self.content.ljust(longest, b"\0"))
@@ -118,17 +118,17 @@ class _FileOnDisk:
 
 
 class Disk:
-    """The disk of a power cut's tree."""
+    """A simulated disk that tracks which changes are durable."""
 
     def __init__(self, files: Mapping[int, tuple[bytes, int]], directories: Entries, block: int) -> None:
         self._block = block
         self._files = {node: _FileOnDisk(content, mode, block) for node, (content, mode) in files.items()}
         self._directories = {node: dict(names) for node, names in directories.items()}
-        # The changes of names from the oldest that may be lost; with the directories that must be synced for each.
+        # Name changes since the oldest unsynced one, each with its call and the directories that still need a sync.
         self._changes: list[tuple[NameChanged, str, set[int]]] = []
 
     def apply(self, change: Change, call: str) -> None:
-        """Take in the next change, by this call."""
+        """Apply the next change. `call` describes it in reports."""
         if isinstance(change, NameChanged):
             if change.made == "file":
                 self._files[change.node] = _FileOnDisk(b"", change.mode, self._block)
@@ -150,15 +150,15 @@ class Disk:
             apply_name_change(self._directories, self._changes.pop(0)[0])
 
     def unsynced_names(self) -> list[int]:
-        """The changes of names that may be lost, by their numbers for `entries`."""
+        """Return the indexes of the name changes that could be lost."""
         return [number for number, (_, _, unsynced) in enumerate(self._changes) if unsynced]
 
     def call(self, number: int) -> str:
-        """The call that changed a name, by the number of the change."""
+        """Return the description of the name change at index `number`."""
         return self._changes[number][1]
 
     def entries(self, lost: frozenset[int]) -> Entries:
-        """What the directories hold without the changes that are lost."""
+        """Return the directory contents if the name changes in `lost` do not survive."""
         entries = {node: dict(names) for node, names in self._directories.items()}
         for number, (change, _, _) in enumerate(self._changes):
             if number not in lost:
@@ -166,20 +166,19 @@ class Disk:
         return entries
 
     def options(self, node: int) -> FileVersions:
-        """What may be found of a file."""
+        """Return the possible versions of a file."""
         return self._files[node].options()
 
     def is_file(self, node: int) -> bool:
-        """Whether it is one, and no directory."""
         return node in self._files
 
     def unsynced_files(self) -> Iterator[int]:
-        """The files of which more than one version may be found."""
+        """Yield the inodes of files with unsynced changes."""
         return (node for node, file in self._files.items() if file.pending)
 
 
 def apply_name_change(entries: Entries, change: NameChanged) -> None:
-    """Change a name. A node has one name at most: wherever it is, it leaves that place."""
+    """Apply a create, rename or remove. There are no hard links, so the inode loses any previous name."""
     for names in entries.values():
         for name in [name for name, node in names.items() if node == change.node]:
             del names[name]
@@ -198,7 +197,7 @@ def _apply_write(content: bytearray, change: Wrote) -> None:
 
 
 def _torn(old: bytes, new: bytes) -> Iterator[bytes]:
-    """The new version up to some byte, then the old one."""
+    """Yield torn writes: a prefix of `new` followed by the rest of `old`."""
     different = [place for place, (one, other) in enumerate(zip(old, new, strict=True)) if one != other]
     first, last = different[0], different[-1]
     for place in {first + 1, (first + last + 1) // 2, last}:

@@ -1,4 +1,4 @@
-"""A `FileLayer` whose calls fail at a number: a full disk, a broken one, a process that dies in the middle."""
+"""A `FileLayer` that fails chosen calls, to simulate a full disk, an I/O error or a process crash."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ FileOperation = Literal[
     "set_owner",
     "lock",
 ]
-"""The calls of a `FileLayer` and of its open files that are counted. An append is a *write*."""
+"""The file operations that `FailingFiles` can count. An append counts as a *write*."""
 
 _READS: frozenset[FileOperation] = frozenset({"status", "names", "resolve", "read"})
 _WHEN = ("before", "torn", "after")
@@ -49,26 +49,27 @@ _WHEN = ("before", "torn", "after")
 
 @attrs.frozen
 class FileCall:
-    """One call on a `FailingFiles`."""
+    """A call recorded by `FailingFiles`."""
 
     number: int
-    """From 1; only calls that count have one."""
+    """The position among the counted calls, starting at 1."""
     operation: FileOperation
     path: Path
 
 
 @final
 class FailingFiles:
-    """Counts the calls on another `FileLayer`, and fails the one with number `at`, and the `times` - 1 after it.
+    """A `FileLayer` wrapper that counts calls and injects errors.
 
-    A failing call raises OSError with `errno` (a full disk, unless history otherwise); or, with `action`, it does that
-    instead (ends the process, raises something else) and, if that returns, goes on as if nothing were wrong.
+    - `layer`: the wrapped layer, by default `LocalFiles`. To combine it with a `PowerCut`, wrap that object's layer.
+    - `at`: the number of the first call to fail, counted from 1. None only counts.
+    - `times`: the number of consecutive calls to fail. None fails all later calls.
+    - `errno`: the code of the `OSError`, by default `ENOSPC`.
+    - `when`: fail *before* or *after* the operation. *torn* writes half the data, and means *before* for other calls.
+    - `only`: the operations to count. The default is all except *status*, *names*, *resolve* and *read*.
+    - `action`: called instead of raising, for example to kill the process. If it returns, the call succeeds.
 
-    `when` says how far it gets: *before* nothing is done, *torn* half of the data of a write is written and anything
-    else not done, *after* all is done. `only` names the operations that count; by default all but those that only look.
-    `at` None counts and never fails. `times` None fails for ever. Use it in one thread at a time.
-
-    It goes over a `PowerCut`'s layer, not under it, and over `LocalFiles` by default. Raises `InvalidSetting`.
+    Not thread-safe. Invalid arguments raise `InvalidSetting`.
     """
 
     def __init__(
@@ -83,9 +84,9 @@ class FailingFiles:
         action: Callable[[FileCall], object] | None = None,
     ) -> None:
         if (at is not None and at < 1) or (times is not None and times < 1):
-            raise InvalidSetting("calls are counted from 1, and fail at least once")
+            raise InvalidSetting(f"`at` and `times` must be None or at least 1 (got at={at}, times={times})")
         if when not in _WHEN:
-            raise InvalidSetting(f"a call fails 'before', 'torn' or 'after', not {when!r}")
+            raise InvalidSetting(f"`when` must be 'before', 'torn' or 'after' (got {when!r})")
         self._layer: FileLayer = LocalFiles() if layer is None else layer
         self._counter = _Counter(at, errno, times, when, only, action)
 
@@ -94,11 +95,11 @@ class FailingFiles:
 
     @property
     def calls(self) -> tuple[FileCall, ...]:
-        """All calls that counted, in order, also those that failed."""
+        """All counted calls in order, including those that failed."""
         return tuple(self._counter.calls)
 
     def create(self, path: Path, mode: int = 0o666) -> OpenFile:
-        """See `FileLayer`; so do the others."""
+        """See `FileLayer`."""
         return self._call("create", path, lambda: self._wrap(self._layer.create(path, mode)))
 
     def open(self, path: Path, *, write: bool = False) -> OpenFile:

@@ -1,4 +1,4 @@
-"""The changes that files in memory on_change of. Files and directories have numbers, which stay when names change."""
+"""The change records that `MemoryFiles` emits. `node` is an inode number, which survives renames."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ROOT: Final = 0
 
 @attrs.frozen
 class Wrote:
-    """Also what a size has become: `data` is None for a truncation, and `offset` is the new size then."""
+    """A write. If `data` is None, a truncation to the size `offset`."""
 
     node: int
     offset: int
@@ -23,7 +23,7 @@ class Wrote:
 
 @attrs.frozen
 class ModeSet:
-    """A file got other permission bits."""
+    """A change of a file's permission bits."""
 
     node: int
     mode: int
@@ -31,20 +31,20 @@ class ModeSet:
 
 @attrs.frozen
 class NameChanged:
-    """A node was created, renamed or removed. A place is a directory and a name; None where there is none."""
+    """A create (no `source`), rename or remove (no `target`). Each location is a directory inode and a name."""
 
     node: int
     source: tuple[int, str] | None
     target: tuple[int, str] | None
     made: FileKind | None = None
-    """What it is, if it is new."""
+    """The kind of a newly created inode."""
     mode: int = 0
-    """Of a new file."""
+    """The permission bits of a new file."""
 
 
 @attrs.frozen
 class Synced:
-    """A file (or a directory) was synced."""
+    """An fsync of a file or directory."""
 
     node: int
     data_only: bool = False

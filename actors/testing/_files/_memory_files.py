@@ -1,4 +1,4 @@
-"""A `FileLayer` in memory, which tells all changes that are made. What `PowerCut` records on and recovers to."""
+"""An in-memory `FileLayer` that reports every change. `PowerCut` uses it for recording and recovery."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ _Node: TypeAlias = _File | _Directory
 
 
 class MemoryFiles:
-    """A tree of files in memory. `on_change` is called with each change and with what was called, under the tree's lock."""
+    """An in-memory file system. `on_change` receives each change and its description while `lock` is held."""
 
     def __init__(
         self,
@@ -68,12 +68,12 @@ class MemoryFiles:
         return "<files in memory>"
 
     def kill(self) -> None:
-        """Ends all who have files open: what they hold is closed, no lock is held any more. The files stay."""
+        """Simulate process death: close all open files and release their locks, keeping the contents."""
         with self.lock:
             self.generation += 1
 
     def nodes(self) -> tuple[dict[int, tuple[bytes, int]], dict[int, dict[str, int]]]:
-        """Content and mode of each file, entries of each directory, by number."""
+        """Return each file's content and mode, and each directory's entries, by inode."""
         files: dict[int, tuple[bytes, int]] = {}
         directories: dict[int, dict[str, int]] = {}
         todo = [self._root]
@@ -87,7 +87,7 @@ class MemoryFiles:
                     files[node.node] = (bytes(node.content), node.mode)
         return files, directories
 
-    # -- the calls of a FileLayer
+    # -- FileLayer methods
 
     def create(self, path: Path, mode: int = 0o666) -> OpenFile:
         with self.lock:
@@ -159,7 +159,7 @@ class MemoryFiles:
         with self.lock:
             self.on_change(Synced(self._directory(path).node), f"sync directory {path}")
 
-    # -- inside
+    # -- helpers
 
     def _number(self) -> int:
         self._nodes += 1

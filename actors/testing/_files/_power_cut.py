@@ -1,4 +1,4 @@
-"""What a power cut can do to files: records what is done to them and rebuilds every state that could be left."""
+"""Crash consistency testing: record file operations, then check recovery from every possible power loss."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 CutRule: TypeAlias = "Literal['latest', 'log'] | Callable[[CutState, T], object]"
-"""What recovery must give: *latest* or *log*, see `PowerCut.check`; or a function that says false if it is wrong."""
+"""The rule for a correct recovery: *latest*, *log* or a predicate. See `PowerCut.check`."""
 
 _DATA: Final = Path("/data")
 
@@ -31,44 +31,45 @@ _DATA: Final = Path("/data")
 @final
 @attrs.frozen
 class CutReport:
-    """How much a check has looked at."""
+    """The coverage of a `PowerCut.check`."""
 
     states: int
-    """Different states that were recovered from."""
+    """The number of distinct crash states that were checked."""
     total: int
-    """States that there are, alike ones counted apart; at most so many if there are very many."""
+    """The number of possible states, including duplicates. For very large counts, an upper bound."""
     exhaustive: bool
-    """Whether these were all. Otherwise they are a choice, by the seed."""
+    """Whether all states were checked, as opposed to a sample chosen by `seed`."""
     seed: int
 
     def __str__(self) -> str:
         if self.exhaustive:
-            return f"all states after a power cut, {self.states} different ones"
-        return f"{self.states} of at most {self.total} states after a power cut, chosen by seed {self.seed}"
+            return f"checked all {self.states} distinct crash states"
+        return f"checked {self.states} of at most {self.total} crash states, sampled with seed {self.seed}"
 
 
 @final
 class PowerCut:
-    """A `FileLayer` in memory whose power can be cut at any moment.
+    """A power loss simulator for testing crash consistency.
 
-    Give `layer()` to what writes, on_change it `begin(value)` before a value is written and `acknowledge(value)` when its
-    writer is history that it is durable, then let `check` recover from every state that a cut, at any moment from the
-    first call to the last, could have left:
+    Pass `layer()` to the code under test. Call `begin(value)` before a value is written, and `acknowledge(value)` once
+    the code reports it durable. `check` then runs recovery on the states that a power loss at any point could leave:
 
-    - of a file, what was written since its last sync, in any part: each block of `block` bytes as it was, or as any
-      write since made it, or one block torn in the middle; the size and the mode as at any moment since; zeros where
-      the size came and the data did not;
-    - of the directories, any part of what was created, renamed and removed since they were last synced. A rename is
-      done or not done; one between two directories needs both synced. Two changes of one file's name do not swap.
+    - Any subset of a file's unsynced writes may survive. Each block of `block` bytes holds any version since the last
+      sync, and one block may be torn. The size and mode may have any value since that sync. If the size survives
+      without the data, the gap reads as zeros.
+    - Any subset of a directory's unsynced creates, renames and removes may survive. A rename is atomic, and is durable
+      once both directories are synced. Changes to the name of one file are not reordered.
 
-    This is more than any file system does at its worst, and all that POSIX leaves open. No state has another file's
-    data, a bad sector, or a synced byte that is gone. `directory` is there from the start, durable; or, instead of it,
-    the files of `start`, a state of another cut. Any number of threads may use the layer. Raises `InvalidSetting`.
+    The model covers what POSIX leaves unspecified, which is harsher than real file systems. It does not simulate bad
+    sectors, data from other files, or the loss of synced data.
+
+    Initially, only `directory` exists and is durable. Pass `start` to begin from an earlier crash state instead. The
+    layer is thread-safe. Raises `InvalidSetting` if `block` is below 1.
     """
 
     def __init__(self, directory: Path = _DATA, *, block: int = 512, start: CutState | None = None) -> None:
         if block < 1:
-            raise InvalidSetting(f"a block has at least one byte, not {block}")
+            raise InvalidSetting(f"block must be at least 1 byte (got {block})")
         tree = MemoryFiles({}, (directory,)) if start is None else start.layer()
         assert isinstance(tree, MemoryFiles)
         self._tree = tree
@@ -79,33 +80,33 @@ class PowerCut:
         return f"<PowerCut, {len(self._recording.events)} events>"
 
     def layer(self) -> FileLayer:
-        """The layer on which it records; the same one each time."""
+        """Return the in-memory layer that records operations. Every call returns the same object."""
         return self._tree
 
     def _record(self, change: Change, call: str) -> None:
         self._recording.events.append(Called(change, call))
 
     def begin(self, value: object) -> None:
-        """From here on, a state may hold the value. Not needed for one whose write is over when it is acknowledged."""
+        """Record that a write of `value` is starting, so recovery may return it. `acknowledge` implies this call."""
         self._recording.events.append(Begun(value))
 
     def acknowledge(self, value: object) -> None:
-        """From here on, every state must hold the value, or what replaced it."""
+        """Record that `value` is durable, so recovery must return it or a value that replaced it."""
         if not any(isinstance(event, Begun) and event.value == value for event in self._recording.events):
             self.begin(value)
         self._recording.events.append(Acknowledged(value))
 
     def kill(self) -> None:
-        """The process dies here, and the power stays: open files are closed, locks are free, nothing written is lost.
+        """Simulate process death without power loss: close open files and release locks.
 
-        What is in the layer then is what another process would find, and still need not be on the disk.
+        All written data stays visible through the layer, but unsynced data is still not durable.
         """
         self._tree.kill()
 
     def states(self, *, seed: int = 0, limit: int = 5000) -> CutStates:
-        """Every state that a power cut could have left by now if there are at most `limit`; else a choice by `seed`."""
+        """Return the possible crash states so far. If there are more than `limit`, sample them with `seed`."""
         if limit < 1:
-            raise InvalidSetting(f"at least one state must be looked at, not {limit}")
+            raise InvalidSetting(f"limit must be at least 1 (got {limit})")
         return CutStates(self._recording, seed, limit)
 
     def check(
@@ -117,16 +118,18 @@ class PowerCut:
         limit: int = 5000,
         again: int = 0,
     ) -> CutReport:
-        """Recover from each state, and fail with `PowerCutFailed` if one breaks the rule, or if recovery raises.
+        """Call `recover(layer)` on each crash state, check its result against `rule`, and return the coverage.
 
-        `recover` gets the files and returns what it has found in them. *latest*, for one value that is replaced: that
-        must be the last acknowledged value, None without one, or a value that was begun after it. *log*, for values
-        that are appended: it must be a list or tuple of values in the order in which they were begun, none left out,
-        with all the acknowledged ones. A function gets the state and what was found, and returns something false if
-        that is wrong.
+        - *latest*, for a single replaced value: the result must be the last acknowledged value (None if there is none)
+          or one begun later.
+        - *log*, for appended values: the result must be a list or tuple that is a prefix of the begun values and
+          includes all acknowledged ones.
+        - A function: `rule(state, result)` must be truthy.
 
-        With `again`, the power is cut in each recovery too, and at most so many states of that are recovered from: what
-        a recovery has returned once must not change any more. Returns what was looked at, all or a choice.
+        See `states` for `seed` and `limit`. If `again` is nonzero, power is also cut during each recovery, and up to
+        `again` of those states are checked. Once a recovery has returned a result, later ones must return the same.
+
+        Raises `PowerCutFailed` if a result breaks the rule or `recover` raises.
         """
         states = self.states(seed=seed, limit=limit)
         number = 0
@@ -141,14 +144,14 @@ class PowerCut:
 def _recover(
     recover: Callable[[FileLayer], T], state: CutState, base: CutState, rule: CutRule[T], settled: tuple[T, ...]
 ) -> T:
-    """What is found in a state. The rule is that of the base state: what was promised before the first cut."""
+    """Recover from `state`, and check the result against the values acknowledged in `base`, the first crash."""
     try:
         found = recover(state.layer())
     except Exception as error:
         raise PowerCutFailed(_describe(base, state), f"recovery raised {error!r}") from error
     problem = _rule_violation(base, found, rule)
     if problem is None and settled and found != settled[0]:
-        problem = f"recovery found {found!r}, and had found {settled[0]!r} before the second cut"
+        problem = f"recovery found {found!r}, but found {settled[0]!r} before the second power cut"
     if problem is not None:
         raise PowerCutFailed(_describe(base, state), problem)
     return found
@@ -160,7 +163,10 @@ def _check_second_cut(
     second = PowerCut(start=base)
     settled = recover(second.layer())
     if settled != found:
-        raise PowerCutFailed(_describe(base, base), f"recovery found {found!r}, and then {settled!r} in the same files")
+        raise PowerCutFailed(
+            _describe(base, base),
+            f"recovery is nondeterministic: it found {found!r}, then {settled!r} in the same files",
+        )
     second.acknowledge(settled)
     number = 0
     for state in second.states(seed=seed, limit=limit):
@@ -171,7 +177,7 @@ def _check_second_cut(
 
 def _rule_violation(state: CutState, found: T, rule: CutRule[T]) -> str | None:
     if rule == "latest":
-        return None if found in state.possible else f"recovery found {found!r}, which is none of {state.possible!r}"
+        return None if found in state.possible else f"recovery found {found!r}, expected one of {state.possible!r}"
     if rule == "log":
         return _log_violation(state, found)
     return None if rule(state, found) else f"recovery found {found!r}, which breaks the rule"
@@ -182,14 +188,17 @@ def _log_violation(state: CutState, found: object) -> str | None:
         values = tuple(cast("Sequence[object]", found))
         if values == state.begun[: len(values)] and all(value in values for value in state.acknowledged):
             return None
-    return f"recovery found {found!r}, of {state.begun!r} with {state.acknowledged!r} acknowledged"
+    return (
+        f"recovery found {found!r}, expected a prefix of {state.begun!r} that includes the acknowledged "
+        f"values {state.acknowledged!r}"
+    )
 
 
 def _describe(base: CutState, state: CutState) -> tuple[str, ...]:
     lines = _lines(base)
-    return lines if state is base else (*lines, "and in the recovery from that:", *_lines(state))
+    return lines if state is base else (*lines, "second power cut, during recovery:", *_lines(state))
 
 
 def _lines(state: CutState) -> tuple[str, ...]:
-    moment = f"state {state.number}: the power is cut after call {state.after}, {state.call or 'before any'}"
+    moment = f"state {state.number}: power cut after call {state.after} ({state.call or 'no calls yet'})"
     return (moment, *(f"  lost: {what}" for what in state.lost))

@@ -193,7 +193,7 @@ async def test_an_overrun_is_reported_by_d_and_then_waited_for() -> None:
     assert report.outcome == "overrun"
     assert report.totals().nonzero() == {"timed_out": 2, "leaked": 2}
     top, stuck = sorted(report.still_running(), key=lambda task: len(task.path))
-    assert (top.path, top.detail) == ("/top", "waiting for the end of its children, 0 queued")
+    assert (top.path, top.detail) == ("/top", "waiting for its children to stop, 0 queued")
     assert (stuck.path, stuck.detail) == ("/top/stuck", "handling Do for 10.000 s, 0 queued")
     assert any("_trees.py" in line and "deaf" in line for line in stuck.stack)
     assert "30.000" not in report.render()

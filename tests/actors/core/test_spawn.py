@@ -270,7 +270,7 @@ async def test_usual_mistakes_of_a_body_get_a_note(actor_system: System) -> None
         raise AssertionError
 
     spawn: Any = actor_system.spawn
-    for body, words in ((Hasty, "from started() on"), (plain, "`async def`")):
+    for body, words in ((Hasty, "in started() or later"), (plain, "`async def`")):
         with pytest.raises(StartFailed) as raised:
             await spawn(body)
         assert raised.value.cause is not None

@@ -185,13 +185,13 @@ def test_fixed_rate_accounts_for_every_tick(first: float, period: float, steps: 
 
 @pytest.mark.parametrize("value", [-1, -1e-9, math.nan, math.inf, True, None, "1"])
 def test_a_delay_that_cannot_work(value: Any) -> None:
-    with pytest.raises(TimerInvalid, match="a delay is a number of seconds, 0 or more, not "):
+    with pytest.raises(TimerInvalid, match=r"delay must be a finite number of seconds, at least 0 \(got "):
         check_delay(value)
 
 
 @pytest.mark.parametrize("value", [-1, 0, 1e-7, math.nan, math.inf, False, None, "1"])
 def test_a_period_that_cannot_work(value: Any) -> None:
-    with pytest.raises(TimerInvalid, match=r"a period is a number of seconds, at least 0\.000001, not "):
+    with pytest.raises(TimerInvalid, match=r"period must be a finite number of seconds, at least 0\.000001 \(got "):
         check_period(value)
 
 

@@ -60,7 +60,10 @@ async def test_a_class_that_is_not_taken_is_logged_once(system: System, caplog: 
         wrong.tell(message)
     await wait_all_tasks_blocked()
     warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
-    assert [text.partition(":")[0] for text in warnings] == ["/target does not take int", "/target does not take str"]
+    assert [text.partition(".")[0] for text in warnings] == [
+        "Actor /target does not accept int",
+        "Actor /target does not accept str",
+    ]
 
 
 async def test_stop_and_kill_give_up_the_mailbox_in_order(system: System) -> None:

@@ -7,8 +7,7 @@ from collections import Counter
 from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors import InvalidRoute, NoMembers
 from actors._routing._routes import HashBy, Key, LeastLoaded, RandomChoice, RoundRobin, Route
@@ -33,7 +32,7 @@ def test_without_members_there_is_no_choice() -> None:
         HashBy[str, str](str, str),
     ]
     for route in routes:
-        with pytest.raises(NoMembers, match="has no members to route to"):
+        with pytest.raises(NoMembers, match="has no members"):
             route.pick("message", ())
         assert route.pick("message", ("only",)) == "only"
 
@@ -143,14 +142,14 @@ def test_hash_by_is_the_same_in_every_process() -> None:
 
 @pytest.mark.parametrize("key", [None, 1.5, ("a",), bytearray(b"a")])
 def test_a_key_of_another_type_is_refused(key: Any) -> None:
-    with pytest.raises(InvalidRoute, match=f"the key of a message is str, bytes or int, not {type(key).__name__}"):
+    with pytest.raises(InvalidRoute, match=rf"routing key must be str, bytes or int \(got {type(key).__name__}"):
         hash_by_itself().pick(key, ("a",))
 
 
 def test_an_identity_of_another_type_is_refused_and_leaves_the_route_as_it_was() -> None:
     route: HashBy[Key, Any] = HashBy(by_itself, by_itself)
     member = route.pick("key", ("a", "b"))
-    with pytest.raises(InvalidRoute, match="the identity of a member"):
+    with pytest.raises(InvalidRoute, match="The member identity"):
         route.pick("key", ("a", None))
     assert route.pick("key", ("a", "b")) == member
 

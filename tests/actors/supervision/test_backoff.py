@@ -5,8 +5,7 @@ import random
 from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors import Backoff, InvalidBackoff
 
@@ -44,7 +43,7 @@ def backoffs(draw: st.DrawFn) -> Backoff:
 
 @pytest.mark.parametrize(("fields", "name"), BAD, ids=repr)
 def test_a_backoff_that_cannot_work_names_the_mistake(fields: dict[str, Any], name: str) -> None:
-    with pytest.raises(InvalidBackoff, match=f"^{name} is a number") as raised:
+    with pytest.raises(InvalidBackoff, match=f"^{name} must be a (finite )?number") as raised:
         Backoff(**fields)
     assert repr(fields.get(name, 60.0)) in str(raised.value)
 
@@ -56,7 +55,7 @@ def test_delays_grow_by_the_factor_up_to_the_maximum() -> None:
 
 
 def test_attempts_count_from_one() -> None:
-    with pytest.raises(ValueError, match="from 1"):
+    with pytest.raises(ValueError, match="at least 1"):
         Backoff(1).delay(0, random.Random(0))
 
 

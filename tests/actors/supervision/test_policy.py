@@ -7,8 +7,7 @@ from typing import Any, Literal, TypeAlias, cast, get_args
 
 import attrs
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors import (
     Backoff,
@@ -69,23 +68,23 @@ def test_a_strategy_has_defaults(make: Callable[..., Strategy]) -> None:
 @pytest.mark.parametrize("make", MAKERS)
 @pytest.mark.parametrize("count", [True, -1, 1.0, math.nan, None, "3"])
 def test_a_restart_count_that_cannot_work(make: Callable[..., Strategy], count: Any) -> None:
-    with pytest.raises(InvalidIntensity, match="max_restarts is a count, 0 or more"):
+    with pytest.raises(InvalidIntensity, match="max_restarts must be an integer of at least 0"):
         make(max_restarts=count)
 
 
 @pytest.mark.parametrize("make", MAKERS)
 @pytest.mark.parametrize("within", [True, 0, -1.0, math.nan, -math.inf, None, "5"])
 def test_a_window_that_cannot_work(make: Callable[..., Strategy], within: Any) -> None:
-    with pytest.raises(InvalidIntensity, match="within is a number of seconds above 0"):
+    with pytest.raises(InvalidIntensity, match="within must be a number of seconds above 0"):
         make(within=within)
 
 
 BAD_CHOICES: list[tuple[dict[str, Any], str]] = [
-    ({"backoff": 0.1}, "backoff is a Backoff"),
-    ({"on": 3}, "on is a mapping"),
+    ({"backoff": 0.1}, "backoff must be None or a Backoff"),
+    ({"on": 3}, "`on` must be a mapping"),
     ({"on": {"ValueError": "stop"}}, "exception classes as keys"),
     ({"on": {KeyboardInterrupt: "stop"}}, "exception classes as keys"),
-    ({"on": {ValueError: "ignore"}}, r"on\[ValueError\] is one of"),
+    ({"on": {ValueError: "ignore"}}, r"on\[ValueError\] must be one of"),
 ]
 
 
@@ -253,7 +252,7 @@ def test_a_failed_start_cannot_be_resumed() -> None:
 def test_mistakes_of_the_caller() -> None:
     policy = policy_of(one_for_one(), a="permanent")
     kind: Any = "sometimes"
-    with pytest.raises(ValueError, match="there already"):
+    with pytest.raises(ValueError, match="already registered"):
         policy.add("a", "permanent")
     with pytest.raises(ValueError, match="sometimes"):
         policy.add("b", kind)

@@ -312,7 +312,7 @@ async def test_a_hook_that_takes_too_long_is_cancelled(
     await crash(ref)
     await settled(5)
     assert ref.generation == 2
-    assert ("ran out of time" in caplog.text) == bool(seconds)
+    assert ("timed out" in caplog.text) == bool(seconds)
     await ref.kill()
 
 

@@ -122,6 +122,6 @@ async def test_a_dump_draws_itself(actor_system: System) -> None:
     lines = str(actor_system.dump()).splitlines()
     assert lines[0] == "system system: 2 actors"
     assert lines[1] == "  /top  Doer  idle  0 queued, 1 handled"
-    assert lines[2] == "    /top/log  Recorder  running  0 queued, 0 handled, Hold in hand for 0.000 s"
+    assert lines[2] == "    /top/log  Recorder  running  0 queued, 0 handled, handling Hold for 0.000 s"
     assert all(line.startswith("        at ") for line in lines[3:])
     free.set()

@@ -32,7 +32,9 @@ async def never() -> bool:
 
 
 async def test_the_failure_names_the_condition_and_its_last_value(autojump_clock: trio.testing.MockClock) -> None:
-    with pytest.raises(AssertionError, match=r"`never` did not hold within 2 s \(\d+ calls\): at last it was False"):
+    with pytest.raises(
+        AssertionError, match=r"`never` did not become true within 2 s \(\d+ calls\); the last call returned False"
+    ):
         await eventually(never, within=2, poll=0.1)
     assert trio.current_time() == pytest.approx(2)
 
@@ -49,7 +51,7 @@ async def test_an_assertion_in_the_condition_means_not_yet(autojump_clock: trio.
         return True
 
     assert await eventually(ready)
-    with pytest.raises(AssertionError, match="did not hold") as caught:
+    with pytest.raises(AssertionError, match="did not become true") as caught:
         await eventually(lambda: pytest.fail.Exception if ready() and never_ready() else None, within=0.1)
     assert "nothing is" in str(caught.value.__cause__)
 
@@ -68,7 +70,7 @@ async def test_other_exceptions_leave_at_once(autojump_clock: trio.testing.MockC
 
 
 async def test_a_condition_that_hangs_is_cancelled(autojump_clock: trio.testing.MockClock) -> None:
-    with pytest.raises(AssertionError, match="did not hold within 5 s"):
+    with pytest.raises(AssertionError, match="did not become true within 5 s"):
         await eventually(trio.sleep_forever)
 
 

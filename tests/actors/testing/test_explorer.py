@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 
 
 def failure_of(run: Callable[[], object]) -> tuple[BaseException, dict[str, Any], str]:
-    """What is raised, the options that its note gives to see it again, and the explanation."""
+    """What is raised, the options that its note gives to reproduce, and the explanation."""
     with pytest.raises((Exception, BaseExceptionGroup)) as caught:
         run()
     first, explanation = caught.value.__notes__
-    options = re.fullmatch(r".*; to see it again: @explored\((.*)\)", first)
+    options = re.fullmatch(r".*; to reproduce: @explored\((.*)\)", first)
     assert options is not None, first
     return caught.value, eval(f"dict({options[1]})"), explanation
 
@@ -41,7 +41,7 @@ def test_a_planted_bug_is_found_narrowed_down_and_seen_again(name: str) -> None:
     program = PLANTED[name]
     error, again, explanation = failure_of(lambda: explore(program, schedules=1000, unhealthy=True))
     assert 1 <= len(again["replay"]) <= 3, explanation
-    assert all(f"{task} is held back from its turn {turn} on" in explanation for task, turn, _ in again["replay"])
+    assert all(f"{task} is delayed from turn {turn}" in explanation for task, turn, _ in again["replay"])
     with pytest.raises(type(error)) as caught:
         explore(program, unhealthy=True, **again)
     assert [repr(leaf) for leaf in leaves(caught.value)] == [repr(leaf) for leaf in leaves(error)]
@@ -102,7 +102,7 @@ def test_a_test_that_does_not_repeat_is_told_so() -> None:
         test()
     (note,) = caught.value.__notes__
     assert "in schedule 3 of" in note
-    assert "does not go the same way again" in note
+    assert "is nondeterministic" in note
 
 
 def test_the_first_step_that_differs_is_named() -> None:
@@ -206,7 +206,7 @@ def test_both_ways_of_dispatch_are_run_by_turns() -> None:
 def test_what_cannot_be_explored_is_refused() -> None:
     def test(system: System) -> None: ...
 
-    with pytest.raises(TypeError, match="takes an `async def"):
+    with pytest.raises(TypeError, match="requires an `async def"):
         explored()(test)  # type: ignore[arg-type]
     for options in ({"schedules": 0}, {"patience": 0}, {"longest": 0}):
         with pytest.raises(ValueError, match="at least 1"):
@@ -222,7 +222,7 @@ def test_trio_has_its_generator_back() -> None:
 
 def test_a_trio_without_such_a_list_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(trio_run, "_r")
-    with pytest.raises(RuntimeError, match="leaves nothing to explore"):
+    with pytest.raises(RuntimeError, match="does not support Trio"):
         explore(old_end)
 
 

@@ -178,12 +178,12 @@ def failing(tmp_path_factory: pytest.TempPathFactory) -> str:
 @pytest.mark.parametrize(
     ("test", "reason"),
     [
-        ("test_leak", r"tasks have leaked.*1 leaked.*/deaf"),
-        ("test_unhealthy", "the shutdown report is unhealthy"),
-        ("test_unread[inline]", "actor /broken failed for good with ValueError"),
-        ("test_unread[queued]", "actor /broken failed for good with ValueError"),
+        ("test_leak", r"Tasks leaked.*1 leaked.*/deaf"),
+        ("test_unhealthy", "The shutdown report is unhealthy"),
+        ("test_unread[inline]", "actor /broken failed permanently with ValueError"),
+        ("test_unread[queued]", "actor /broken failed permanently with ValueError"),
         ("test_unsupervised", "actors failed in system 'system'"),
-        ("test_deadlock", "every task waits and no timer or time limit is due"),
+        ("test_deadlock", "all tasks are blocked and no timer or timeout is pending"),
         ("test_itself", "assert 'this' == 'that'"),
     ],
 )
@@ -232,14 +232,14 @@ def test_a_fixture_can_stand_for_a_whole_module(tmp_path: Path) -> None:
     assert "2 passed" in run_pytest(tmp_path).stdout
 
 
-@pytest.mark.parametrize(("options", "what"), [("sead=1", "sead"), ("1", "an option without its name")])
+@pytest.mark.parametrize(("options", "what"), [("sead=1", "sead"), ("1", "positional arguments")])
 def test_options_that_do_not_exist_are_refused(tmp_path: Path, options: str, what: str) -> None:
     (tmp_path / "test_it.py").write_text(
         f"import pytest\n@pytest.mark.actor_system({options})\nasync def test_it(actor_system): pass\n"
     )
     result = run_pytest(tmp_path)
     assert result.returncode == pytest.ExitCode.USAGE_ERROR
-    assert f"does not take {what}" in result.stdout + result.stderr
+    assert f"does not accept {what}" in result.stdout + result.stderr
 
 
 def test_without_pytest_trio_the_fixture_says_what_it_needs(tmp_path: Path) -> None:

@@ -8,8 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from hypothesis import assume, given, settings
-from hypothesis import strategies as st
+from hypothesis import assume, given, settings, strategies as st
 
 from actors import InvalidSetting
 from actors.testing import CutState, PowerCut, PowerCutFailed
@@ -306,7 +305,7 @@ def test_too_many_states_are_sampled_by_seed_and_it_says_so() -> None:
     assert 100 < len(chosen) <= 200
     report = cut.check(lambda layer: None, seed=1, limit=200)
     assert not report.exhaustive
-    assert str(report) == f"{report.states} of at most {report.total} states after a power cut, chosen by seed 1"
+    assert str(report) == f"checked {report.states} of at most {report.total} crash states, sampled with seed 1"
 
 
 def test_sampled_states_are_states_and_the_edges_are_among_them() -> None:
@@ -376,9 +375,9 @@ def test_a_state_says_what_was_lost_and_when() -> None:
         cut.check(lambda layer: layer.names(DATA), lambda state, names: not state.begun or state.files.get(A) != b"old")
     text = str(caught.value)
     assert "recovery found ('a',), which breaks the rule" in text
-    assert "the power is cut after call 6, rename /data/a to /data/b" in text
+    assert "power cut after call 6 (rename /data/a to /data/b)" in text
     assert "lost: rename /data/a to /data/b" in text
-    assert "lost: part of what was done to /data/a" in text
+    assert "lost: some unsynced changes to /data/a" in text
 
 
 def test_a_recovery_that_raises_fails_the_check_with_its_cause() -> None:
@@ -407,7 +406,7 @@ def test_a_log_holds_all_that_was_acknowledged_in_order(found: object, right: bo
     if right:
         assert cut.check(lambda layer: next(answers), "log").states == 5
     else:
-        with pytest.raises(PowerCutFailed, match=r"with \(1,\) acknowledged"):
+        with pytest.raises(PowerCutFailed, match=r"acknowledged values \(1,\)"):
             cut.check(lambda layer: next(answers), "log")
 
 
@@ -419,7 +418,7 @@ def test_recovery_must_find_the_same_again() -> None:
         with layer.open(A, write=True) as file:
             return file.append(b"x")
 
-    with pytest.raises(PowerCutFailed, match="had found 0 before the second cut"):
+    with pytest.raises(PowerCutFailed, match="but found 0 before the second power cut"):
         cut.check(counting, lambda state, found: True, again=100)
 
 

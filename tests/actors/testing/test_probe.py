@@ -101,7 +101,9 @@ async def test_fish_for_passes_others_over(actor_system: System) -> None:
     assert await probe.fish_for(lambda msg: isinstance(msg, Price) and msg.amount > 9) == Price(30)
     assert probe.unread == ()
     probe.ref.tell(Price(5))
-    with pytest.raises(Unexpected, match="expected a Other and got nothing within 1 s; it also has") as caught:
+    with pytest.raises(
+        Unexpected, match="expected a Other and got nothing within 1 s; other messages received"
+    ) as caught:
         await probe.fish_for(Other)
     assert caught.value.seen == (Price(5),)
 
@@ -129,7 +131,7 @@ async def test_a_probe_answers_requests(actor_system_both: System) -> None:
         assert probe.sender is shop
         probe.reply(asked, 21)
     assert answers == [42]
-    with pytest.raises(Unexpected, match="an open request"):
+    with pytest.raises(Unexpected, match="a pending ask"):
         probe.reply(asked, 21)
 
 
@@ -149,7 +151,7 @@ async def test_a_request_that_was_told_has_no_answer(actor_system: System) -> No
     probe = await open_probe(actor_system, Quote)
     probe.ref.tell(Quote("tea"))
     told = await probe.expect(Quote)
-    with pytest.raises(Unexpected, match="it was told, has an answer, or was not taken"):
+    with pytest.raises(Unexpected, match="sent with tell, was already answered, or was not received"):
         probe.reply(told, 1)
 
 
@@ -186,7 +188,7 @@ async def test_other_classes_are_refused_as_by_any_actor(actor_system: System) -
 async def test_a_probe_is_told_of_ends(actor_system: System) -> None:
     probe = await open_probe(actor_system, Price)
     other = await open_probe(actor_system, Price)
-    with pytest.raises(Unexpected, match="expected the end of /probe-2 and got nothing within 3 s"):
+    with pytest.raises(Unexpected, match="expected termination of /probe-2 and got nothing within 3 s"):
         await probe.expect_terminated(other.ref, within=3)
     await other.ref.stop()
     assert (await probe.expect_terminated(other.ref)).kind == "stopped"

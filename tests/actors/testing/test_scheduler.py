@@ -112,7 +112,7 @@ def test_it_is_put_back_when_the_run_fails() -> None:
 
 def test_a_trio_that_cannot_be_seeded_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(trio_run, "_r")
-    with pytest.raises(RuntimeError, match="cannot be made to repeat"), seeded_scheduler(1):
+    with pytest.raises(RuntimeError, match="does not support Trio"), seeded_scheduler(1):
         pass
 
 

@@ -82,7 +82,7 @@ def test_a_leaked_task_fails_the_test_and_does_not_hang_it() -> None:
         (await system.spawn(shielded, name="deaf")).tell(Break())
         await trio.sleep(1)
 
-    with pytest.raises(UncleanSystem, match="tasks have leaked") as caught:
+    with pytest.raises(UncleanSystem, match="Tasks leaked") as caught:
         run(body)
     assert caught.value.report is not None
     assert caught.value.report.totals().leaked == 1
@@ -104,7 +104,7 @@ def test_a_task_that_leaks_in_a_nursery_of_its_actor_is_ended_too() -> None:
     async def body(system: System) -> None:
         await system.spawn(parent)
 
-    with pytest.raises(UncleanSystem, match="tasks have leaked"):
+    with pytest.raises(UncleanSystem, match="Tasks leaked"):
         run(body)
 
 
@@ -113,7 +113,7 @@ def test_an_actor_that_runs_into_the_deadline_makes_the_report_unhealthy() -> No
         (await system.spawn(slow)).tell(Break())
         await trio.sleep(1)
 
-    with pytest.raises(UncleanSystem, match="the shutdown report is unhealthy") as caught:
+    with pytest.raises(UncleanSystem, match="The shutdown report is unhealthy") as caught:
         run(body)
     assert caught.value.report is not None
     assert caught.value.report.totals().timed_out == 1
@@ -121,7 +121,7 @@ def test_an_actor_that_runs_into_the_deadline_makes_the_report_unhealthy() -> No
 
 
 def test_a_supervised_failure_that_nobody_is_told_of_fails_the_test() -> None:
-    with pytest.raises(UncleanSystem, match="/one failed for good with ValueError") as caught:
+    with pytest.raises(UncleanSystem, match="/one failed permanently with ValueError") as caught:
         run(temporary)
     ((path, cause),) = caught.value.unread
     assert path == "/one"
@@ -140,7 +140,7 @@ def test_a_choice_to_stop_is_a_failure_for_good() -> None:
         supervision.child("one", Counter).tell(Break())
         await trio.sleep(1)
 
-    with pytest.raises(UncleanSystem, match="/one failed for good"):
+    with pytest.raises(UncleanSystem, match="/one failed permanently"):
         run(body)
 
 
@@ -224,7 +224,7 @@ def test_an_asker_that_learns_of_a_crash_has_not_been_told_of_the_end() -> None:
             await fragile.ask(Add(1))
         await trio.sleep(1)
 
-    with pytest.raises(UncleanSystem, match="/one failed for good"):
+    with pytest.raises(UncleanSystem, match="/one failed permanently"):
         run(body)
 
 
