@@ -221,7 +221,7 @@ class WouldDeadlock(ActorError):
         )
 
 
-# Spawning and finding
+# Spawning and lookup
 
 
 @attrs.define(eq=False)

@@ -224,7 +224,7 @@ def body_of(what: Any, args: tuple[Any, ...], inline: bool) -> Body:
         if not issubclass(what, Actor):
             raise NotABody(repr(what), "a class that does not derive from Actor")
         return ClassBody(what, args, inline)
-    call: Any = getattr(what, "__call__", None)  # noqa: B004 - the method itself is looked at
+    call: Any = getattr(what, "__call__", None)  # noqa: B004 - inspects the method itself
     if inspect.iscoroutinefunction(what) or inspect.iscoroutinefunction(call):
         return FunctionBody(what, args, inline)
     if callable(what):

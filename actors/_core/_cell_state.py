@@ -17,10 +17,10 @@ A request can arrive in any state, so each independent concern has a small state
 | `instance`    | Does the instance need a hook call when it stops? | `ready`, `end_inbox`, `discard_instance` |
 | `ending`      | How was it asked to stop: drain, stop or kill?    | `end`, `reopen`                          |
 | `stop_origin` | Who asked?                                        | `end`, `reopen`                          |
-| `supervision` | Has the supervisor dealt with this incarnation?   | `halt`, the supervisor, `_runner`         |
-| `verdict`     | While *restarting*: what happens next?            | `decide`, `_runner`                       |
-| `signal`      | Why must the message loop return?                 | any request; reset by `_runner`           |
-| `shortfall`   | What must the shutdown report hold against it?    | `cleanup_timed_out`, `drain_failed`      |
+| `supervision` | Has the supervisor dealt with this incarnation?   | `halt`, the supervisor, `_runner`        |
+| `verdict`     | While *restarting*: what happens next?            | `decide`, `_runner`                      |
+| `signal`      | Why must the message loop return?                 | any request; reset by `_runner`          |
+| `shortfall`   | Why is the shutdown report unhealthy?             | `cleanup_timed_out`, `drain_failed`      |
 """
 
 from __future__ import annotations

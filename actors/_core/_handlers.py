@@ -49,7 +49,7 @@ class _Handles(Generic[Q, R]):
 
 
 @overload
-def handles(message_type: type[Asked[Q, R]], /) -> _Handles[Q, R]: ...  # type: ignore[overload-overlap]  # pyright: ignore[reportOverlappingOverload]  # the first that fits is meant
+def handles(message_type: type[Asked[Q, R]], /) -> _Handles[Q, R]: ...  # type: ignore[overload-overlap]  # pyright: ignore[reportOverlappingOverload]  # the first match wins
 @overload
 def handles(message_type: type[Q], /) -> _Handles[Q, None]: ...
 def handles(message_type: object, /) -> object:

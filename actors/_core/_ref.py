@@ -134,7 +134,7 @@ class Ref(Generic[M_contra]):
                     cell.current = item = (msg, INLINE, None)
                     try:
                         value: Any = cell.vars.run(handler, cell.target, msg)
-                    except BaseException as exc:  # noqa: ASYNC103 (what is no Exception is raised in there)
+                    except BaseException as exc:  # noqa: ASYNC103 (crashed_inline re-raises)
                         cell.crashed_inline(item, exc)
                     else:
                         if cell.current is item:

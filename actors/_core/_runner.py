@@ -38,15 +38,15 @@ async def run(cell: Cell) -> None:
     CURRENT.set(cell)
     clear_trace_context()
     exit_ = EXITS["kill"]
-    cut = True
+    interrupted = True
     try:
         try:
             exit_ = await _run_incarnations(cell)
         finally:
-            exit_ = await _finish(cell, exit_)  # noqa: ASYNC102 (what must await in it is shielded)
-        cut = False
+            exit_ = await _finish(cell, exit_)  # noqa: ASYNC102 (_finish shields its waits)
+        interrupted = False
     finally:
-        _publish_exit(cell, exit_, cut)
+        _publish_exit(cell, exit_, interrupted)
 
 
 async def _run_incarnations(cell: Cell) -> Exit:
@@ -283,12 +283,12 @@ async def _clear(cell: Cell, exit_: Exit) -> Exit:
     exit_ = await _end_old_children(cell, exit_)
     cell.failures = None
     cell.reopen()
-    made = cell.original_instance
+    instance = cell.original_instance
     cause = cell.cause if exit_.cause is None else exit_.cause
     if cell.extras_if_any is not None:
         cell.extras_if_any.end_incarnation(Exit("failed", cause))
-    if made is not None and cell.has_instance:
-        await _call_hook(cell, made, "restarting", cause)
+    if instance is not None and cell.has_instance:
+        await _call_hook(cell, instance, "restarting", cause)
     cell.discard_instance()
     return exit_
 
@@ -305,13 +305,13 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
         cell.extras_if_any.end_timers()
     try:
         if cell.own is not None:
-            violent = exit_.kind in ("failed", "killed")
-            await _end_children(cell, cell.ending or ("kill" if violent else "stop"))
+            abnormal = exit_.kind in ("failed", "killed")
+            await _end_children(cell, cell.ending or ("kill" if abnormal else "stop"))
     finally:
         exit_ = cell.exit_with_failures(exit_)
-        made = cell.original_instance
-        if made is not None and cell.has_instance:
-            failure = await _call_hook(cell, made, "stopping", exit_)  # noqa: ASYNC102 (shielded in there)
+        instance = cell.original_instance
+        if instance is not None and cell.has_instance:
+            failure = await _call_hook(cell, instance, "stopping", exit_)  # noqa: ASYNC102 (shielded inside)
             if failure is not None:
                 cell.failures = [*(cell.failures or ()), failure]
                 cell.supervision = "undecided"  # the supervisor has only decided about an earlier failure
@@ -332,14 +332,14 @@ async def _end_children(cell: Cell, mode: StopMode) -> None:
         raise
 
 
-async def _call_hook(cell: Cell, made: Actor[Any], name: str, argument: object) -> Exception | None:
+async def _call_hook(cell: Cell, instance: Actor[Any], name: str, argument: object) -> Exception | None:
     """Call a lifecycle hook in a shielded scope, and return its exception, if any."""
-    if name not in made.hooks_:
+    if name not in instance.hooks_:
         return None
     try:
         with cell.system.cleanup() as scope:
             try:
-                await getattr(made, name)(argument)
+                await getattr(instance, name)(argument)
             except (trio.Cancelled, BaseExceptionGroup) as raised:
                 cell.system.count_interrupted_(cell, raised)
                 raise
@@ -351,7 +351,7 @@ async def _call_hook(cell: Cell, made: Actor[Any], name: str, argument: object) 
     return None
 
 
-def _publish_exit(cell: Cell, exit_: Exit, cut: bool) -> None:
+def _publish_exit(cell: Cell, exit_: Exit, interrupted: bool) -> None:
     """Record the termination and notify observers. Has no checkpoint, so no task sees a partial state."""
     exit_ = cell.exit_with_failures(exit_)
     if exit_.failed and cell.supervisor is not None and cell.is_ready and not cell.is_awaited:
@@ -368,7 +368,7 @@ def _publish_exit(cell: Cell, exit_: Exit, cut: bool) -> None:
         cell.supervisor.child_gone(cell)
     elif cell.failures and cell.is_ready:
         cell.node.child_failed(cell.failures)
-    cancelled = cut or cell.shortfall == "cleanup_timed_out" or exit_.kind == "killed"
+    cancelled = interrupted or cell.shortfall == "cleanup_timed_out" or exit_.kind == "killed"
     late = cancelled and cell.group.deadline.is_past_work(trio.current_time())
     if not late and cell.system.group.stop_requested:
         late = trio.current_time() > cell.system.deadline.end  # a blocking call delays the cancellation too

@@ -34,7 +34,7 @@ async def wait_for_other_actors(
             busy = _first_stopping_actor(system, rank)
         return busy is not None
 
-    while is_needed():  # noqa: ASYNC110 (what is used may be let go in any thread, and tells nobody)
+    while is_needed():  # noqa: ASYNC110 (handles are released from any thread, without an event)
         await trio.sleep(SHUTDOWN_POLL_INTERVAL)
 
 

@@ -91,7 +91,7 @@ async def await_ready(cell: Cell) -> None:
             _log_failed_start(cell)
         cell.end("kill")
         with cell.system.cleanup():
-            await cell.wait_ended()  # noqa: ASYNC102 (shielded by cleanup(), which ends)
+            await cell.wait_ended()  # noqa: ASYNC102 (shielded by cleanup())
         raise
     if not cell.is_ready:
         assert cell.exit is not None

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, TypeVarTuple, overload
 import trio
 
 from actors._errors import InvalidSetting, NoSuchActor, NotABody
+from lifecycle._util._validation import is_integer
 
 from ._actor import is_actor
 from ._spawn import await_ready, spawn, start_cell
@@ -150,5 +151,5 @@ class Spawner:
 
 
 def _check_size(size: object) -> None:
-    if isinstance(size, bool) or not isinstance(size, int) or size < 1:
+    if not is_integer(size, 1):
         raise InvalidSetting(f"Pool size must be an integer of at least 1 (got {size!r})")

@@ -9,7 +9,7 @@ from typing import Generic, TypeVar
 import attrs
 
 from actors._errors import TimerInvalid
-from actors._supervision._backoff import is_number
+from lifecycle._util._validation import is_number
 
 P = TypeVar("P")
 
@@ -91,11 +91,6 @@ class Tick:
     number: int
     due: float
     missed: int
-
-
-def fixed_delay(now: float, period: float) -> float:
-    """When a timer is due again that counts its period from the end of its last turn, which is now."""
-    return now + period
 
 
 def fixed_rate(first: float, period: float, number: int, now: float) -> Tick:

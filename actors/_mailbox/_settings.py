@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import attrs
 
 from actors._errors import InvalidMailbox
-from actors._supervision._backoff import is_number
+from lifecycle._util._validation import is_integer, is_number
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
@@ -113,7 +113,7 @@ class Mailbox:
 
 
 def _check_limit(name: str, value: object) -> None:
-    if not isinstance(value, int) or isinstance(value, bool) or value < 1:
+    if not is_integer(value, 1):
         raise InvalidMailbox(f"Mailbox {name} must be an integer of at least 1 (got {value!r})")
 
 

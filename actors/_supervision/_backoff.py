@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import math
 from typing import TYPE_CHECKING
 
 import attrs
 
 from actors._errors import InvalidBackoff
+from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._validation import is_number
 
 if TYPE_CHECKING:
     import random
-
-MOST = 2**62  # of attempts: every factor above 1 has overflowed by then
 
 
 @attrs.frozen
@@ -49,20 +48,7 @@ class Backoff:
             raise ValueError(f"attempt must be at least 1 (got {attempt})")
         if self.initial == 0:
             return 0.0
-        try:
-            base = min(self.initial * float(self.factor) ** min(attempt - 1, MOST), float(self.max))
-        except OverflowError:  # the power is beyond a float, and so beyond max
-            base = float(self.max)
+        base = backoff_delay(attempt, self.initial, self.max, self.factor)
         if self.jitter == 0:
             return base
         return min(base * (1 + self.jitter * (2 * rng.random() - 1)), float(self.max))
-
-
-def is_number(value: object) -> bool:
-    """Whether the value is a finite number that a float can hold; True and False are not."""
-    if isinstance(value, bool) or not isinstance(value, (int, float)):
-        return False
-    try:
-        return math.isfinite(value)
-    except OverflowError:
-        return False

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, TypeVarTup
 from actors._core._actor import is_actor
 from actors._core._namespace import check_name
 from actors._errors import InvalidStrategy, NotABody
-
-from ._backoff import is_number
+from lifecycle._util._validation import is_number
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

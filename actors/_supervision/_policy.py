@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING, Literal, TypeAlias, cast, get_args
 import attrs
 
 from actors._errors import ChildEnded, InvalidIntensity, InvalidStrategy
+from lifecycle._util._validation import is_integer, is_number
 
-from ._backoff import Backoff, is_number
+from ._backoff import Backoff
 
 if TYPE_CHECKING:
     import random
@@ -286,9 +287,9 @@ class SupervisionPolicy:
 
 
 def _check_intensity(max_restarts: object, within: object) -> None:
-    if isinstance(max_restarts, bool) or not isinstance(max_restarts, int) or max_restarts < 0:
+    if not is_integer(max_restarts, 0):
         raise InvalidIntensity(f"max_restarts must be an integer of at least 0 (got {max_restarts!r})")
-    if not (is_number(within) or within == math.inf) or cast("float", within) <= 0:
+    if not is_number(within, allow_inf=True) or within <= 0:
         raise InvalidIntensity(f"within must be a number of seconds above 0, or math.inf (got {within!r})")
 
 

@@ -104,7 +104,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 await self.start_child(spec)
         except BaseException:
             with self.context.cleanup():
-                await self.end_children_()  # noqa: ASYNC102 (shielded by cleanup(), which ends)
+                await self.end_children_()  # noqa: ASYNC102 (shielded by cleanup())
             raise
 
     @property
@@ -348,7 +348,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     async def end_children_(self) -> None:
         """Stop the children in reverse start order. One that times out keeps running while the next is stopped."""
-        told: list[Cell] = []
+        stopping: list[Cell] = []
         if self._mode == "drain":
             self.is_draining_ = True
             for cell in self._children:
@@ -359,17 +359,17 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         while waiting:
             cell = waiting.pop()
             cell.end(self._mode, in_turn=True)
-            told.append(cell)
-            await self._wait_child_stopped(cell, self._child_deadline(cell, len(waiting) + 1), told)
+            stopping.append(cell)
+            await self._wait_child_stopped(cell, self._child_deadline(cell, len(waiting) + 1), stopping)
         if self.context.cell_.group.deadline.work < inf:
-            for cell in told:
-                await self._wait_child_stopped(cell, inf, told)  # the work deadline cancels them
+            for cell in stopping:
+                await self._wait_child_stopped(cell, inf, stopping)  # the work deadline cancels them
         elif self._mode == "drain":
-            for cell in told:  # those still running are killed next
+            for cell in stopping:  # those still running are killed next
                 if cell.exit is None and (unprocessed := cell.backlog() + (cell.current is not None)):
                     cell.drain_failed(unprocessed)
 
-    def _child_deadline(self, cell: Cell, ranks: int) -> float:
+    def _child_deadline(self, cell: Cell, remaining: int) -> float:
         """Return when to move on to the next child. A draining child's share of the time starts after its backoff."""
         start = trio.current_time()
         if (
@@ -378,16 +378,16 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             and cell.extras_if_any.restart_at < cell.group.deadline.work
         ):
             start = max(start, cell.extras_if_any.restart_at)
-        return start + self._stop_timeout(cell, ranks, start)
+        return start + self._stop_timeout(cell, remaining, start)
 
-    async def _wait_child_stopped(self, cell: Cell, until: float, told: list[Cell]) -> None:
+    async def _wait_child_stopped(self, cell: Cell, until: float, stopping: list[Cell]) -> None:
         mode = self._mode
         while cell.exit is None and trio.current_time() < until:
             with trio.CancelScope(deadline=until) as self._child_wait:
                 await cell.wait_ended()
             if self._mode != mode:
                 mode = self._mode
-                for earlier in told:
+                for earlier in stopping:
                     earlier.end(mode, in_turn=True)
 
     @property
@@ -399,12 +399,12 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         if self._child_wait is not None:
             self._child_wait.cancel()
 
-    def _stop_timeout(self, cell: Cell, ranks: int, start: float) -> float:
+    def _stop_timeout(self, cell: Cell, remaining: int, start: float) -> float:
         spec = self._children.get(cell)
         if spec is not None and spec.shutdown is not None:
             return spec.shutdown
         work = self.context.cell_.group.deadline.work
-        return (work - start) / ranks if work < inf else DEFAULT_SHUTDOWN_TIMEOUT
+        return (work - start) / remaining if work < inf else DEFAULT_SHUTDOWN_TIMEOUT
 
 
 async def _wait_restarted(cell: Cell) -> bool:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import trio
 
 from actors import open_system
 
 from ._errors import UncleanSystem
-from ._leaks import end_leaked_tasks
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -19,6 +18,10 @@ if TYPE_CHECKING:
 
 SHUTDOWN_WITHIN = 5.0
 """The default shutdown timeout of a test system, in seconds."""
+
+
+LEAK_GRACE = 1.0
+"""Seconds after the shutdown deadline, on Trio's clock, before leaked tasks are unshielded."""
 
 
 @asynccontextmanager
@@ -51,7 +54,7 @@ async def open_test_system(
             async with open_system(
                 name=name, shutdown_within=shutdown_within, inline=inline, slices="count", seed=seed, tracer=tracer
             ) as system:
-                nursery.start_soon(end_leaked_tasks, system)  # noqa: ASYNC111 (it ends what keeps the system from closing)
+                nursery.start_soon(_end_leaked_tasks, system)  # noqa: ASYNC111 (must run while the system closes)
                 yield system
             unread = () if unread_failures else tuple(system.unseen_failures)
             report = None if unhealthy or system.report is None or system.report.is_healthy() else system.report
@@ -65,3 +68,32 @@ async def open_test_system(
             raise caught
         finally:
             del caught  # avoid a reference cycle between the frame and the exception
+
+
+async def _end_leaked_tasks(system: System) -> None:
+    """Unshield tasks that outlive the shutdown deadline, so that the test fails instead of hanging.
+
+    The report already lists them by then. A task that swallows every cancellation cannot be stopped.
+    """
+    await system.stopping.wait()
+    while (end := system.deadline.end + LEAK_GRACE) > trio.current_time():
+        with trio.move_on_at(end):
+            await trio.sleep(LEAK_GRACE)
+    while True:
+        for group in system.group.walk():
+            for record in group.records():
+                if record.task is not None:
+                    _unshield(record.task)
+        await trio.sleep(LEAK_GRACE)
+
+
+def _unshield(task: trio.lowlevel.Task) -> None:
+    todo = [task]
+    while todo:
+        task = todo.pop()
+        status: Any = getattr(task, "_cancel_status", None)
+        while status is not None:
+            status._scope.shield = False
+            status = status._parent
+        for nursery in task.child_nurseries:
+            todo.extend(nursery.child_tasks)

@@ -80,7 +80,7 @@ def run_watched(
         except BaseException as exc:
             if watchdog.found is None:
                 raise
-            raise watchdog.found from exc  # noqa: ASYNC104 (the watchdog has cancelled it, and says so)
+            raise watchdog.found from exc  # noqa: ASYNC104 (cancelled by the watchdog)
         if not result:
             assert watchdog.found is not None, "only the watchdog cancels this scope"
             raise watchdog.found

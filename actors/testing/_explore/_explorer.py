@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import inspect
+from collections import Counter
 from typing import TYPE_CHECKING, Concatenate, Literal, ParamSpec
 
 import attrs
@@ -11,14 +12,13 @@ import attrs
 from actors.testing._open import SHUTDOWN_WITHIN
 from actors.testing._simulated import hide_first_parameter, name_of
 
-from ._failure_report import describe_schedule, difference
 from ._run_queue import Planned
 from ._schedule_run import ScheduleRunner, without_logs
 from ._shrink import Shrinker
 from ._strategies import strategy_for
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Iterator, Sequence
 
     from actors import System
 
@@ -30,6 +30,7 @@ P = ParamSpec("P")
 SCHEDULES = 200
 PATIENCE = 50
 MAX_TURNS = 20_000
+MAX_NAMES = 4
 SHRINK_PATIENCE = (1, 2, 5)
 """Values of `patience` to try after shrinking. A failure that needs less is more likely in production."""
 
@@ -135,7 +136,9 @@ def _shrink_failure(runner: ScheduleRunner, run: ScheduleRun, seed: int, inline:
     with without_logs():
         again = runner.run(Planned(run.moves), seed, inline)
     if not again.is_like(run):
-        return _with_notes(run, f"{where}, which is nondeterministic: {difference(run, again)}. {NONDETERMINISM_HINT}")
+        return _with_notes(
+            run, f"{where}, which is nondeterministic: {_describe_divergence(run, again)}. {NONDETERMINISM_HINT}"
+        )
     with without_logs():
         best = Shrinker(runner, again, seed, inline).shrink()
         runner = _minimize_patience(runner, best, seed, inline)
@@ -144,7 +147,7 @@ def _shrink_failure(runner: ScheduleRunner, run: ScheduleRun, seed: int, inline:
     options += [f"patience={runner.patience}"] if runner.patience != PATIENCE else []
     options += [f"longest={runner.longest}"] if runner.longest != MAX_TURNS else []
     options += [f"replay={list(best.moves)!r}"]
-    return _with_notes(best, f"{where}; to reproduce: @explored({', '.join(options)})", describe_schedule(best))
+    return _with_notes(best, f"{where}; to reproduce: @explored({', '.join(options)})", _describe_schedule(best))
 
 
 def _minimize_patience(runner: ScheduleRunner, best: ScheduleRun, seed: int, inline: bool) -> ScheduleRunner:
@@ -162,3 +165,42 @@ def _with_notes(run: ScheduleRun, *notes: str) -> BaseException:
     for note in notes:
         run.failure.add_note(note)
     return run.failure
+
+
+def _describe_schedule(run: ScheduleRun) -> str:
+    """Describe each move of a failing schedule and its effect, one per line."""
+    if not run.moves:
+        return "The test fails when all tasks run in FIFO order"
+    lines = "".join(f"\n  {_describe_move(run, move)}" for move in run.moves)
+    return f"The test fails when tasks run in FIFO order, except that{lines}"
+
+
+def _describe_move(run: ScheduleRun, move: Move) -> str:
+    task, turn, _ = move
+    place = next(place for place, step in enumerate(run.steps) if step.task == task and step.turn == turn)
+    step = run.steps[place]
+    where = run.places.get((task, turn), "")
+    waited = Counter(other.task for other in run.steps[step.ready : place])
+    others = f" until {_names(waited)} ran" if waited else ""
+    return f"{task} is delayed from turn {turn}{where and f', {where},'}{others}"
+
+
+def _names(tasks: Counter[str]) -> str:
+    names = [name if times == 1 else f"{name} ({times} turns)" for name, times in tasks.most_common(MAX_NAMES)]
+    if len(tasks) > MAX_NAMES:
+        names.append(f"{len(tasks) - MAX_NAMES} more")
+    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
+
+
+def _describe_divergence(first: ScheduleRun, second: ScheduleRun) -> str:
+    """Describe where two runs of the same schedule diverge."""
+    for number, (one, other) in enumerate(_pairs(first, second)):
+        if one != other:
+            return f"at step {number + 1}, {one or 'nothing'} ran the first time and {other or 'nothing'} the second"
+    return "the two runs had different outcomes"
+
+
+def _pairs(first: ScheduleRun, second: ScheduleRun) -> Iterator[tuple[str | None, str | None]]:
+    for number in range(max(len(first.steps), len(second.steps))):
+        one, other = (run.steps[number].task if number < len(run.steps) else None for run in (first, second))
+        yield one, other

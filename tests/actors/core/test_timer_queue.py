@@ -16,7 +16,6 @@ from actors._core._timer_queue import (
     TimerQueue,
     check_delay,
     check_period,
-    fixed_delay,
     fixed_rate,
 )
 
@@ -125,10 +124,6 @@ test_timers_against_a_sorted_list = TimersAgainstASortedList.TestCase
 
 
 # Periodic timers
-
-
-def test_fixed_delay_counts_from_the_end_of_the_turn() -> None:
-    assert fixed_delay(now=7.25, period=2.0) == 9.25
 
 
 def test_fixed_rate_stays_on_the_grid_and_counts_what_it_skips() -> None:
