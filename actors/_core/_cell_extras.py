@@ -28,7 +28,7 @@ from actors._errors import (
 from actors._mailbox._queue import INLINE, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_abandoned, uncharge
 
 from ._actor import Actor
-from ._cell import STOP_SEVERITY
+from ._cell import STOP_SEVERITY, combine_failures
 from ._current import CURRENT
 from ._message import Terminated
 from ._namespace import ChildNamespace
@@ -143,7 +143,12 @@ class CellExtras:
     def on_later_dropped(self, ask: Ask) -> None:
         """Fail an ask whose `Later` was garbage collected without a reply."""
         self.laters.discard(ask)
-        ask.fail(NoReply(self._cell.path, ask.message))
+        cell = self._cell
+        cause = None
+        if cell.supervisor is not None and cell.state != "stopping":
+            # A crash kills the background tasks, and so drops their `Later`s, before `end_incarnation` can fail them.
+            cause = combine_failures(cell.failures) if cell.failures else cell.cause
+        ask.fail(NoReply(cell.path, ask.message) if cause is None else ActorCrashed(cell.path, ask.message, cause))
 
     def take_inline_ask(self) -> Ask:
         """Return and clear the `Ask` created when an inline handler deferred or stashed its message."""

@@ -13,11 +13,14 @@ from actors import (
     Actor,
     ActorCrashed,
     AlreadyReplied,
+    Backoff,
+    Child,
     Later,
     NoReply,
     System,
     WrongThread,
     handles,
+    one_for_all,
 )
 from tests.actors._systems import (
     Ask,
@@ -202,3 +205,31 @@ async def test_a_message_put_aside_before_a_crash_is_still_answered(system: Syst
         assert await target.ask(Ask(1)) == 1
     assert lives == [1, 1]
     assert system.dead_letters.count == 0
+
+
+@pytest.mark.parametrize("backoff", [None, Backoff(5)], ids=["immediate", "backoff"])
+@pytest.mark.parametrize("crashing", ["target", "sibling"])
+async def test_later_held_only_by_a_background_task_reports_the_crash(system, backoff, crashing) -> None:
+    async def hold(later):
+        await trio.sleep_forever()
+
+    def move_to_task(actor):
+        actor.context.start_soon(hold, actor.open.pop())
+
+    def crash(actor):
+        raise Crash
+
+    async def ask():
+        with pytest.raises(ActorCrashed) as raised:
+            await target.ask(Ask(1))
+        assert isinstance(raised.value.cause, Crash)
+
+    children = [Child(Promiser, name=name) for name in ("target", "sibling")]
+    await system.supervise(one_for_all(backoff=backoff), *children)
+    target = system.find("target", Promiser)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(ask)
+        await wait_all_tasks_blocked()
+        await target.ask(DoNow(move_to_task))
+        await wait_all_tasks_blocked()
+        system.find(crashing, Promiser).tell(DoNow(crash))
