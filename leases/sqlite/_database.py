@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from leases._errors import NotAStore
 
+from ._error_mapping import is_full
 from ._schema import APPLICATION_ID, SCHEMA
 from ._transaction import Transaction, check_format
 
@@ -37,6 +38,7 @@ class Database:
         self._path = path
         self._wal = Path(f"{path}-wal")
         self._uid = uid
+        self._data_version = 0
         self._check_path()
         with ExitStack() as stack:
             self._connection = self._connect(stack)
@@ -59,6 +61,12 @@ class Database:
         """Read the revision and the next lease expiry in one statement, without keeping a snapshot."""
         return Transaction(self._connection, self._uid)
 
+    def has_changed(self) -> bool:
+        """Return whether another connection has committed since the previous call."""
+        previous = self._data_version
+        self._data_version = int(self._connection.execute("PRAGMA data_version").fetchone()[0])
+        return self._data_version != previous
+
     def prepare_write(self) -> None:
         """Checkpoint if the log is over its limit. Raises NotAStore if a write would go to a deleted file."""
         with suppress(FileNotFoundError):
@@ -77,7 +85,11 @@ class Database:
         transaction, so one holds the lock while another checkpoints.
         """
         with self._begin(write=True):
-            self._checkpointer.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+            try:
+                self._checkpointer.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+            except sqlite3.Error as error:
+                if not is_full(error):  # The log may still have room for small writes, such as renewals.
+                    raise
 
     @contextmanager
     def _begin(self, *, write: bool) -> Generator[None, None, None]:

@@ -7,7 +7,7 @@ statements, which keeps the write lock short.
 from __future__ import annotations
 
 from contextlib import closing
-from itertools import groupby
+from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final, cast
 
 from leases._errors import Compacted, LeaseNotFound, RevisionNotReached
@@ -29,7 +29,7 @@ HISTORY_BYTES: Final = 64 * 1024**2
 _COMPACTION_STEP: Final = 250  # revisions
 _BATCH_CHANGES: Final = 1000
 _BATCH_BYTES: Final = 4 * 1024**2
-_PER_STATEMENT: Final = 128  # compares or puts; stays below SQLite's limits on parameters and expression depth
+_PER_STATEMENT: Final = 128  # compares or actions; stays below SQLite's limits on parameters and expression depth
 
 _ITEM: Final = "item.create_revision, item.mod_revision, item.version, item.lease"
 # The keys at a past revision are those unchanged since then, plus the versions that later changes superseded.
@@ -78,19 +78,14 @@ class Keyspace:
                 raise LeaseNotFound(self._uid, lease)
         revision = self.revision + 1
         answers: list[Answer] = []
-        for are_puts, group in groupby(actions, lambda action: isinstance(action, Put)):
-            if are_puts:
-                puts = cast("list[Put]", list(group))
-                for start in range(0, len(puts), _PER_STATEMENT):
-                    self._put(puts[start : start + _PER_STATEMENT], revision)
-                answers += [None] * len(puts)
-            else:
-                answers += [self._run(action, revision) for action in group if not isinstance(action, Put)]
+        for _, group in groupby(actions, type):
+            while batch := list(islice(group, _PER_STATEMENT)):
+                answers += self._run(batch, revision)
         return TransactionResult(succeeded, self.revision, tuple(answers))
 
     def delete_leased(self, lease_id: int) -> None:
         """Delete all keys of a lease in one revision."""
-        self._delete(self.revision + 1, "lease = ?", lease_id)
+        self._delete(self.revision + 1, "keys WHERE lease = ? ORDER BY key", lease_id)
 
     def check_watchable(self, after: int) -> None:
         """Raise RevisionNotReached or Compacted unless all changes after a revision are available."""
@@ -173,16 +168,22 @@ class Keyspace:
             arguments += compare.key.encode(), compare.operand
         return bool(self._execute(f"SELECT {' AND '.join(terms)}", arguments).fetchone()[0])
 
-    def _run(self, action: Delete | DeletePrefix | Get | List, revision: int) -> Answer:
-        match action:
-            case Delete(key):
-                return self._delete(revision, "key = ?", key.encode())
-            case DeletePrefix(prefix):
-                return self._delete(revision, "key >= ? AND key < ?", *prefix_range(prefix))
-            case Get(key):
-                return self.get(key)
-            case List(prefix, limit, keys_only):
-                return self.page(prefix, limit=limit, keys_only=keys_only)
+    def _run(self, actions: Sequence[Action], revision: int) -> Sequence[Answer]:
+        """Run consecutive actions of one type."""
+        match actions[0]:
+            case Put():
+                self._put(cast("list[Put]", actions), revision)
+                return [None] * len(actions)
+            case Delete():
+                return self._delete_keys([one.key.encode() for one in cast("list[Delete]", actions)], revision)
+            case DeletePrefix():
+                ranges = [prefix_range(one.prefix) for one in cast("list[DeletePrefix]", actions)]
+                return [self._delete(revision, "keys WHERE key >= ? AND key < ? ORDER BY key", *one) for one in ranges]
+            case Get():
+                return [self.get(one.key) for one in cast("list[Get]", actions)]
+            case List():
+                lists = cast("list[List]", actions)
+                return [self.page(one.prefix, limit=one.limit, keys_only=one.keys_only) for one in lists]
 
     def _put(self, puts: Sequence[Put], revision: int) -> None:
         arguments: list[bytes | int] = [revision, revision]
@@ -195,9 +196,17 @@ class Keyspace:
         self._execute(statement, arguments)
         self.revision = revision
 
-    def _delete(self, revision: int, condition: str, *arguments: bytes | int) -> int:
-        statement = f"""INSERT INTO changes
-            SELECT NULL, key, 0, ?, 0, 0, change, size, x'' FROM keys WHERE {condition} ORDER BY key"""
+    def _delete_keys(self, keys: Sequence[bytes], revision: int) -> list[int]:
+        unique = dict.fromkeys(keys)
+        source = f"(VALUES {', '.join(['(?)'] * len(unique))}) CROSS JOIN keys ON key = column1"
+        count = self._delete(revision, source, *unique)
+        if count == len(keys):
+            return [1] * count
+        deleted: dict[bytes, int] = dict(self._execute("SELECT key, 1 FROM changes ORDER BY id DESC LIMIT ?", (count,)))
+        return [deleted.pop(key, 0) for key in keys]
+
+    def _delete(self, revision: int, source: str, *arguments: bytes | int) -> int:
+        statement = f"INSERT INTO changes SELECT NULL, key, 0, ?, 0, 0, change, size, x'' FROM {source}"
         deleted = self._execute(statement, (revision, *arguments)).rowcount
         if deleted:
             self.revision = revision

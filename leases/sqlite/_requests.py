@@ -59,7 +59,7 @@ class RequestQueue:
         self.completed: dict[Kind, int] = {"read": 0, "write": 0, "watch": 0}
         self._queued: dict[Kind, dict[Request[Any], None]] = {"read": {}, "write": {}, "watch": {}}
         self._lock = threading.Lock()
-        self._wakeup = threading.Event()
+        self._wakeup = threading.Lock()  # Released to wake the worker; much cheaper to poll than an Event.
         self._token = trio.lowlevel.current_trio_token()
 
     def submit(self, request: Request[Any]) -> bool:
@@ -68,7 +68,7 @@ class RequestQueue:
             if self.closed:
                 return False
             self._queued[request.kind][request] = None
-        self._wakeup.set()
+            self._wake()
         return True
 
     def withdraw(self, request: Request[Any]) -> bool:
@@ -83,7 +83,7 @@ class RequestQueue:
             requests = [request for queued in self._queued.values() for request in queued]
             for queued in self._queued.values():
                 queued.clear()
-        self._wakeup.set()
+            self._wake()
         return requests
 
     def has(self, kind: Kind) -> bool:
@@ -119,10 +119,13 @@ class RequestQueue:
             self._queued["write"] = {write: None for write in writes if not write.cancelled} | self._queued["write"]
         return []
 
-    def wait(self, timeout: float | None) -> None:
-        """Block until a request is submitted, the queue closes, or `timeout` seconds pass."""
-        if self._wakeup.wait(timeout):
-            self._wakeup.clear()
+    def wait(self, timeout: float | None) -> bool:
+        """Block until a request is submitted or the queue closes. Return False after `timeout` seconds."""
+        return self._wakeup.acquire(timeout=-1 if timeout is None else timeout)
+
+    def _wake(self) -> None:
+        if self._wakeup.locked():
+            self._wakeup.release()
 
     def complete(self, requests: Sequence[Request[Any]]) -> None:
         """Wake the callers of finished requests."""

@@ -176,14 +176,14 @@ class SqliteStore(StoreBase):
         try:
             await self._call("read", "open", lambda _: None)
         except BaseException:
-            await self._close()
+            await self._close()  # noqa: ASYNC102 (shields itself)
             raise
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._close()
+        await self._close()  # noqa: ASYNC102 (shields itself)
 
     async def aclose(self) -> None:
         """Close the file and stop the thread, even if cancelled. Queued and later calls raise StoreClosed."""

@@ -45,13 +45,13 @@ class Transaction:
         self._history_size: int = history_size
         self._boot_id: str = boot_id
         self._last_commit: float = uptime
-        self._next_expiry: float = inf if next_expiry is None else next_expiry
+        self.next_expiry: float = inf if next_expiry is None else next_expiry
         self._changes_before = connection.total_changes
 
     @property
     def has_expired_leases(self) -> bool:
         """Whether a lease was past its deadline when the transaction began."""
-        return self._next_expiry <= self._now
+        return self.next_expiry <= self._now
 
     @property
     def is_new_boot(self) -> bool:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from leases._errors import LeasesError
 
+from . import _clock
 from ._database import Database
 from ._error_mapping import is_corrupt, is_full, is_locked, store_error
 from ._requests import GROUP_REQUESTS
@@ -45,7 +46,8 @@ class Worker:
         self._queue = queue
         self._database: Database | None = None
         self._corruption: Exception | None = None
-        self._revision = 0
+        self._revision: int = 0
+        self._next_expiry = 0.0
         self._changed_at = self._streak_start = self._expire_at = time.monotonic()
 
     def run(self) -> None:
@@ -78,10 +80,17 @@ class Worker:
                 return
             time.sleep(_STREAK_PAUSE)
         elif queue.has("watch"):
-            queue.wait(min(max((now - self._changed_at) / 10, _MIN_POLL), _MAX_POLL))
+            self._poll()
         else:
             queue.wait(None)
         self._streak_start = time.monotonic()
+
+    def _poll(self) -> None:
+        """Sleep until there is a request, a commit by another process, or an expired lease."""
+        with suppress(SqliteError):  # The next step reports it.
+            while not self._queue.wait(min(max((time.monotonic() - self._changed_at) / 10, _MIN_POLL), _MAX_POLL)):
+                if self._database is None or self._database.has_changed() or _clock.uptime() >= self._next_expiry:
+                    return
 
     def _open(self) -> Database:
         if self._corruption is not None:  # Writing to a corrupt file could spread the damage.
@@ -135,6 +144,7 @@ class Worker:
             if state.has_expired_leases and time.monotonic() >= self._expire_at:
                 self._expire_leases(database)
                 state = database.peek()
+            self._next_expiry = state.next_expiry
             if state.keys.revision != self._revision:
                 self._revision, self._changed_at = state.keys.revision, time.monotonic()
             behind = [watch for watch in watches if watch.position and watch.position.after != self._revision]

@@ -13,6 +13,7 @@ import trio.testing
 from leases import (
     NO_LEASE,
     Compacted,
+    Delete,
     LeaseNotFound,
     OutcomeUnknown,
     Put,
@@ -48,6 +49,14 @@ async def test_queued_writes_share_one_synchronous_commit_and_fail_separately(ur
                 await trio.testing.wait_all_tasks_blocked()
         assert sorted(item.mod_revision for item in (await store.range("")).items) == list(range(2, 52))
     assert commits == [(2, "wal")]  # 2 is FULL
+
+
+async def test_batched_deletes_keep_their_order_and_individual_results(url):
+    async with open_store(url) as store:
+        before = await store.commit([], [Put(key, b"", lease=NO_LEASE) for key in "abc"])
+        assert (await store.commit([], [Delete(key) for key in "cxacb"])).answers == (1, 0, 1, 0, 1)
+        async with store.watch("", after=before.revision) as stream:
+            assert [change.key for change in (await stream.receive()).changes] == list("cab")
 
 
 async def test_history_is_bounded_by_revisions(url, path):
@@ -134,3 +143,16 @@ async def test_close_fails_queued_writes(url, path):
             await store.aclose()
     async with store:
         assert await store.count("") == 0
+
+
+async def test_online_backup_and_vacuum_keep_data_and_history(url, path):
+    backup = path.with_name("backup.db")
+    async with open_store(url) as store:
+        revisions = [await store.put("a", value, lease=NO_LEASE) for value in (b"1", b"2", b"3")]
+        await store.compact(revisions[1])
+        sql(path, f"VACUUM INTO '{backup}'")
+        sql(path, "VACUUM")
+        async with open_store(f"sqlite:{backup}") as restored:
+            for client in (store, restored):
+                assert await client.put("a", b"4", lease=NO_LEASE) == revisions[2] + 1
+                assert (await client.get("a", revision=revisions[1])).value == b"2"
