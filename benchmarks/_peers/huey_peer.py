@@ -1,0 +1,85 @@
+"""huey's SQLite storage with fsync on, driven by the commands in `_flow.py`.
+
+Producers are threads that share one storage object, as in a threaded web server. The consumer polls every millisecond,
+which is much more often than huey's own consumer does.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from _flow import Job, Notes
+from huey.storage import SqliteStorage
+
+POLL_SECONDS = 0.001
+
+
+class Endpoint:
+    """The producers or the consumer of one queue."""
+
+    def __init__(self, job: Job) -> None:
+        self.notes = Notes(job.members)
+        self._job = job
+        self._storage = SqliteStorage(job.channel, filename=job.urls[0], fsync=True, timeout=60)
+        self._stopping = threading.Event()
+        self._consumer = threading.Thread(target=self._consume, daemon=True)
+        if job.role == "consumer":
+            self._consumer.start()
+
+    def _consume(self) -> None:
+        while not self._stopping.is_set():
+            body = self._storage.dequeue()
+            if body is None:
+                time.sleep(POLL_SECONDS)
+            else:
+                self.notes.got(0, [body], stamped=self._job.is_stamped)
+
+    def put(self, command: dict[str, float]) -> None:
+        """Enqueue jobs one at a time from each producer."""
+        job = self._job
+        self.notes = Notes(job.members)
+
+        def produce(member: int) -> None:
+            for _ in job.batches(command):
+                if job.pause:
+                    time.sleep(job.pause)
+                started = time.monotonic()
+                self._storage.enqueue(job.bodies(1)[0])
+                self.notes.put(member, 1, started)
+
+        with ThreadPoolExecutor(job.members) as threads:
+            list(threads.map(produce, range(job.members)))
+
+    def close(self) -> None:
+        """Stop consuming and close the file."""
+        self._stopping.set()
+        if self._consumer.is_alive():
+            self._consumer.join()
+        self._storage.close()
+
+
+def _serve() -> None:
+    endpoint: Endpoint | None = None
+    for line in sys.stdin:
+        command = json.loads(line)
+        action = command.pop("do")
+        if action == "open":
+            endpoint = Endpoint(Job(**command))
+        elif endpoint is None:
+            raise ValueError(f"Command {action!r} must follow 'open'")
+        elif action == "put":
+            endpoint.put(command)
+        elif action == "close":
+            endpoint.close()
+        print(json.dumps(endpoint.notes.answer()), flush=True)
+
+
+if __name__ == "__main__":
+    try:
+        _serve()
+    except Exception as error:
+        print(json.dumps({"error": f"{type(error).__name__}: {error}"}), flush=True)
