@@ -15,7 +15,7 @@ class HttpSettingsInvalid(TransportError):
         self.mistakes = mistakes
 
     def __str__(self) -> str:
-        return f"the settings of the HTTP server have {len(self.mistakes)} mistake(s): " + "; ".join(self.mistakes)
+        return "Invalid HTTP server settings: " + "; ".join(self.mistakes)
 
 
 class ListenFailed(TransportError):
@@ -28,10 +28,7 @@ class ListenFailed(TransportError):
         self.problem = problem
 
     def __str__(self) -> str:
-        return (
-            f"cannot listen on {self.host} port {self.port} ({self.problem}): "
-            "end what holds it, or choose another address, and start again"
-        )
+        return f"Cannot listen on {self.host} port {self.port}: {self.problem}. Free the address or choose another."
 
 
 class NotBound(TransportError):
@@ -42,7 +39,7 @@ class NotBound(TransportError):
         self.server = server
 
     def __str__(self) -> str:
-        return f"the server {self.server!r} has no listener: call bind() first, or run(), which does both"
+        return f"Server {self.server!r} is not bound. Call bind() before serve(), or use run()."
 
 
 class AcceptFailed(TransportError):
@@ -54,10 +51,7 @@ class AcceptFailed(TransportError):
         self.failures = failures
 
     def __str__(self) -> str:
-        return (
-            f"the server {self.server!r} could not accept a connection {self.failures} time(s) in a row and gives up: "
-            "see the cause, and the limit on open files"
-        )
+        return f"Server {self.server!r} stopped after {self.failures} consecutive failure(s) of accept()"
 
 
 class AdminTokenRefused(TransportError):
@@ -70,8 +64,8 @@ class AdminTokenRefused(TransportError):
 
     def __str__(self) -> str:
         return (
-            f"the admin token in {self.path!r} cannot be used ({self.problem}): "
-            "write 16 to 4096 printable ASCII characters without blanks there"
+            f"Invalid admin token file {self.path!r}: {self.problem}. "
+            "It must contain 16 to 4096 printable ASCII characters without spaces."
         )
 
 
@@ -85,4 +79,4 @@ class SocketClosed(TransportError):
         self.reason = reason
 
     def __str__(self) -> str:
-        return f"the websocket is closed ({self.code}: {self.reason}): the browser opens another one if it wants more"
+        return f"WebSocket closed with code {self.code}: {self.reason}"

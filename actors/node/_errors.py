@@ -21,7 +21,7 @@ class NotDelivered(NodeError):
     why: str
 
     def __str__(self) -> str:
-        return f"the message to {self.path} never left this process ({self.why}): send it again if it still matters"
+        return f"Message to {self.path} was not sent ({self.why}). It is safe to retry."
 
 
 @attrs.define(eq=False)
@@ -32,9 +32,7 @@ class DeliveryUnknown(NodeError):
     why: str
 
     def __str__(self) -> str:
-        return (
-            f"nothing is known of a request to {self.path} ({self.why}): ask again only if doing it twice is harmless"
-        )
+        return f"Outcome of a request to {self.path} is unknown ({self.why}). Retry only if it is idempotent."
 
 
 @attrs.define(eq=False)
@@ -45,7 +43,7 @@ class NodeLost(NodeError):
     why: str
 
     def __str__(self) -> str:
-        return f"node {self.node} is lost ({self.why}): find its actors again when it is back"
+        return f"Lost node {self.node!r} ({self.why}). Call find() for new refs after it reconnects."
 
 
 @attrs.define(eq=False)
@@ -57,7 +55,7 @@ class NotPortable(NodeError):
     problem: str
 
     def __str__(self) -> str:
-        return f"{self.message_type.__qualname__} cannot be sent to {self.path}, in another process: {self.problem}"
+        return f"Cannot send {self.message_type.__qualname__} to remote actor {self.path}: {self.problem}"
 
 
 @attrs.define(eq=False)
@@ -68,7 +66,7 @@ class NotExported(NodeError):
     name: str
 
     def __str__(self) -> str:
-        return f"node {self.node} exports nothing as {self.name!r}: export it there, before the node starts"
+        return f"Node {self.node!r} has no export named {self.name!r}. Call export() on that node before starting it."
 
 
 @attrs.define(eq=False)
@@ -79,7 +77,7 @@ class NotGranted(NodeError):
     what: str
 
     def __str__(self) -> str:
-        return f"node {self.node} does not let this one {self.what} its actors: grant it there"
+        return f"Node {self.node!r} denied the {self.what!r} permission. Add it to that node's NodeSettings.grants."
 
 
 @attrs.define(eq=False)
@@ -91,8 +89,8 @@ class RemoteFailure(NodeError):
     trace: str = ""
 
     def __str__(self) -> str:
-        said = f"{self.kind}: {self.text}" if self.text else self.kind
-        return f"{said}\n{self.trace}" if self.trace else said
+        encoded = f"{self.kind}: {self.text}" if self.text else self.kind
+        return f"{encoded}\n{self.trace}" if self.trace else encoded
 
 
 @attrs.define(eq=False)
@@ -102,7 +100,7 @@ class NodeStopped(NodeError):
     node: str
 
     def __str__(self) -> str:
-        return f"node {self.node} does not run: start it in the system whose actors are to be reached"
+        return f"Node {self.node!r} is not running. Start a NodeKeeper for it."
 
 
 @attrs.define(eq=False)
@@ -113,7 +111,7 @@ class NameExported(NodeError):
     path: str
 
     def __str__(self) -> str:
-        return f"{self.path} is exported as {self.name!r} already: choose another name, or wait for its end"
+        return f"Export name {self.name!r} is in use by {self.path}. Choose another name or stop that actor."
 
 
 @attrs.define(eq=False)
@@ -127,8 +125,12 @@ class ProcessDied(NodeError):
 
     def __str__(self) -> str:
         status = self.status
-        how = f"with status {status}" if status is None or status >= 0 else f"by {_signal_name(-status)}"
-        return f"process {self.pid} of {self.path} has ended {how}: what it wrote last says more, if anything does"
+        how = (
+            f"exited with status {status}"
+            if status is None or status >= 0
+            else f"was killed by {_signal_name(-status)}"
+        )
+        return f"Process {self.pid} of actor {self.path} {how}. Check its standard error for details."
 
 
 @attrs.define(eq=False)
@@ -142,8 +144,8 @@ class ProcessOverran(NodeError):
 
     def __str__(self) -> str:
         return (
-            f"the process of {self.path} was killed: it was busy with {self.message_type.__qualname__} "
-            f"{self.seconds:g} s after the asker had given up; allow a larger overrun if it needs longer"
+            f"Killed the process of actor {self.path}: it was still handling {self.message_type.__qualname__} "
+            f"{self.seconds:g} s after the request was canceled. Increase `overrun` to allow more time."
         )
 
 

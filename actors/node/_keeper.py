@@ -14,7 +14,7 @@ from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from lifecycle import leaves
 
-from ._snapshot import NodeSnapshot, look
+from ._snapshot import NodeSnapshot, take_snapshot
 
 if TYPE_CHECKING:
     from actors._core._ref import Ref
@@ -44,7 +44,7 @@ class NodeKeeper(Actor[GetNode]):
 
     async def started(self) -> None:
         self.node.bind(self.context.system)
-        self._guests = await self.context.supervise(one_for_one(), name="guests")
+        self._spawned = await self.context.supervise(one_for_one(), name="guests")
         self.node.spawn_by(self._spawn)
         ready = trio.Event()
         self.context.start_service(self._run, ready, name="links")
@@ -71,10 +71,10 @@ class NodeKeeper(Actor[GetNode]):
                 await self.node.leave()
             nursery.cancel_scope.cancel()
 
-    async def _spawn(self, recipe: SpawnSpec, args: tuple[object, ...], name: str) -> Ref[Any]:
-        return await self._guests.start(Child[Any](recipe.body, *args, name=name or None, restart="temporary"))
+    async def _spawn(self, spec: SpawnSpec, args: tuple[object, ...], name: str) -> Ref[Any]:
+        return await self._spawned.start(Child[Any](spec.body, *args, name=name or None, restart="temporary"))
 
     @handles(GetNode)
     def get(self, msg: GetNode) -> NodeSnapshot:
         """See `GetNode`."""
-        return look(self.node)
+        return take_snapshot(self.node)

@@ -60,15 +60,15 @@ class NodeMetrics(Collector):
         self._reasons = LabelLimiter()
 
     def samples_(self) -> Iterator[Sample]:
-        node, home = self._node, self._node.home_
+        node, local = self._node, self._node.home_
         label = (node.name,)
         refs, asked, in_hand, refused = Counter[str](), Counter[str](), Counter[str](), Counter[str]()
-        for name, session in home.sessions.items():
-            peer = home.traffic.names.of(name)
+        for name, session in local.sessions.items():
+            peer = local.link_counters.names.of(name)
             refs[peer] += session.refs
             asked[peer] += len(session.asks)
-            in_hand[peer] += len(session.in_hand)
-        for peer, sums in home.traffic.nodes().items():
+            in_hand[peer] += len(session.inbound_asks)
+        for peer, sums in local.link_counters.nodes().items():
             labels = (*label, peer)
             yield "tenure_links_up", labels, sums.up
             yield "tenure_links_opened", labels, sums.opened
@@ -85,7 +85,7 @@ class NodeMetrics(Collector):
             yield "tenure_nodes_requests", (*labels, "sent"), asked[peer]
             yield "tenure_nodes_requests", (*labels, "received"), in_hand[peer]
         yield "tenure_nodes_running", label, node.is_running
-        yield "tenure_nodes_refused_messages", label, home.refused
+        yield "tenure_nodes_refused_messages", label, local.refused
         for why, count in node.refused.items():
             refused[self._reasons.of(why)] += count
         for reason, count in refused.items():

@@ -13,7 +13,7 @@ from transport.link import Acceptor, Dialer, InsecureRefused, address_of
 from transport.wire import Messages, Operation
 
 from ._errors import DeliveryUnknown, NodeLost, NodeStopped, NotDelivered
-from ._proxy._remote_proxy import Remote
+from ._proxy._remote_proxy import RemoteFactory
 from ._remoting._control import Find, Spawn
 from ._remoting._local_node import LocalNode
 from ._remoting._message_types import MessageTypeRegistry
@@ -41,7 +41,7 @@ Ts = TypeVarTuple("Ts")
 
 _log = logging.getLogger("tenure.actors.node")
 
-PAUSE: Final = 1.0
+REDIAL_DELAY: Final = 1.0
 """Seconds before an address that was not safe is tried again."""
 
 
@@ -58,9 +58,9 @@ class Node:
         self.messages: Messages = Messages() if messages is None else messages
         """The classes that may cross the links. Those of actors that are exported or looked up are added by themselves;
         add others, or give them names of their own, before that."""
-        self._vocabulary = MessageTypeRegistry(self.messages)
-        self._home = LocalNode(settings.name, self._vocabulary, settings.grants, imports=settings.imports)
-        self._board = SessionManager(settings, self._home)
+        self._types = MessageTypeRegistry(self.messages)
+        self._local = LocalNode(settings.name, self._types, settings.grants, imports=settings.imports)
+        self._sessions = SessionManager(settings, self._local)
         self._acceptors: list[Acceptor] = []
         self.starts: int = 0
         """How often it has begun to run."""
@@ -70,7 +70,7 @@ class Node:
 
     def __repr__(self) -> str:
         state = "running" if self._nursery is not None else "not running"
-        return f"<Node {self.name}, {state}, {len(self._home.sessions)} others>"
+        return f"<Node {self.name}, {state}, {len(self._local.sessions)} peers>"
 
     @property
     def name(self) -> str:
@@ -80,7 +80,7 @@ class Node:
     @property
     def others(self) -> tuple[str, ...]:
         """The nodes that it is in touch with, in the order of their ids."""
-        return tuple(sorted(name for name, session in self._home.sessions.items() if session.is_up))
+        return tuple(sorted(name for name, session in self._local.sessions.items() if session.is_up))
 
     @property
     def is_running(self) -> bool:
@@ -91,16 +91,16 @@ class Node:
     def change(self) -> trio.Event:
         """Set when it has got in touch with another node, or lost one, or has begun or ended to run. Take it before you
         look, then wait for it."""
-        return self._board.change
+        return self._sessions.change
 
     @property
     def gate(self) -> AdmissionPolicy | None:
         """Who else may be linked. A `Cluster` sets it. Processes linked by `carry` are not its business."""
-        return self._board.gate
+        return self._sessions.gate
 
     @gate.setter
     def gate(self, gate: AdmissionPolicy) -> None:
-        self._board.gate = gate
+        self._sessions.gate = gate
 
     @property
     def refused(self) -> Counter[str]:
@@ -110,11 +110,11 @@ class Node:
     @property
     def exports(self) -> dict[str, str]:
         """The path of each actor that others may find, by its name."""
-        return self._home.directory.names()
+        return self._local.export_table.names()
 
     @property
     def home_(self) -> LocalNode:
-        return self._home
+        return self._local
 
     # -- actors of this process
 
@@ -123,11 +123,11 @@ class Node:
 
         They may send it any message that it takes, or only those of the classes in `takes`. Raises `NameExported`.
         """
-        self._vocabulary.learn(ref.box_.cell.body.factory)
+        self._types.learn(ref.box_.cell.body.factory)
         if takes is not None:
             takes = frozenset(takes)
-            self._vocabulary.add(takes)
-        self._home.directory.export(ref, name, takes)
+            self._types.add(takes)
+        self._local.export_table.export(ref, name, takes)
 
     def let_in(self, ref: AnyRef, takes: Iterable[type[object]]) -> None:
         """Let actors elsewhere that have heard from this one send it messages of the classes in `takes`. Sync.
@@ -135,16 +135,16 @@ class Node:
         Otherwise they can only answer what it asks. To be called before it first sends anything there.
         """
         takes = frozenset(takes)
-        self._vocabulary.add(takes)
+        self._types.add(takes)
         if ref.box_.cell.exit is None:
-            self._home.directory.open(ref.box_.cell, takes)
+            self._local.export_table.open(ref.box_.cell, takes)
 
     def allow(self, body: Callable[..., object]) -> None:
         """Let other nodes that are granted `spawn` start actors from this body. Sync.
 
         Raises `NotABody`, and `ClassUnfit` for a parameter that cannot be sent.
         """
-        self._home.allow(body)
+        self._local.allow(body)
 
     def group(
         self, name: str, specimen: type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]], /
@@ -155,8 +155,8 @@ class Node:
         send to it. It is the same object each time. Raises `WrongSpecimen` if it was asked for with another
         body before.
         """
-        self._vocabulary.learn(specimen)
-        return self._home.groups.group(name, type_name(specimen))
+        self._types.learn(specimen)
+        return self._local.groups.group(name, type_name(specimen))
 
     # -- actors elsewhere
 
@@ -173,12 +173,12 @@ class Node:
         Waits until that node is there: set a deadline by a cancel scope. Raises `NotExported`, `WrongSpecimen`,
         `NodeStopped`. A checkpoint.
         """
-        self._vocabulary.learn(specimen)
+        self._types.learn(specimen)
         wanted = Find(name, type_name(specimen))
         while True:
             session = await self._session(at)
             try:
-                return await session.questions.ask(Operation.FIND, wanted, f"//{at}/{name}")
+                return await session.control.ask(Operation.FIND, wanted, f"//{at}/{name}")
             except (NotDelivered, DeliveryUnknown, NodeLost):
                 continue  # asking twice is harmless
 
@@ -189,10 +189,10 @@ class Node:
         to those who watch it. Raises `StartFailed`, `NotGranted`, `NotABody`, `NotPortable`; `DeliveryUnknown` if the
         link breaks meanwhile: it may have been started then. Otherwise like `find`.
         """
-        recipe = self._home.allow(body)
+        spec = self._local.allow(body)
         session = await self._session(at)
-        asked = Spawn(recipe.name, name, recipe.pack(args, self.messages), import_path(body))
-        return await session.questions.ask(Operation.SPAWN, asked, f"//{at}/{name or body.__name__}")
+        asked = Spawn(spec.name, name, spec.pack(args, self.messages), import_path(body))
+        return await session.control.ask(Operation.SPAWN, asked, f"//{at}/{name or body.__name__}")
 
     @overload
     def remote(self, body: Callable[P, Actor[M]], /, *, at: str, ahead: int = 1) -> Callable[P, Actor[M]]: ...
@@ -204,7 +204,7 @@ class Node:
         """The same body, but each actor that is made from it runs on the node `at`, as by `spawn_on`, and is supervised
         here: `Child(node.remote(Encoder, at="b"), name="encoder")`. Lost with its node, it fails; started again, it
         waits until that is back. `ahead` is that of `in_process`. Sync. Raises `NotABody`."""
-        return Remote(self, at, body, ahead)
+        return RemoteFactory(self, at, body, ahead)
 
     async def wait_for(self, node: str) -> None:
         """Wait until this node is in touch with that one. A checkpoint. Raises `NodeStopped`."""
@@ -212,22 +212,22 @@ class Node:
 
     async def _session(self, node: str) -> PeerSession:
         if node == self.name:
-            raise InvalidSetting(f"{node} is this node: look its actors up in their system")
+            raise InvalidSetting(f"Node {node!r} is the local node. Look up local actors through their System.")
         await trio.lowlevel.checkpoint()
         while True:
             if self._nursery is None:
                 raise NodeStopped(self.name)
-            session = self._home.sessions.get(node)
+            session = self._local.sessions.get(node)
             if session is not None and session.is_up:
                 return session
-            await self._board.change.wait()
+            await self._sessions.change.wait()
 
     # -- its life
 
     def bind(self, system: System) -> None:
         """Mean the actors of this system, from now on. `NodeKeeper` does it."""
         self._check_not_running()
-        self._home.bind(system)
+        self._local.bind(system)
 
     def _check_not_running(self) -> None:
         if self.is_running:
@@ -235,7 +235,7 @@ class Node:
 
     def spawn_by(self, spawner: Callable[..., Awaitable[Ref[Any]]]) -> None:
         """Start actors for other nodes by this function. `NodeKeeper` does it."""
-        self._home.spawner = spawner
+        self._local.spawner = spawner
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Listen, dial, and carry messages until cancelled, or until `leave` is over. `NodeKeeper` runs it."""
@@ -243,25 +243,27 @@ class Node:
         settings = self.settings
         try:
             async with trio.open_nursery() as nursery:
-                self._home.open(nursery)
-                self._board.open()
+                self._local.open(nursery)
+                self._sessions.open()
                 self._nursery = nursery
                 self.starts += 1
                 self._acceptors.clear()
                 found: list[Address] = []
                 for place in settings.listen:
-                    acceptor = Acceptor(self._board.links, place, tls=settings.tls_server, insecure=settings.insecure)
+                    acceptor = Acceptor(
+                        self._sessions.links, place, tls=settings.tls_server, insecure=settings.insecure
+                    )
                     self._acceptors.append(acceptor)
                     found.append(await nursery.start(acceptor.run))
                 self.addresses = tuple(found)
                 for seed in settings.seeds:
                     self.dial(seed)
-                self._board.tell_change()
+                self._sessions.notify_change()
                 task_status.started()
                 await trio.sleep_forever()
         finally:
             self._nursery = None
-            self._board.tell_change()
+            self._sessions.notify_change()
 
     def dial(self, address: Address | str, node: str | None = None, *, yields: float = 0.0) -> Dialer:
         """Keep a link to the node at this address, as long as this one runs, or until the dialer is told to `stop`.
@@ -272,7 +274,7 @@ class Node:
         settings = self.settings
         place = address_of(address) if isinstance(address, str) else address
         dialer = Dialer(
-            self._board.links, place, node=node, yields=yields, tls=settings.tls_client, insecure=settings.insecure
+            self._sessions.links, place, node=node, yields=yields, tls=settings.tls_client, insecure=settings.insecure
         )  # fmt: skip
         self._nursery.start_soon(self._dial, dialer, name=f"dial {place}")
         return dialer
@@ -283,33 +285,33 @@ class Node:
                 await dialer.run()
                 return
             except InsecureRefused as error:  # a unix socket that is being opened may look so for a moment
-                _log.warning("%s; trying again", error)
-            await trio.sleep(PAUSE)
+                _log.warning("%s. Retrying.", error)
+            await trio.sleep(REDIAL_DELAY)
 
     async def carry(self, stream: trio.abc.Stream, *, dials: bool) -> None:
         """Be linked by a stream that is there already, until it ends. One side dials. Raises `HandshakeFailed`."""
-        links = self._board.links
+        links = self._sessions.links
         await links.carry(links.make(stream, dials=dials, address="stream", mask=False, trusted=True))
 
     async def leave(self) -> None:
         """Take leave of all others, so that they need not miss this node first. Waits until they know."""
-        await self._board.leave()
+        await self._sessions.leave()
 
     async def part(self, nodes: Iterable[str]) -> None:
         """Take leave of these nodes: what was told them before still leaves. Waits until they know."""
-        await self._board.part(list(nodes))
+        await self._sessions.part(list(nodes))
 
     def give_up(self, node: str, why: str) -> None:
         """Cut the link to that node, if there is one: its actors are lost here at once, and what it may still send is
         not taken. Sync."""
-        self._board.give_up(node, why)
+        self._sessions.give_up(node, why)
 
     def begin_anew(self) -> int:
         """From the next link on be another run of this node: for the others, it has lost all that it knew. Sync. The
         number of the run."""
-        return self._board.begin_anew()
+        return self._sessions.begin_anew()
 
     def lose_all(self, why: str) -> None:
         """The actors of all others are lost. Sync."""
-        for session in list(self._home.sessions.values()):
-            self._board.lose(session, why)
+        for session in list(self._local.sessions.values()):
+            self._sessions.lose(session, why)

@@ -18,7 +18,7 @@ Rights: TypeAlias = Iterable[Grant]
 
 def _addresses(given: Iterable[Address | str]) -> tuple[Address, ...]:
     if isinstance(given, str):
-        raise InvalidSetting(f"addresses are several, and {given!r} is one: put it in a list")
+        raise InvalidSetting(f"`listen` and `seeds` must be lists of addresses, such as [{given!r}]")
     return tuple(address_of(each) if isinstance(each, str) else each for each in given)
 
 
@@ -33,7 +33,7 @@ def _grants(given: Mapping[str, Rights]) -> dict[str, frozenset[Grant]]:
     grants = {node: frozenset(rights) for node, rights in given.items()}
     for rights in grants.values():
         for unknown in rights - {"stop", "spawn"}:
-            raise InvalidSetting(f"a right is stop or spawn, not {unknown!r}")
+            raise InvalidSetting(f"A grant must be 'stop' or 'spawn' (got {unknown!r})")
     return grants
 
 
@@ -88,4 +88,4 @@ class NodeSettings:
 
     def __attrs_post_init__(self) -> None:
         if not (isfinite(self.patience) and self.patience >= 0):
-            raise InvalidSetting(f"patience is a number of seconds, 0 or more, not {self.patience!r}")
+            raise InvalidSetting(f"patience must be a finite number of seconds, at least 0 (got {self.patience!r})")

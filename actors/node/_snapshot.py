@@ -43,21 +43,21 @@ class NodeSnapshot:
     peers: tuple[PeerSnapshot, ...]
 
 
-def look(node: Node) -> NodeSnapshot:
+def take_snapshot(node: Node) -> NodeSnapshot:
     """The node as it stands. Sync."""
-    home = node.home_
+    local = node.home_
     peers = (
         PeerSnapshot(
-            name, session.is_up, session.refs, len(session.asks), len(session.in_hand),
+            name, session.is_up, session.refs, len(session.asks), len(session.inbound_asks),
             None if session.link is None else session.link.stats(),
         )
-        for name, session in sorted(home.sessions.items())
+        for name, session in sorted(local.sessions.items())
     )  # fmt: skip
     return NodeSnapshot(
         node.name,
         tuple(str(address) for address in node.addresses),
         node.exports,
-        home.refused,
+        local.refused,
         dict(node.refused),
         tuple(peers),
     )

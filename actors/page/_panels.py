@@ -109,9 +109,9 @@ class Panels:
                 managers = dict.fromkeys([*(actor.manager for actor in made), sources.leases])
                 return [leases_table(manager.snapshot()) for manager in managers if manager is not None]
             case "nodes":
-                from actors.node._snapshot import look
+                from actors.node._snapshot import take_snapshot
 
-                return [nodes_table(look(actor.node)) for actor in made]
+                return [nodes_table(take_snapshot(actor.node)) for actor in made]
             case "channels" if sources.channels is not None:
                 self._wanted.set()
                 return [self._channels]

@@ -13,7 +13,7 @@ import trio
 
 from transport._errors import AdminTokenRefused
 
-LEAST, MOST = 16, 4096
+MIN_LENGTH, MAX_LENGTH = 16, 4096
 """Characters of a token."""
 
 _log = logging.getLogger("tenure.transport")
@@ -49,16 +49,16 @@ def _read(path: str) -> bytes:
         number = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
         with open(number, "rb") as file:
             about = os.fstat(number)
-            token = file.read(MOST + 64) if stat.S_ISREG(about.st_mode) else None
+            token = file.read(MAX_LENGTH + 64) if stat.S_ISREG(about.st_mode) else None
     except OSError as exc:
         raise AdminTokenRefused(path, exc.strerror or type(exc).__name__) from exc
     if token is None:
         raise AdminTokenRefused(path, "not a regular file")
     token = token.strip()
-    if not LEAST <= len(token) <= MOST:
-        raise AdminTokenRefused(path, "too short" if len(token) < LEAST else "too long")
+    if not MIN_LENGTH <= len(token) <= MAX_LENGTH:
+        raise AdminTokenRefused(path, "too short" if len(token) < MIN_LENGTH else "too long")
     if not all(0x21 <= byte <= 0x7E for byte in token):
-        raise AdminTokenRefused(path, "a character that a header cannot carry")
+        raise AdminTokenRefused(path, "invalid character")
     if about.st_mode & stat.S_IROTH:
-        _log.warning("the admin token in %s can be read by every user of this machine", path)
+        _log.warning("The admin token file %s can be read by every user of this machine", path)
     return token

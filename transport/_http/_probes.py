@@ -34,16 +34,16 @@ class Probes:
         return {"/drainz": self._drainz}
 
     def _livez(self) -> tuple[int, str, bytes]:
-        return self._say(200, "live") if self._lifecycle.is_live else self._say(503, "not live")
+        return self._response(200, "live") if self._lifecycle.is_live else self._response(503, "not live")
 
     def _readyz(self) -> tuple[int, str, bytes]:
-        return self._say(200, "ready") if self._lifecycle.is_ready else self._say(503, "not ready")
+        return self._response(200, "ready") if self._lifecycle.is_ready else self._response(503, "not ready")
 
     def _drainz(self) -> tuple[int, str, bytes]:
         self._lifecycle.shutdown_after_delay_("pre_stop")
-        return self._say(200, "shutdown requested")
+        return self._response(200, "shutdown requested")
 
-    def _say(self, status: int, what: str) -> tuple[int, str, bytes]:
+    def _response(self, status: int, what: str) -> tuple[int, str, bytes]:
         return status, "application/json", json_body(status=what, state=self._lifecycle.state)
 
 

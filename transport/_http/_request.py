@@ -62,7 +62,7 @@ def json_body(**fields: str) -> bytes:
     return json.dumps(fields).encode() + b"\n"
 
 
-def refusal(status: int, headers: tuple[tuple[str, str], ...] = ()) -> HttpAnswer:
+def error_response(status: int, headers: tuple[tuple[str, str], ...] = ()) -> HttpAnswer:
     """The answer that says no more than its status."""
     return HttpAnswer(status, "application/json", json_body(status=REASONS.get(status, "Error").lower()), headers)
 
@@ -115,7 +115,7 @@ class HttpExchange:
 
     def _request(self) -> HttpRequest:
         head = self._head
-        assert head is not None, "h11 ends no message that it did not begin"
+        assert head is not None, "h11 emits Request before EndOfMessage"
         path, _, query = head.target.decode("latin-1").partition("?")
         return HttpRequest(head.method.decode("ascii"), path, tuple(head.headers), bytes(self._body), query)
 

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, final
 
-from ._request import HttpAnswer, HttpRequest, refusal
+from ._request import HttpAnswer, HttpRequest, error_response
 
 if TYPE_CHECKING:
     from ._admin_token import AdminToken
@@ -30,25 +30,25 @@ class HttpRoutes:
         """The answer. Raises only `Cancelled`. Without a token nothing can be done by POST."""
         page, action = self._pages.get(request.path), self._actions.get(request.path)
         if page is None and action is None:
-            return refusal(404)
+            return error_response(404)
         if page is not None and request.method in ("GET", "HEAD"):
-            return await self._made_by(page, request.path)
+            return await self._call_handler(page, request.path)
         if action is None or request.method != "POST":
             allowed = [*(("GET", "HEAD") if page is not None else ()), *(("POST",) if action is not None else ())]
-            return refusal(405, (("Allow", ", ".join(allowed)),))
+            return error_response(405, (("Allow", ", ".join(allowed)),))
         if token is None:
-            return refusal(403)
+            return error_response(403)
         if not token.admits(request.header(b"authorization")):
-            return refusal(401, (("WWW-Authenticate", "Bearer"),))
-        return await self._made_by(action, request.path)
+            return error_response(401, (("WWW-Authenticate", "Bearer"),))
+        return await self._call_handler(action, request.path)
 
     @staticmethod
-    async def _made_by(page: HttpPage, path: str) -> HttpAnswer:
+    async def _call_handler(page: HttpPage, path: str) -> HttpAnswer:
         try:
             # A large page, such as the metrics, can let other tasks run while it is rendered.
             render = getattr(page, "render_async_", None)
             status, content_type, body = page() if render is None else await render()
             return HttpAnswer(status, content_type, body)
         except Exception:
-            _log.exception("the page %s failed", path)
-            return refusal(500)
+            _log.exception("HTTP handler for %s failed", path)
+            return error_response(500)

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from lifecycle import ContractViolation
+from transport._accept import AcceptPolicy
 from transport._errors import AcceptFailed, ListenFailed, NotBound, SocketClosed
 
-from ._accept import AcceptPolicy
 from ._admin_token import AdminToken
-from ._request import HttpAnswer, HttpExchange, HttpGone, HttpRefused, HttpRequest, refusal
+from ._request import HttpAnswer, HttpExchange, HttpGone, HttpRefused, HttpRequest, error_response
 from ._routes import HttpPage, HttpRoutes
 from ._settings import HttpSettings
 
@@ -105,7 +105,9 @@ class HttpSurface:
         name = self._listener.socket.getsockname()
         self._address = (str(name[0]), int(name[1]))
         if self._token is not None and not self._settings.loopback:
-            _log.warning("%s listens on %s: the admin token crosses the network in clear", self._name, host)
+            _log.warning(
+                "HTTP server %r listens on %s without TLS; the admin token is sent unencrypted", self._name, host
+            )
 
     async def serve(self) -> None:
         """Answer until `close`, then finish the answers in hand and return; at once if `close` came first.
@@ -162,7 +164,7 @@ class HttpSurface:
                     failure.__cause__ = exc
                     return failure
                 if policy.failures == 1:
-                    _log.warning("%s cannot accept a connection and tries again: %r", self._name, exc)
+                    _log.warning("HTTP server %r cannot accept a connection and will retry: %r", self._name, exc)
                 with self._until_close(inf):
                     await trio.sleep(pause)
             else:
@@ -186,7 +188,7 @@ class HttpSurface:
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass  # the client has gone
         except Exception:
-            _log.exception("%s: a connection failed", self._name)
+            _log.exception("HTTP server %r: unexpected error on a connection", self._name)
 
     async def _exchange(self, stream: HalfCloseableStream) -> None:
         exchange = HttpExchange(self._settings.request_bytes)
@@ -199,9 +201,9 @@ class HttpSurface:
         except HttpGone:
             return
         except HttpRefused as exc:
-            answer = refusal(exc.status)
+            answer = error_response(exc.status)
         if not isinstance(answer, HttpAnswer):
-            await self._talk(stream, exchange, answer)
+            await self._serve_websocket(stream, exchange, answer)
             return
         with trio.move_on_after(self._settings.write_timeout) as scope:
             await stream.send_all(self._render(exchange, answer))
@@ -209,7 +211,9 @@ class HttpSurface:
         if not scope.cancelled_caught:
             await self._linger(stream)
 
-    async def _talk(self, stream: HalfCloseableStream, exchange: HttpExchange, talk: WebSocketUpgrade) -> None:
+    async def _serve_websocket(
+        self, stream: HalfCloseableStream, exchange: HttpExchange, talk: WebSocketUpgrade
+    ) -> None:
         from ._websocket import HttpSocket  # a server without a site needs no websockets
 
         begin, trailing = exchange.switch(talk.headers)
@@ -220,12 +224,12 @@ class HttpSurface:
                 await stream.send_all(begin)
                 await talk.run(socket)
             if scope.cancelled_caught:
-                code, reason = 1001, "the server ends"
+                code, reason = 1001, "server shutting down"
         except SocketClosed as exc:
             code, reason = exc.code, exc.reason
         except Exception:
-            _log.exception("%s: a websocket failed", self._name)
-            code, reason = 1011, "the server made a mistake"
+            _log.exception("HTTP server %r: WebSocket handler failed", self._name)
+            code, reason = 1011, "internal server error"
         await socket.close(code, reason)
 
     async def _read(self, stream: HalfCloseableStream, exchange: HttpExchange) -> HttpRequest:
@@ -245,8 +249,8 @@ class HttpSurface:
         try:
             return exchange.render(answer)
         except Exception:
-            _log.exception("%s: a page made an answer that cannot be sent", self._name)
-            return HttpExchange(self._settings.request_bytes).render(refusal(500))
+            _log.exception("HTTP server %r: a handler returned an invalid response", self._name)
+            return HttpExchange(self._settings.request_bytes).render(error_response(500))
 
     async def _linger(self, stream: HalfCloseableStream) -> None:
         left = LINGER_BYTES

@@ -35,7 +35,7 @@ class HttpSettings:
     """Seconds that a client has to take its answer."""
 
     def __attrs_post_init__(self) -> None:
-        mistakes = tuple(_mistakes(self))
+        mistakes = tuple(_validate(self))
         if mistakes:
             raise HttpSettingsInvalid(mistakes)
 
@@ -49,19 +49,19 @@ class HttpSettings:
         """Settings for an address like `127.0.0.1:8080` or `[::1]:8080`. Raises `HttpSettingsInvalid`."""
         parts = split_host_port(address.strip())
         if parts is None or not is_ip_address(parts[0]):
-            raise HttpSettingsInvalid(("the address must be like 127.0.0.1:8080 or [::1]:8080",))
+            raise HttpSettingsInvalid(("address must be IP:PORT, such as 127.0.0.1:8080 or [::1]:8080",))
         return cls(*parts)
 
 
-def _mistakes(settings: HttpSettings) -> Iterator[str]:
+def _validate(settings: HttpSettings) -> Iterator[str]:
     values: dict[str, object] = {field.name: getattr(settings, field.name) for field in attrs.fields(HttpSettings)}
     host = values["host"]
     if not isinstance(host, str) or not is_ip_address(host):
         yield "host must be an IP address, such as 127.0.0.1 or ::1"
-    for name, least, most in (("port", 0, 65535), ("connections", 1, 4096), ("request_bytes", 256, 1048576)):
+    for name, minimum, maximum in (("port", 0, 65535), ("connections", 1, 4096), ("request_bytes", 256, 1048576)):
         value = values[name]
-        if not is_integer(value, least, most):
-            yield f"{name} must be a whole number from {least} to {most}"
+        if not is_integer(value, minimum, maximum):
+            yield f"{name} must be an integer from {minimum} to {maximum}"
     for name in ("read_timeout", "write_timeout"):
         value = values[name]
         if not is_number(value) or value <= 0:

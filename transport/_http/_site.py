@@ -16,7 +16,7 @@ import trio
 
 from lifecycle._util._address import is_ip_address
 
-from ._request import HttpAnswer, HttpRequest, refusal
+from ._request import HttpAnswer, HttpRequest, error_response
 from ._settings import without_brackets
 from ._websocket import HttpSocket, accept_headers
 
@@ -29,9 +29,9 @@ HttpView = Callable[[HttpRequest], Awaitable[HttpAnswer]]
 HttpConversation = Callable[[HttpSocket], Awaitable[None]]
 """Talks over one websocket until it returns. May let `SocketClosed` through."""
 
-ANSWER_WITHIN: Final = 10.0
+VIEW_TIMEOUT: Final = 10.0
 
-POLICY: Final = "; ".join(
+CONTENT_SECURITY_POLICY: Final = "; ".join(
     (
         "default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'",
         "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'",
@@ -40,15 +40,15 @@ POLICY: Final = "; ".join(
 )  # fmt: skip
 """What a page may load: its own files, and nothing inline. No text ever becomes markup."""
 
-SECURITY: Final = (
-    ("Content-Security-Policy", POLICY),
+SECURITY_HEADERS: Final = (
+    ("Content-Security-Policy", CONTENT_SECURITY_POLICY),
     ("X-Content-Type-Options", "nosniff"),
     ("Referrer-Policy", "no-referrer"),
     ("Cross-Origin-Opener-Policy", "same-origin"),
     ("Cross-Origin-Resource-Policy", "same-origin"),
 )
 
-STRANGER: Final = b"This server is not known by that name. Call it by its IP address, or add the name to its hosts.\n"
+UNKNOWN_HOST_BODY: Final = b"Unknown Host header. Use the server's IP address, or add the name to its hosts.\n"
 
 _log = logging.getLogger("tenure.transport")
 
@@ -114,15 +114,15 @@ class HttpSite:
         """The answer, or who is to talk over a websocket. Raises nothing but `Cancelled`."""
         status = self._refused(request)
         if status == 421:
-            return HttpAnswer(status, "text/plain; charset=utf-8", STRANGER)
+            return HttpAnswer(status, "text/plain; charset=utf-8", UNKNOWN_HOST_BODY)
         if status is not None:
-            return refusal(status)
+            return error_response(status)
         talk = self.talks.get(request.path)
         if talk is not None:
             headers = accept_headers(request, self.subprotocol)
-            return refusal(400) if headers is None else WebSocketUpgrade(headers, talk)
+            return error_response(400) if headers is None else WebSocketUpgrade(headers, talk)
         answer = await self._answer(request, token)
-        return attrs.evolve(answer, headers=(*answer.headers, *SECURITY))
+        return attrs.evolve(answer, headers=(*answer.headers, *SECURITY_HEADERS))
 
     def _refused(self, request: HttpRequest) -> int | None:
         host = (request.header(b"host") or b"").decode("latin-1").strip().lower()
@@ -141,27 +141,27 @@ class HttpSite:
         if path in self.files and reads:
             return self.files[path].answer(request)
         if path in self.views and reads:
-            return await _made_by(self.views[path], request)
+            return await _call_handler(self.views[path], request)
         if path not in self.actions or request.method != "POST":
-            return refusal(405, (("Allow", "POST" if path in self.actions else "GET, HEAD"),))
+            return error_response(405, (("Allow", "POST" if path in self.actions else "GET, HEAD"),))
         if token is None:
-            return refusal(403)
+            return error_response(403)
         if not token.admits(request.header(b"authorization")):
-            return refusal(401, (("WWW-Authenticate", "Bearer"),))
+            return error_response(401, (("WWW-Authenticate", "Bearer"),))
         # No form of another page can send this type.
         if (request.header(b"content-type") or b"").partition(b";")[0].strip().lower() != b"application/json":
-            return refusal(415)
-        return await _made_by(self.actions[path], request)
+            return error_response(415)
+        return await _call_handler(self.actions[path], request)
 
 
-async def _made_by(view: HttpView, request: HttpRequest) -> HttpAnswer:
+async def _call_handler(view: HttpView, request: HttpRequest) -> HttpAnswer:
     try:
-        with trio.move_on_after(ANSWER_WITHIN):
+        with trio.move_on_after(VIEW_TIMEOUT):
             return await view(request)
     except Exception:
-        _log.exception("the page %s failed", request.path)
-        return refusal(500)
-    return refusal(503)
+        _log.exception("HTTP handler for %s failed", request.path)
+        return error_response(500)
+    return error_response(503)
 
 
 def _name_of(host: str) -> str:

@@ -21,17 +21,17 @@ if TYPE_CHECKING:
 
     from ._request import HttpRequest
 
-LARGEST: Final = 65536
+MAX_MESSAGE_LENGTH: Final = 65536
 """Bytes of a message that a browser may send."""
 
-MOST_PARTS: Final = 64
+MAX_FRAGMENTS: Final = 64
 """Parts in which such a message may come."""
 
-MOST_PONGS: Final = 16
+MAX_PENDING_PONGS: Final = 16
 """Pings that may wait for their answers; who sends more is closed."""
 
-PARTING: Final = 1.0
-MOST_UNREAD: Final = 262144
+CLOSE_TIMEOUT: Final = 1.0
+MAX_DRAIN_BYTES: Final = 262144
 """Seconds, and bytes, until the browser's close frame."""
 
 VERSION: Final = b"13"
@@ -88,7 +88,7 @@ class HttpSocket:
             except (trio.BrokenResourceError, trio.ClosedResourceError) as exc:
                 raise self._ended(ABNORMAL, "the connection broke") from exc
             if not data:
-                raise self._ended(ABNORMAL, "the browser has gone")
+                raise self._ended(ABNORMAL, "the client disconnected")
             self._frames.receive_data(bytes(data))
             self._events.extend(self._frames.events())
         raise self._end
@@ -97,7 +97,7 @@ class HttpSocket:
         if isinstance(event, TextMessage):
             self._parts.append(event.data)
             self._size += len(event.data)
-            if self._size > LARGEST or len(self._parts) > MOST_PARTS:
+            if self._size > MAX_MESSAGE_LENGTH or len(self._parts) > MAX_FRAGMENTS:
                 raise self._ended(1009, "a message is too large")
             if event.message_finished:
                 message = "".join(self._parts)
@@ -106,12 +106,12 @@ class HttpSocket:
                 return message
         elif isinstance(event, Ping):
             self._pongs.append(self._frames.send(event.response()))
-            if len(self._pongs) > MOST_PONGS:
+            if len(self._pongs) > MAX_PENDING_PONGS:
                 raise self._ended(1008, "too many pings")
         elif isinstance(event, CloseConnection):
             raise self._ended(int(event.code), event.reason or "closed")
         else:
-            raise self._ended(1003, "only text is understood")
+            raise self._ended(1003, "only text messages are supported")
         return None
 
     async def send(self, text: str) -> None:
@@ -133,12 +133,12 @@ class HttpSocket:
             await self._write([self._encoded(CloseConnection(code=code, reason=reason[:100]))])
         except SocketClosed:
             return  # nobody hears it
-        with trio.move_on_after(PARTING):
-            await self._part()
+        with trio.move_on_after(CLOSE_TIMEOUT):
+            await self._await_close_frame()
 
-    async def _part(self) -> None:
+    async def _await_close_frame(self) -> None:
         """Read to the browser's close frame. To close over unread bytes could take ours from it."""
-        left = MOST_UNREAD
+        left = MAX_DRAIN_BYTES
         while self._frames.state is not ConnectionState.CLOSED and left > 0:
             try:
                 data = await self._stream.receive_some(4096)
@@ -153,7 +153,7 @@ class HttpSocket:
         try:
             return self._frames.send(event)
         except LocalProtocolError as exc:  # the browser's close frame is there, and not yet read
-            raise SocketClosed(ABNORMAL, "the browser has closed it") from exc
+            raise SocketClosed(ABNORMAL, "closed by the client") from exc
 
     async def _write(self, frames: list[bytes]) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -164,7 +164,7 @@ class HttpSocket:
             except (trio.BrokenResourceError, trio.ClosedResourceError) as exc:
                 raise self._ended(ABNORMAL, "the connection broke") from exc
             return
-        raise self._ended(ABNORMAL, "the browser takes nothing")
+        raise self._ended(ABNORMAL, "write timed out")
 
     def _ended(self, code: int, reason: str) -> SocketClosed:
         self._end = SocketClosed(code, reason)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
-from transport._http._accept import AcceptPolicy
+from transport._accept import AcceptPolicy
 
 from .._errors import AcceptFailed, ListenFailed
 from ._address import TcpAddress, UnixAddress, check_protection, encrypted, listen
@@ -107,7 +107,7 @@ class Acceptor:
                     failure.__cause__ = exc
                     return failure
                 if policy.failures == 1:
-                    _log.warning("no connection can be accepted at %s, trying again: %r", self.address, exc)
+                    _log.warning("Cannot accept a connection on %s, retrying: %r", self.address, exc)
                 await trio.sleep(pause)
                 continue
             policy.accepted()
@@ -138,7 +138,7 @@ class Acceptor:
             self.refused[exc.code] += 1
             _log.info("%s", exc)
         except Exception:
-            _log.exception("a link from %s failed", source)
+            _log.exception("Unexpected error on a connection from %s", source)
         finally:
             self._open[source] -= 1
             if not self._open[source]:
@@ -147,4 +147,4 @@ class Acceptor:
     async def _encrypted(self, stream: trio.abc.Stream, tls: ssl.SSLContext, source: str) -> trio.abc.Stream:
         with trio.move_on_after(self._timeout):
             return await encrypted(stream, tls, source)
-        raise HandshakeTimedOut(source, f"TLS took more than {self._timeout:g} s")
+        raise HandshakeTimedOut(source, f"the TLS handshake timed out after {self._timeout:g} s")

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import trio
 
+from lifecycle._util._address import split_host_port
+
 from ._errors import ConnectFailed, InsecureRefused, LinkSettingsInvalid, TlsFailed
 
 if TYPE_CHECKING:
@@ -61,10 +63,11 @@ def address_of(text: str) -> Address:
     """
     if text.startswith("unix:"):
         return UnixAddress(text.removeprefix("unix:").removeprefix("//"))
-    host, colon, port = text.removeprefix("tcp://").rpartition(":")
-    if not (colon and host and port.isascii() and port.isdigit() and int(port) < 65536):
-        raise LinkSettingsInvalid((f"{text!r} is no address: write tcp://host:port or unix:/path",))
-    return TcpAddress(host.strip("[]"), int(port))
+    parts = split_host_port(text.removeprefix("tcp://"))
+    port = text.rpartition(":")[2]
+    if parts is None or not (parts[0] and port.isascii() and port.isdigit()):
+        raise LinkSettingsInvalid((f"address must be tcp://host:port or unix:/path (got {text!r})",))
+    return TcpAddress(*parts)
 
 
 def check_protection(
@@ -75,13 +78,13 @@ def check_protection(
         return
     if tls is None and not address.loopback:
         if not insecure:
-            raise InsecureRefused(str(address), "off loopback it needs TLS: give an ssl context, or insecure=True")
-        _log.warning("links at %s are not encrypted: whoever is between the nodes reads and changes them", address)
+            raise InsecureRefused(str(address), "a non-loopback address requires an SSL context or insecure=True")
+        _log.warning("Links at %s are not encrypted. Anyone on the network path can read and modify them.", address)
     # A listener's context that demands certificates knows who is there; a dialer's always does.
     proven = tls is not None and tls.verify_mode == ssl.CERT_REQUIRED
     if not (me.token or proven):
-        what = "a context that demands certificates" if listens else "a context that verifies"
-        raise InsecureRefused(str(address), f"it needs a token, or TLS with {what}")
+        what = "client" if listens else "server"
+        raise InsecureRefused(str(address), f"authentication requires a token or TLS with verified {what} certificates")
 
 
 def is_open(address: Address, tls: ssl.SSLContext | None) -> bool:
@@ -101,12 +104,12 @@ async def connect(address: Address, me: Identity, tls: ssl.SSLContext | None, na
             return await trio.open_unix_socket(address.path)
         stream = await trio.open_tcp_stream(address.host, address.port)
     except OSError as exc:
-        raise ConnectFailed(str(address), f"it cannot be reached ({exc.strerror or exc})") from exc
+        raise ConnectFailed(str(address), f"the peer is unreachable ({exc.strerror or exc})") from exc
     if tls is None:
         remote = str(stream.socket.getpeername()[0])
         if address.loopback and not ipaddress.ip_address(remote.partition("%")[0]).is_loopback:
             await trio.aclose_forcefully(stream)
-            raise InsecureRefused(str(address), f"its name leads to {remote}, which is not on this machine")
+            raise InsecureRefused(str(address), f"the host name resolves to the non-loopback address {remote}")
         return stream
     return await encrypted(stream, tls, str(address), name or address.host)
 
@@ -119,7 +122,7 @@ async def encrypted(
         secured = trio.SSLStream(stream, tls, server_hostname=name, server_side=name is None, https_compatible=True)
     except ValueError as exc:
         await trio.aclose_forcefully(stream)
-        raise TlsFailed(address, f"{name!r} can be in no certificate") from exc
+        raise TlsFailed(address, f"{name!r} is not a valid TLS server name") from exc
     try:
         await secured.do_handshake()
     except (trio.BrokenResourceError, trio.ClosedResourceError, ssl.CertificateError) as exc:

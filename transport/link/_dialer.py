@@ -86,9 +86,9 @@ class Dialer:
                     self.dials += 1
                     link = await self._connected()
                 if link is not None:
-                    held = await self._carried(link)
+                    held = await self._run_link(link)
             except HandshakeFailed as exc:
-                self._note(exc)
+                self._log_failure(exc)
             pause = self._redial.failed(held)
 
     def stop(self) -> None:
@@ -110,9 +110,9 @@ class Dialer:
             stream = await connect(self.address, self._links.me, self._tls, self._name)
             mask = is_open(self.address, self._tls)
             return self._links.make(stream, dials=True, address=str(self.address), mask=mask)
-        raise HandshakeTimedOut(str(self.address), f"there was no connection within {self._timeout:g} s")
+        raise HandshakeTimedOut(str(self.address), f"the connection attempt timed out after {self._timeout:g} s")
 
-    async def _carried(self, link: Link) -> float:
+    async def _run_link(self, link: Link) -> float:
         """Run the link. Seconds that it was up. Returns when the node there is not linked otherwise."""
         try:
             await self._links.carry(link)
@@ -127,8 +127,8 @@ class Dialer:
             await self._links.gone(peer.node)
         return link.held
 
-    def _note(self, failure: HandshakeFailed) -> None:
+    def _log_failure(self, failure: HandshakeFailed) -> None:
         if type(failure) is not type(self.failure):  # else the log would be full of it
             log = _log.info if isinstance(failure, (ConnectFailed, NotAMember)) else _log.warning
-            log("%s; dialing again", failure)
+            log("%s Retrying.", failure)
         self.failure = failure

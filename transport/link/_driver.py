@@ -10,7 +10,7 @@ import trio
 
 from ..wire import BundleRefused
 from ._errors import AlreadyLinked, HandshakeFailed, HandshakeTimedOut, PeerGarbled, TlsFailed, Why
-from ._handshake import told
+from ._handshake import refusal_error
 from ._heartbeat import FailureDetector
 from ._metered_stream import MeteredStream
 from ._state import REFUSED
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("tenure.transport")
 
-GATHER: Final = 1e-3
+BATCH_DELAY: Final = 1e-3
 """Seconds that frames may wait for others that are about to be posted."""
 
 
@@ -41,10 +41,10 @@ class LinkDriver:
     def __init__(
         self,
         stream: trio.abc.Stream,
-        greeting: Handshake,
+        handshake: Handshake,
         outbox: Outbox,
         inbound: Inbound,
-        fate: LinkState,
+        state: LinkState,
         settings: LinkSettings,
         *,
         address: str,
@@ -55,27 +55,27 @@ class LinkDriver:
         roomy: Callable[[], object],
     ) -> None:
         self._stream = stream
-        self._greeting = greeting
+        self._handshaker = handshake
         self._outbox = outbox
         self._inbound = inbound
-        self._fate = fate
+        self._link_state = state
         self._settings = settings
         self._address = address
         self._dials = dials
         self._up = up
         self._expired = expired
-        self._roomy = roomy
-        self._tap = MeteredStream(stream, settings.handshake_bytes)
-        self._websocket = Websocket(self._tap, self, dials=dials, mask=mask, host="node")
-        self._parted = trio.Event()
+        self._notify_capacity = roomy
+        self._meter = MeteredStream(stream, settings.handshake_bytes)
+        self._websocket = Websocket(self._meter, self, dials=dials, mask=mask, host="node")
+        self._input_closed = trio.Event()
         """Nothing more comes."""
-        self._mute = False
+        self._output_closed = False
         """Whether no more frames may be written."""
         self.heard_out = False
         """Whether the peer has said that it sends nothing more."""
-        self._gone = False
+        self._aborted = False
         """Whether the peer can neither be heard nor told anything."""
-        self._rested = trio.Event()
+        self._writer_idle = trio.Event()
         self.parked: trio.Event | None = None
         """What the writer waits for; None while it writes."""
         self.suspect = False
@@ -87,25 +87,25 @@ class LinkDriver:
     @property
     def received(self) -> int:
         """Bytes that came."""
-        return self._tap.received
+        return self._meter.received
 
     async def run(self, started: Callable[[], None]) -> None:
         """Until the link has ended. `started` is called when it is up."""
-        fate, settings = self._fate, self._settings
+        state, settings = self._link_state, self._settings
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._read)
             nursery.start_soon(self._write)
             with trio.move_on_after(settings.handshake):
-                await fate.settled.wait()
-            if fate.is_up:
+                await state.handshake_done.wait()
+            if state.is_up:
                 started()
-                nursery.start_soon(self._beat)
+                nursery.start_soon(self._heartbeat_loop)
             else:
-                problem = f"the handshake took more than {settings.handshake:g} s"
+                problem = f"the handshake timed out after {settings.handshake:g} s"
                 self._refuse(HandshakeTimedOut(self._address, problem))
-            await fate.decided.wait()
+            await state.closing.wait()
             with trio.move_on_after(settings.close):
-                await self._part()
+                await self._close_gracefully()
             nursery.cancel_scope.cancel()
 
     def wake(self) -> None:
@@ -118,84 +118,84 @@ class LinkDriver:
     def cut(self, why: Why, detail: str = "") -> None:
         """Neither side can say anything more."""
         self._end(why, detail)
-        self._gone = True
-        self._parted.set()
-        self._rested.set()
+        self._aborted = True
+        self._input_closed.set()
+        self._writer_idle.set()
 
     # -- the end
 
     def _end(self, why: Why, detail: str = "", *, code: int = 1000) -> None:
-        self._mute = True
-        self._fate.end(why, detail, code=code)
+        self._output_closed = True
+        self._link_state.end(why, detail, code=code)
 
     def _failed(self, error: Exception) -> None:
-        _log.error("the link to %s ends, since something that it called has failed", self._address, exc_info=error)
+        _log.error("Closing the connection to %s after an unexpected error", self._address, exc_info=error)
         self._end(Why.FAILED, type(error).__name__, code=1011)
 
     def _refuse(self, error: HandshakeFailed) -> None:
-        self._mute = True
-        self._fate.refuse(error)
+        self._output_closed = True
+        self._link_state.refuse(error)
 
-    async def _part(self) -> None:
+    async def _close_gracefully(self) -> None:
         """Say what is left to say, then hear the peer out."""
-        await self._rest(lambda: self._mute or self._outbox.empty)
-        if self._gone:  # else the peer would hear a goodbye, and give up what another link could go on with
+        await self._wait_writer_idle(lambda: self._output_closed or self._outbox.empty)
+        if self._aborted:  # else the peer would hear a goodbye, and give up what another link could go on with
             return
-        self._mute = True
-        self._websocket.part(self._fate.code, self._fate.reason)
-        await self._rest(lambda: not self._websocket.unsent)
-        await self._parted.wait()
+        self._output_closed = True
+        self._websocket.queue_close(self._link_state.code, self._link_state.reason)
+        await self._wait_writer_idle(lambda: not self._websocket.unsent)
+        await self._input_closed.wait()
 
-    async def _rest(self, done: Callable[[], bool]) -> None:
+    async def _wait_writer_idle(self, done: Callable[[], bool]) -> None:
         """Wait until the writer has nothing to write and `done` says so, or nobody is there to write to."""
-        while not self._gone and (self.parked is None or not done()):
-            self._rested = trio.Event()
-            await self._rested.wait()
+        while not self._aborted and (self.parked is None or not done()):
+            self._writer_idle = trio.Event()
+            await self._writer_idle.wait()
 
     # -- the tasks
 
     async def _read(self) -> None:
-        tap, websocket = self._tap, self._websocket
+        meter, websocket = self._meter, self._websocket
         try:
             await websocket.read()
         except Exception as exc:
-            _log.exception("the websocket at %s could not be read", self._address)
+            _log.exception("Cannot read from the WebSocket connection to %s", self._address)
             self._end(Why.VIOLATION, repr(exc))
-        cause = None if tap.problem is None else tap.problem.__cause__ or tap.problem
-        if tap.allowance == 0 and not self._fate.is_up:
-            self._refuse(PeerGarbled(self._address, "it sent more than a handshake needs"))
+        cause = None if meter.problem is None else meter.problem.__cause__ or meter.problem
+        if meter.allowance == 0 and not self._link_state.is_up:
+            self._refuse(PeerGarbled(self._address, "the peer exceeded the handshake size limit"))
         elif (
-            isinstance(cause, ssl.SSLError) and not self._fate.is_up
+            isinstance(cause, ssl.SSLError) and not self._link_state.is_up
         ):  # with TLS 1.3 a certificate is refused this late
             self._refuse(TlsFailed(self._address, f"TLS failed ({cause.reason})"))
-        self.cut(Why.BROKEN, "it closed the connection without a word" if cause is None else repr(cause))
+        self.cut(Why.BROKEN, "the peer closed the connection unexpectedly" if cause is None else repr(cause))
 
     async def _write(self) -> None:
         try:
             while True:
                 if self._outbox.control.posted > self._posted + 1:
-                    await self._gather()
+                    await self._wait_for_batch()
                 self._posted = self._outbox.control.posted
                 data = self._next()
                 self.parked = parked = None if data else trio.Event()
                 if self._outbox.overdue:
-                    self._tell(self._tell_overdue)  # who is told may post, which wakes this task
-                if self._outbox.is_roomy():
-                    self._tell(self._roomy)
+                    self._run_callback(self._report_expired)  # who is told may post, which wakes this task
+                if self._outbox.capacity_recovered():
+                    self._run_callback(self._notify_capacity)
                 if parked is None:
                     await self._stream.send_all(data)
                     self.sent += len(data)
                 else:
-                    self._rested.set()
+                    self._writer_idle.set()
                     await parked.wait()
         except (trio.BrokenResourceError, trio.ClosedResourceError) as exc:
             self.cut(Why.BROKEN, repr(exc.__cause__ or exc))
 
-    async def _gather(self) -> None:
+    async def _wait_for_batch(self) -> None:
         """Several frames have come since the last write: let others post theirs, which costs no write of its own then.
         Until two turns of Trio's loop have brought nothing, since the tasks of a turn run in any order."""
-        box, still, until = self._outbox, 0, trio.current_time() + GATHER
-        while still < 2 and not box.is_ample and trio.current_time() < until:
+        box, still, until = self._outbox, 0, trio.current_time() + BATCH_DELAY
+        while still < 2 and not box.has_full_batch and trio.current_time() < until:
             self._posted = box.control.posted
             await trio.lowlevel.checkpoint()
             still = 0 if box.control.posted > self._posted else still + 1
@@ -207,53 +207,53 @@ class LinkDriver:
             data = b"".join(websocket.unsent)
             websocket.unsent.clear()
             return data
-        if self._mute or not (self._fate.is_up and websocket.is_open):
+        if self._output_closed or not (self._link_state.is_up and websocket.is_open):
             return b""
         now = trio.current_time()
         message = self._outbox.next(now, self._inbound.answer(now))
         return websocket.message_bytes(message) if message else b""
 
-    def _tell_overdue(self) -> None:
+    def _report_expired(self) -> None:
         overdue, self._outbox.overdue = self._outbox.overdue, []
         for frame in overdue:
             self._expired(frame)
 
-    def _tell(self, call: Callable[[], object]) -> None:
+    def _run_callback(self, call: Callable[[], object]) -> None:
         try:
             call()
         except Exception as exc:
             self._failed(exc)
 
-    async def _beat(self) -> None:
-        settings, tap = self._settings, self._tap
+    async def _heartbeat_loop(self) -> None:
+        settings, meter = self._settings, self._meter
         heard = trio.current_time()
-        watchdog = FailureDetector(heard, step=settings.beat, suspect=settings.suspect, dead=settings.dead)
+        detector = FailureDetector(heard, step=settings.beat, suspect=settings.suspect, dead=settings.dead)
         wait = settings.beat
-        while not watchdog.dead:
+        while not detector.dead:
             self._inbound.beat_due = True
             self.wake()
             await trio.sleep(wait)
-            if tap.heard != heard:
-                heard = tap.heard
-                watchdog.heard(heard)
-            wait = watchdog.look(trio.current_time())
-            self.suspect = watchdog.suspect
-        self.cut(Why.SILENT, f"{watchdog.silence:.1f} s")
+            if meter.heard != heard:
+                heard = meter.heard
+                detector.heard(heard)
+            wait = detector.poll(trio.current_time())
+            self.suspect = detector.suspect
+        self.cut(Why.SILENT, f"{detector.silence:.1f} s")
 
     # -- what the websocket tells
 
     def opened(self) -> None:
         """The websocket is there: the dialer begins."""
         if self._dials:
-            self._say(self._greeting.begin())
+            self._send_handshake(self._handshaker.begin())
 
     def message(self, data: bytes) -> None:
         """A message came: of the handshake, or a bundle."""
-        if self._gone:
+        if self._aborted:
             return
         try:
-            if not self._fate.is_up:
-                self._greet(data)
+            if not self._link_state.is_up:
+                self._advance_handshake(data)
                 return
             granted = self._inbound.take(data, trio.current_time())
             self._outbox.credit += granted
@@ -266,43 +266,43 @@ class LinkDriver:
 
     def refused(self, status: int) -> None:
         """A server is there that wants no websocket."""
-        self._refuse(PeerGarbled(self._address, f"it answered with the HTTP status {status}"))
-        self._parted.set()
+        self._refuse(PeerGarbled(self._address, f"the peer responded with HTTP status {status}"))
+        self._input_closed.set()
 
     def violated(self, code: int, problem: str) -> None:
         """The peer broke the protocol. What else it sends is thrown away."""
-        self._tap.deaf = True
+        self._meter.discarding = True
         self._end(Why.VIOLATION, problem, code=code)
 
-    def parted(self, code: int, reason: str) -> None:
+    def on_close_frame(self, code: int, reason: str) -> None:
         """The peer has said that it sends nothing more, and why."""
         self.heard_out = True
-        if not self._fate.is_up:
-            self._refuse(told(self._address, reason if code == REFUSED else ""))
+        if not self._link_state.is_up:
+            self._refuse(refusal_error(self._address, reason if code == REFUSED else ""))
         elif code == REFUSED and reason == AlreadyLinked.code:
             self._end(Why.REPLACED)
         else:
             self._end(Why.PEER_CLOSED, f"{code} {reason}".strip())
-        self._parted.set()
-        self._rested.set()
+        self._input_closed.set()
+        self._writer_idle.set()
 
-    def _greet(self, data: bytes) -> None:
-        if self._fate.decided.is_set():
+    def _advance_handshake(self, data: bytes) -> None:
+        if self._link_state.closing.is_set():
             return
         try:
-            answer = self._greeting.receive(data)
+            answer = self._handshaker.receive(data)
         except HandshakeFailed as exc:
             self._refuse(exc)
             return
         if answer:
-            self._say(answer)
-        if self._greeting.peer is not None:
-            self._tap.allowance = None
-            self._outbox.credit = self._greeting.peer.window
-            self._fate.rise()
+            self._send_handshake(answer)
+        if self._handshaker.peer is not None:
+            self._meter.allowance = None
+            self._outbox.credit = self._handshaker.peer.window
+            self._link_state.mark_up()
             self._up()
             self.wake()
 
-    def _say(self, message: bytes) -> None:
+    def _send_handshake(self, message: bytes) -> None:
         self._websocket.unsent.append(self._websocket.message_bytes(message))
         self.wake()

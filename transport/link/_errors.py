@@ -34,7 +34,7 @@ class LinkSettingsInvalid(LinkError):
         self.mistakes = mistakes
 
     def __str__(self) -> str:
-        return f"a link was told {len(self.mistakes)} thing(s) that cannot be: " + "; ".join(self.mistakes)
+        return "Invalid settings: " + "; ".join(self.mistakes)
 
 
 class InsecureRefused(LinkError):
@@ -46,7 +46,7 @@ class InsecureRefused(LinkError):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"no link at {self.address}: {self.problem}"
+        return f"Refusing an insecure link at {self.address}: {self.problem}"
 
 
 class OutboxFull(LinkError):
@@ -58,7 +58,7 @@ class OutboxFull(LinkError):
         self.queued = queued
 
     def __str__(self) -> str:
-        return f"{self.queued} bytes wait to be sent to {self.peer}: post less, or wait for room with post_wait"
+        return f"Send queue for {self.peer} is full ({self.queued} bytes). Use post_wait() to wait for capacity."
 
 
 class FrameTooLarge(LinkError):
@@ -70,7 +70,7 @@ class FrameTooLarge(LinkError):
         self.limit = limit
 
     def __str__(self) -> str:
-        return f"a frame of {self.size} bytes is over the {self.limit} of its lane: use the bulk lane, or divide it"
+        return f"Frame of {self.size} bytes exceeds the lane's limit of {self.limit}. Split it or use the bulk lane."
 
 
 class LinkLost(LinkError):
@@ -84,7 +84,7 @@ class LinkLost(LinkError):
 
     def __str__(self) -> str:
         detail = f" ({self.detail})" if self.detail else ""
-        return f"the link to {self.peer} has ended, {self.why.value}{detail}: post to the next one"
+        return f"Link to {self.peer} is closed: {self.why.value}{detail}"
 
 
 class HandshakeFailed(LinkError):
@@ -92,7 +92,7 @@ class HandshakeFailed(LinkError):
     so rather than this side."""
 
     code: ClassVar[str] = "failed"
-    advice: ClassVar[str] = "see the peer's log"
+    advice: ClassVar[str] = "checkthe peer's log"
 
     def __init__(self, peer: str, problem: str, *, told: bool = False) -> None:
         super().__init__(peer, problem)
@@ -101,56 +101,56 @@ class HandshakeFailed(LinkError):
         self.told = told
 
     def __str__(self) -> str:
-        return f"no link to {self.peer}: {self.problem}; {self.advice}"
+        return f"Cannot connect with {self.peer}: {self.problem}; {self.advice}."
 
 
 class ConnectFailed(HandshakeFailed):
     """There is no connection, or it broke before the handshake was over. The cause, if any, is the system's error."""
 
     code = "connect"
-    advice = "see that the peer runs and listens there"
+    advice = "check that the peer is running and listening on that address"
 
 
 class TlsFailed(HandshakeFailed):
     """TLS did not come about: a wrong certificate, an unknown authority, no TLS there. The cause is the SSL error."""
 
     code = "tls"
-    advice = "see both certificates, their names and their authority"
+    advice = "checkboth certificates, their names and their authority"
 
 
 class HandshakeTimedOut(HandshakeFailed):
     """The peer did not finish the handshake in time."""
 
     code = "late"
-    advice = "see that a node listens there, and that it is not overloaded"
+    advice = "checkthat the peer is a Tenure node and is not overloaded"
 
 
 class PeerGarbled(HandshakeFailed):
     """What the peer said is no handshake of a link."""
 
     code = "garbled"
-    advice = "see that a node listens there, and not another service"
+    advice = "checkthat the address belongs to a Tenure node"
 
 
 class WrongVersion(HandshakeFailed):
     """The two nodes share no version of the protocol."""
 
     code = "version"
-    advice = "upgrade the older one"
+    advice = "upgrade the older node"
 
 
 class WrongCluster(HandshakeFailed):
     """The peer belongs to another cluster."""
 
     code = "cluster"
-    advice = "see the address, and the name of the cluster on both sides"
+    advice = "checkthe address and both nodes' cluster names"
 
 
 class WrongFingerprint(HandshakeFailed):
     """The peer has another topology."""
 
     code = "fingerprint"
-    advice = "give both nodes the same topology"
+    advice = "give both nodes the same fingerprint"
 
 
 class WrongToken(HandshakeFailed):
@@ -164,35 +164,35 @@ class OwnNode(HandshakeFailed):
     """The connection led to a node with the id of this one."""
 
     code = "own"
-    advice = "give each node an id of its own"
+    advice = "give each node a unique name"
 
 
 class WrongCertificate(HandshakeFailed):
     """The peer's certificate is good, and another node's: the id that it gives is not among the names in it."""
 
     code = "certificate"
-    advice = "issue a certificate that has the node's id among its names"
+    advice = "issue a certificate that lists the node's name as a DNS name"
 
 
 class NotAMember(HandshakeFailed):
     """One of the two nodes is no member of the cluster, or no longer, or has not been seen to join yet."""
 
     code = "member"
-    advice = "see that both have joined, and that their leases live"
+    advice = "checkthat both nodes have joined the cluster and hold valid leases"
 
 
 class AlreadyLinked(HandshakeFailed):
     """There is another connection between the two nodes, and that one is kept."""
 
     code = "linked"
-    advice = "use the link that there is"
+    advice = "use the existing link"
 
 
 class StaleIncarnation(HandshakeFailed):
     """The peer is an earlier run of a node that has been seen to start anew since."""
 
     code = "stale"
-    advice = "end that process"
+    advice = "stop the outdated process"
 
 
 REFUSALS: dict[str, type[HandshakeFailed]] = {

@@ -57,11 +57,11 @@ class Frames(WSConnection):
     def __init__(self, connection_type: ConnectionType, *, mask: bool, largest: int) -> None:
         super().__init__(connection_type)
         self._mask = mask
-        self._largest = largest
-        self._short = False
+        self._max_bytes = largest
+        self._fast_path = False
         """Whether the library has read whole frames only, so that the next one can be read here."""
         self._parts: list[bytes] = []
-        self._came = 0
+        self._received = 0
         self._missing = 0
         """Bytes at which the first frame in the parts is complete, or longer than known yet."""
 
@@ -83,23 +83,23 @@ class Frames(WSConnection):
 
     def receive_data(self, data: bytes | bytearray | None) -> None:
         """Take what came."""
-        if self._short and data:
+        if self._fast_path and data:
             self._parts.append(bytes(data))
-            self._came += len(data)
+            self._received += len(data)
             return
         handshake = self.connection is None
         super().receive_data(None if data is None else bytes(data))
         # What follows the handshake in the same bytes is in the library, perhaps in part: then all goes by it.
-        self._short = handshake and data is not None and data.endswith(b"\r\n\r\n")
+        self._fast_path = handshake and data is not None and data.endswith(b"\r\n\r\n")
 
     def events(self) -> Generator[Event, None, None]:
         """What it was."""
         yield from super().events()
-        if self._came < self._missing or not self._parts:
+        if self._received < self._missing or not self._parts:
             return
         data, at = self._parts[0] if len(self._parts) == 1 else b"".join(self._parts), 0
         self._missing = 0
-        while self._short:
+        while self._fast_path:
             end = self._end(data, at)
             if not end:
                 break
@@ -110,8 +110,8 @@ class Frames(WSConnection):
                 yield from super().events()
             at = end
         rest = data[at:]
-        self._parts, self._came, self._missing = [rest], len(rest), self._missing - at
-        if not self._short:
+        self._parts, self._received, self._missing = [rest], len(rest), self._missing - at
+        if not self._fast_path:
             self._parts.clear()
             super().receive_data(rest)
             yield from super().events()
@@ -131,9 +131,9 @@ class Frames(WSConnection):
         if start > len(data):
             return 0
         # A control frame has one byte of length, a node sends nothing in fragments, and only clients mask.
-        fits = size <= (125 if first in CONTROL else self._largest)
+        fits = size <= (125 if first in CONTROL else self._max_bytes)
         if not fits or (first != BINARY and first not in CONTROL) or bool(data[at + 1] & 0x80) is self.client:
-            self._short = False
+            self._fast_path = False
             return 0
         end = start + size + (0 if self.client else 4)
         if end <= len(data):

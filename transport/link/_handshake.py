@@ -28,16 +28,16 @@ from ._errors import (
     WrongToken,
     WrongVersion,
 )
-from ._settings import LONGEST_NAME, Identity, Peer
+from ._settings import MAX_NAME_BYTES, Identity, Peer
 
 NONCE: Final = 32
 
-_Name = Annotated[str, msgspec.Meta(max_length=LONGEST_NAME)]
+_Name = Annotated[str, msgspec.Meta(max_length=MAX_NAME_BYTES)]
 _Number = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 
 
 class _Hello(msgspec.Struct, frozen=True, tag="hello", tag_field="is"):
-    node: Annotated[str, msgspec.Meta(min_length=1, max_length=LONGEST_NAME)]
+    node: Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME_BYTES)]
     incarnation: _Number
     cluster: _Name
     fingerprint: _Name
@@ -54,10 +54,10 @@ _decode = msgspec.msgpack.Decoder(_Hello | _Proof).decode
 _encode = msgspec.msgpack.encode
 
 
-def told(address: str, code: str) -> HandshakeFailed:
+def refusal_error(address: str, code: str) -> HandshakeFailed:
     """The error of a peer that ended the handshake with this code."""
     kind = REFUSALS.get(code, HandshakeFailed)
-    return kind(address, f"it refuses this node ({code or 'without a word'})", told=True)
+    return kind(address, f"the peer rejected the handshake ({code or 'no reason given'})", told=True)
 
 
 @final
@@ -101,7 +101,7 @@ class Handshake:
         try:
             said = _decode(message)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as exc:
-            raise PeerGarbled(self._address, "it sent what is no message of a handshake") from exc
+            raise PeerGarbled(self._address, "invalid handshake message") from exc
         match said:
             case _Hello() if self._theirs is None:
                 self._theirs = said, message
@@ -110,30 +110,34 @@ class Handshake:
             case _Proof() if self._theirs is not None:
                 return self._verify(said, self._theirs[0])
             case _:
-                raise PeerGarbled(self._address, "it sent the messages of a handshake in another order")
+                raise PeerGarbled(self._address, "handshake message out of order")
 
     def _check(self, hello: _Hello) -> None:
         me, address = self._me, self._address
         if not hello.node.isprintable():
-            raise PeerGarbled(address, f"it calls itself {hello.node!r}")
+            raise PeerGarbled(address, f"invalid node name {hello.node!r}")
         (least, most), (oldest, newest) = me.versions, hello.versions
         if max(least, oldest) > min(most, newest):
-            problem = f"it speaks versions {oldest} to {newest} of the protocol, and this node {least} to {most}"
+            problem = (
+                f"the peer supports protocol versions {oldest} to {newest}, but this node supports {least} to {most}"
+            )
             raise WrongVersion(address, problem)
         if hello.cluster != me.cluster:
-            raise WrongCluster(address, f"it belongs to the cluster {hello.cluster!r}, and this node to {me.cluster!r}")
+            raise WrongCluster(address, f"the peer is in cluster {hello.cluster!r}, expected {me.cluster!r}")
         if hello.fingerprint != me.fingerprint:
-            raise WrongFingerprint(address, f"its topology is {hello.fingerprint!r}, and not {me.fingerprint!r}")
+            raise WrongFingerprint(
+                address, f"the peer's fingerprint is {hello.fingerprint!r}, expected {me.fingerprint!r}"
+            )
         if hello.node == me.node:
-            raise OwnNode(address, f"it calls itself {hello.node!r}, as this node does")
+            raise OwnNode(address, f"both nodes are named {hello.node!r}")
         names = self._names
         if names is not None and hello.node.lower() not in (name.lower() for name in names):
             whose = ", ".join(names[:5]) or "no name"
-            raise WrongCertificate(address, f"it calls itself {hello.node!r}, and its certificate is for {whose}")
+            raise WrongCertificate(address, f"the peer is named {hello.node!r}, but its certificate is for {whose}")
 
     def _verify(self, proof: _Proof, hello: _Hello) -> bytes:
         if not hmac.compare_digest(proof.mac, self._mac(not self._dials)):
-            raise WrongToken(self._address, "it does not prove to have this node's token")
+            raise WrongToken(self._address, "token authentication failed")
         version = min(self._me.versions[1], hello.versions[1])
         peer = Peer(hello.node, hello.incarnation, version, hello.window, self._dials, self._address, self._names or ())
         if self._admit is not None:

@@ -7,7 +7,7 @@ from typing import Final, final
 
 from ..wire import BundleRefused
 
-LATE: Final = 1.0
+PAUSE_THRESHOLD: Final = 1.0
 """Seconds by which a look may be late before this process is held to have been paused."""
 
 _BEAT: Final = struct.Struct("<QQI")
@@ -22,14 +22,14 @@ class FailureDetector:
     count. What had arrived meanwhile is read before the next look.
     """
 
-    __slots__ = ("_dead", "_due", "_heard", "_looked", "_silence", "_step", "_suspect")
+    __slots__ = ("_checked", "_dead", "_due", "_heard", "_silence", "_step", "_suspect")
 
     def __init__(self, now: float, *, step: float, suspect: float, dead: float) -> None:
         self._step = step
         self._suspect = suspect
         self._dead = dead
         self._silence = 0.0
-        self._looked = now
+        self._checked = now
         self._heard = now
         self._due = now + step
 
@@ -38,11 +38,11 @@ class FailureDetector:
         self._heard = now
         self._silence = 0.0
 
-    def look(self, now: float) -> float:
+    def poll(self, now: float) -> float:
         """Count the time since the last look. Seconds until the next one."""
-        if now <= self._due + LATE:
-            self._silence += now - max(self._looked, self._heard)
-        self._looked = now
+        if now <= self._due + PAUSE_THRESHOLD:
+            self._silence += now - max(self._checked, self._heard)
+        self._checked = now
         wait = min(self._step, max(0.0, self._dead - self._silence))
         self._due = now + wait
         return wait
@@ -65,25 +65,25 @@ class FailureDetector:
 class RoundTrip:
     """Makes heartbeats and measures by them. Each says when it left, and returns the time in the peer's last one."""
 
-    __slots__ = ("_came", "_theirs", "seconds")
+    __slots__ = ("_received", "_theirs", "seconds")
 
     def __init__(self) -> None:
         self.seconds: float | None = None
         """Smoothed over about eight beats. None until there was an answer."""
         self._theirs = 0
-        self._came = 0.0
+        self._received = 0.0
 
     def beat(self, now: float) -> bytes:
         """A heartbeat that leaves now."""
-        held = min(int((now - self._came) * _MICRO), 2**32 - 1) if self._theirs else 0
+        held = min(int((now - self._received) * _MICRO), 2**32 - 1) if self._theirs else 0
         return _BEAT.pack(self._stamp(now), self._theirs, held)
 
     def received(self, content: bytes, now: float) -> None:
         """A heartbeat came. Raises `BundleRefused` for one that is none; an answer that cannot be is not counted."""
         if len(content) < _BEAT.size:
-            raise BundleRefused("a heartbeat that is too short")
+            raise BundleRefused("truncated heartbeat")
         self._theirs, returned, held = _BEAT.unpack_from(content)
-        self._came = now
+        self._received = now
         took = (self._stamp(now) - returned - held) / _MICRO
         if returned and 0 <= took <= 60:
             self.seconds = took if self.seconds is None else self.seconds + (took - self.seconds) / 8

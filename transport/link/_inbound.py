@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, final
 
 from ..wire import BundleRefused, read_bundle
 from ..wire._bundle import BEAT, CREDIT, LAST, PIECE, item
-from ._flow_control import Window
+from ._flow_control import ReceiveWindow
 from ._heartbeat import RoundTrip
 from ._outbox import Lane
 
@@ -18,15 +18,26 @@ if TYPE_CHECKING:
 class Inbound:
     """Gives on the frames of each message, and keeps what the link must say about them: heartbeats and credits."""
 
-    __slots__ = ("_largest", "_parts", "_receive", "_size", "beat_due", "frames", "left", "messages", "trip", "window")
+    __slots__ = (
+        "_max_bytes",
+        "_parts",
+        "_receive",
+        "_size",
+        "beat_due",
+        "frames",
+        "left",
+        "messages",
+        "trip",
+        "window",
+    )
 
     def __init__(self, receive: Callable[[bytes, Lane], object], *, window: int, largest: int) -> None:
         self._receive = receive
-        self._largest = largest
+        self._max_bytes = largest
         self._parts: list[bytes] = []
         """Of the bulk frame that is coming."""
         self._size = 0
-        self.window = Window(window)
+        self.window = ReceiveWindow(window)
         self.trip = RoundTrip()
         self.beat_due = False
         self.left = 0.0
@@ -54,7 +65,7 @@ class Inbound:
             elif kind == CREDIT and len(content) == 4:
                 granted += int.from_bytes(content, "little")
             else:
-                raise BundleRefused(f"something of an unknown kind ({kind})")
+                raise BundleRefused(f"unknown record type ({kind})")
         return granted
 
     def answer(self, now: float) -> bytes:
@@ -68,10 +79,10 @@ class Inbound:
 
     def _piece(self, content: bytes, *, last: bool) -> None:
         self._size += len(content)
-        if not self.window.came(len(content)):
-            raise BundleRefused("more bulk than was granted")
-        if self._size > self._largest:
-            raise BundleRefused(f"a bulk frame of more than {self._largest} bytes")
+        if not self.window.record(len(content)):
+            raise BundleRefused("bulk data exceeds the granted credit")
+        if self._size > self._max_bytes:
+            raise BundleRefused(f"bulk frame exceeds {self._max_bytes} bytes")
         self._parts.append(content)
         if last:
             frame = content if len(self._parts) == 1 else b"".join(self._parts)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ..wire import Frame
-    from ._outbox import Item, Queue
+    from ._outbox import Item, LaneQueue
     from ._settings import Identity, Peer
 
 
@@ -40,7 +40,7 @@ class LinkStats:
 
     frames_received: int
     bytes_sent: int
-    """Bytes on the wire."""
+    """Bytes on the driver."""
 
     bytes_received: int
     control_queued: int
@@ -99,16 +99,16 @@ class Link:
         self._address = address
         self._opened = opened
         self._on_expired = expired
-        self._on_roomy = roomy
-        self._greeting = Handshake(me, settings.window, dials=dials, address=address, names=names, admit=admit)
+        self._on_capacity = roomy
+        self._handshaker = Handshake(me, settings.window, dials=dials, address=address, names=names, admit=admit)
         self._outbox = Outbox(
             control=settings.control_queue, bulk=settings.bulk_queue, message=1 << 16, chunk=settings.chunk
         )
         self._inbound = Inbound(partial(receive, self), window=settings.window, largest=settings.bulk_frame)
-        self._fate = LinkState(address)
+        self._link_state = LinkState(address)
         self._dials = dials
         self._mask = mask
-        self._wire: LinkDriver | None = None
+        self._link_driver: LinkDriver | None = None
         self._since = math.inf
         self._until: float | None = None
 
@@ -126,12 +126,12 @@ class Link:
     @property
     def peer(self) -> Peer | None:
         """Who is there. None until the handshake is over."""
-        return self._greeting.peer
+        return self._handshaker.peer
 
     @property
     def claimed(self) -> str | None:
         """The node id that the peer gave, which may not be proven yet."""
-        return self._greeting.claimed
+        return self._handshaker.claimed
 
     @property
     def held(self) -> float:
@@ -141,17 +141,17 @@ class Link:
     @property
     def is_up(self) -> bool:
         """Whether frames are taken and the peer is there."""
-        return self._fate.is_up and not self._fate.decided.is_set()
+        return self._link_state.is_up and not self._link_state.closing.is_set()
 
     @property
     def suspect(self) -> bool:
         """Whether the peer has been silent for `LinkSettings.suspect` seconds."""
-        return self._wire is not None and self._wire.suspect
+        return self._link_driver is not None and self._link_driver.suspect
 
     @property
     def lost(self) -> LinkLost | None:
         """Why the link has ended or is ending; None before."""
-        return self._fate.lost(self._name)
+        return self._link_state.lost(self._name)
 
     @property
     def round_trip(self) -> float | None:
@@ -171,17 +171,17 @@ class Link:
     @property
     def heard_out(self) -> bool:
         """Whether the peer has said goodbye: it has read all that had left before this side did."""
-        return self._wire is not None and self._wire.heard_out
+        return self._link_driver is not None and self._link_driver.heard_out
 
     def stats(self) -> LinkStats:
         """Counters of this moment."""
-        box, wire = self._outbox, self._wire
+        box, driver = self._outbox, self._link_driver
         return LinkStats(
             frames_sent=box.control.left + box.bulk.left - box.expired,
             frames_expired=box.expired,
             frames_received=self._inbound.frames,
-            bytes_sent=0 if wire is None else wire.sent,
-            bytes_received=0 if wire is None else wire.received,
+            bytes_sent=0 if driver is None else driver.sent,
+            bytes_received=0 if driver is None else driver.received,
             control_queued=box.control.size,
             bulk_queued=box.bulk.size,
             credit=box.credit,
@@ -203,9 +203,9 @@ class Link:
         number = queue.post(item)
         if not number:
             raise OutboxFull(self._name, queue.size)
-        wire = self._wire
-        if wire is not None and wire.parked is not None:
-            wire.wake()
+        driver = self._link_driver
+        if driver is not None and driver.parked is not None:
+            driver.wake()
         return number
 
     def post_with_preamble_(self, preamble: Frame, frame: Frame, lane: Lane) -> int:
@@ -228,7 +228,7 @@ class Link:
         A peer that lets 4 times `LinkSettings.control_queue` pile up, or 64 times `bulk_queue`, does not read: the link
         is cut. Raises `FrameTooLarge` and `FrameUnfit`; does nothing when the link has ended.
         """
-        if self._fate.decided.is_set():
+        if self._link_state.closing.is_set():
             return
         if isinstance(frame, bytes):
             item = frame
@@ -251,16 +251,16 @@ class Link:
             self._wake()
             return number
         task = trio.lowlevel.current_task()
-        place = queue.stand(item, lambda: trio.lowlevel.reschedule(task))
+        blocked = queue.add_blocked(item, lambda: trio.lowlevel.reschedule(task))
 
         def abort(_: object) -> trio.lowlevel.Abort:
-            queue.leave(place)  # now, not when this task runs again: the frame could be taken before
+            queue.leave(blocked)  # now, not when this task runs again: the frame could be taken before
             return trio.lowlevel.Abort.SUCCEEDED
 
         await trio.lowlevel.wait_task_rescheduled(abort)
-        if not place.number:
+        if not blocked.number:
             raise self._refusal()
-        return place.number
+        return blocked.number
 
     def has_left(self, number: int, lane: Lane = Lane.CONTROL) -> bool:
         """Whether any of that frame was written, so that the peer may have got it. If not, it never will once the link
@@ -288,24 +288,24 @@ class Link:
     def close(self, why: Why = Why.CLOSED) -> None:
         """End the link: what is queued may still leave, within `LinkSettings.close` seconds. Sync; `run` returns when
         it is done. Frames that come until the peer has answered are still given on."""
-        self._fate.end(why)
+        self._link_state.end(why)
 
     def cut(self, why: Why = Why.CLOSED) -> None:
         """End the link at once: nothing more leaves, and nothing more is given on. Sync."""
-        if self._wire is None:
-            self._fate.end(why)
+        if self._link_driver is None:
+            self._link_state.end(why)
         else:
-            self._wire.cut(why)
+            self._link_driver.cut(why)
 
     def _wake(self) -> None:
-        if self._wire is not None:
-            self._wire.wake()
+        if self._link_driver is not None:
+            self._link_driver.wake()
 
     def _refusal(self) -> LinkLost:
         return self.lost or LinkLost(self._name, Why.CANCELLED)
 
-    def _queue(self, item: Item, lane: Lane) -> Queue:
-        if self._fate.decided.is_set():
+    def _queue(self, item: Item, lane: Lane) -> LaneQueue:
+        if self._link_state.closing.is_set():
             raise self._refusal()
         if lane is _CONTROL:
             queue, limit = self._outbox.control, self._settings.control_frame
@@ -323,40 +323,40 @@ class Link:
         Raises `HandshakeFailed` if it never came up. Started by `nursery.start`, it is up when that returns. Cancelling
         it cuts the connection at once. The stream is closed in every case. May be called once.
         """
-        self._wire = wire = LinkDriver(
+        self._link_driver = driver = LinkDriver(
             self._stream,
-            self._greeting,
+            self._handshaker,
             self._outbox,
             self._inbound,
-            self._fate,
+            self._link_state,
             self._settings,
             address=self._address,
             dials=self._dials,
             mask=self._mask,
             up=self._begin,
             expired=self._expired,
-            roomy=self._roomy,
+            roomy=self._notify_capacity,
         )
         try:
-            await wire.run(lambda: task_status.started(self))
+            await driver.run(lambda: task_status.started(self))
         finally:
             self._until = trio.current_time()
-            self._fate.end(Why.CANCELLED)
+            self._link_state.end(Why.CANCELLED)
             self._outbox.control.close()
             self._outbox.bulk.close()
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(self._stream)
-        if self._fate.failure is not None:
-            raise self._fate.failure
+        if self._link_state.failure is not None:
+            raise self._link_state.failure
 
     def _begin(self) -> None:
         self._since = trio.current_time()
         if self._opened is not None:
             self._opened(self)
 
-    def _roomy(self) -> None:
-        if self._on_roomy is not None:
-            self._on_roomy(self)
+    def _notify_capacity(self) -> None:
+        if self._on_capacity is not None:
+            self._on_capacity(self)
 
     def _expired(self, frame: Frame) -> None:
         if self._on_expired is not None:

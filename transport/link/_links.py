@@ -55,14 +55,14 @@ class Links:
         self._on_admit = admit
         self._on_opened = opened
         self._on_expired = expired
-        self._on_roomy = roomy
+        self._on_capacity = roomy
         self._on_closed = closed
-        self._seats = PeerTable(me.node)
+        self._peers = PeerTable(me.node)
         self._links: dict[str, Link] = {}
         self._change = trio.Event()
 
     def __repr__(self) -> str:
-        return f"<Links of {self.me.node} to {', '.join(sorted(self._links)) or 'nobody'}>"
+        return f"<Links of {self.me.node} to {', '.join(sorted(self._links)) or 'no peers'}>"
 
     def __iter__(self) -> Iterator[Link]:
         return iter(tuple(self._links.values()))
@@ -99,10 +99,10 @@ class Links:
             settings=self._settings,
             address=address,
             names=names_of(stream),
-            admit=self._seats.check if trusted else self._admit,
+            admit=self._peers.check if trusted else self._admit,
             opened=self._opened,
             expired=self._on_expired,
-            roomy=self._on_roomy,
+            roomy=self._on_capacity,
         )
 
     async def carry(self, link: Link) -> None:
@@ -112,7 +112,7 @@ class Links:
         finally:
             peer = link.peer
             if peer is not None:
-                self._seats.leave(peer)
+                self._peers.leave(peer)
                 if self._links.get(peer.node) is link:
                     del self._links[peer.node]
                     self._change.set()
@@ -121,13 +121,13 @@ class Links:
 
     def _admit(self, peer: Peer) -> None:
         self._on_admit(peer)
-        self._seats.check(peer)
+        self._peers.check(peer)
 
     def _opened(self, link: Link) -> None:
         peer = link.peer
         assert peer is not None
         earlier = self._links.get(peer.node)
-        restarted = self._seats.take(peer)
+        restarted = self._peers.take(peer)
         self._links[peer.node] = link
         if earlier is not None:
             if restarted:

@@ -6,7 +6,7 @@ from typing import Final, final
 
 import trio
 
-DEAF: Final = 1 << 20
+MAX_DISCARD_BYTES: Final = 1 << 20
 """Bytes that are read and thrown away of a peer that has broken the protocol, so that it can hear why."""
 
 
@@ -20,7 +20,7 @@ class MeteredStream(trio.abc.Stream):
         """Bytes that may still come; None for any number."""
         self.heard = trio.current_time()
         self.received = 0
-        self.deaf = False
+        self.discarding = False
         """Whether what comes is thrown away."""
         self.problem: Exception | None = None
         """Why reading has ended."""
@@ -29,10 +29,10 @@ class MeteredStream(trio.abc.Stream):
         if self.allowance is not None:
             max_bytes = min(max_bytes or self.allowance, self.allowance)
             if not max_bytes:
-                raise trio.ClosedResourceError("the allowance is used up")
+                raise trio.ClosedResourceError("read limit exceeded")
         try:
             data = await self.stream.receive_some(max_bytes)
-            while self.deaf and data and self.received < DEAF:
+            while self.discarding and data and self.received < MAX_DISCARD_BYTES:
                 self.received += len(data)
                 data = await self.stream.receive_some(max_bytes)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as exc:
@@ -42,7 +42,7 @@ class MeteredStream(trio.abc.Stream):
         self.received += len(data)
         if self.allowance is not None:
             self.allowance -= len(data)
-        return b"" if self.deaf else data
+        return b"" if self.discarding else data
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         await self.stream.send_all(data)

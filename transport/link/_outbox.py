@@ -14,7 +14,7 @@ from ..wire._frame import stamp
 if TYPE_CHECKING:
     from ..wire import Frame
 
-COST: Final = 64
+FRAME_OVERHEAD: Final = 64
 """Bytes that a frame counts beside its own: the smallest ones are bounded too."""
 
 
@@ -28,12 +28,12 @@ class Lane(enum.Enum):
     """For payloads: cut into chunks, and only as many bytes as the peer has granted."""
 
 
-PRESSED: Final = {Lane.CONTROL: 4, Lane.BULK: 64}
+HARD_LIMIT_FACTOR: Final = {Lane.CONTROL: 4, Lane.BULK: 64}
 """How many times over its limit a lane may be by frames that cannot wait."""
 
 
 @final
-class Timed:
+class DeadlineFrame:
     """A frame with a deadline. The time left is written when it leaves, so that what it spends here is the sender's."""
 
     __slots__ = ("_data", "frame")
@@ -50,13 +50,13 @@ class Timed:
         return stamp(self._data, self.frame.deadline - now)
 
 
-Item: TypeAlias = bytes | Timed
+Item: TypeAlias = bytes | DeadlineFrame
 
 
 def item_of(frame: Frame, now: float) -> Item:
     """What a lane takes for a frame. Raises `FrameUnfit` now, since nobody could be told when it leaves."""
     data = frame.write(now)
-    return data if frame.deadline == math.inf else Timed(frame, data)
+    return data if frame.deadline == math.inf else DeadlineFrame(frame, data)
 
 
 @final
@@ -77,18 +77,18 @@ class BlockedFrame:
 
 
 @final
-class Queue:
+class LaneQueue:
     """One lane. Frames are numbered from 1."""
 
-    __slots__ = ("_first", "_limit", "_most", "frames", "left", "marks", "posted", "refused", "size", "waiting")
+    __slots__ = ("_first", "_limit", "_maximum", "barriers", "frames", "left", "posted", "refused", "size", "waiting")
 
-    def __init__(self, limit: int, most: int, first: Queue | None = None) -> None:
+    def __init__(self, limit: int, most: int, first: LaneQueue | None = None) -> None:
         self._limit = limit
-        self._most = most
+        self._maximum = most
         """Bytes that frames which cannot wait may bring it to."""
         self._first = first
         """The lane that goes first."""
-        self.marks: deque[int] = deque()
+        self.barriers: deque[int] = deque()
         """For each frame, the last one of that lane that must leave before it: it may explain a name in this one."""
         self.frames: deque[Item] = deque()
         self.size = 0
@@ -113,31 +113,31 @@ class Queue:
     def press(self, frame: Item) -> bool:
         """Take the frame whatever the room is. False if there is far too much already: nobody reads it."""
         self._take(frame)
-        return self.size <= self._most
+        return self.size <= self._maximum
 
-    def is_roomy(self) -> bool:
+    def capacity_recovered(self) -> bool:
         """Whether there is plenty of room again, after a frame found none. Once."""
         if not self.refused or 2 * self.size > self._limit:
             return False
         self.refused = False
         return True
 
-    def stand(self, frame: Item, admitted: Callable[[], None]) -> BlockedFrame:
+    def add_blocked(self, frame: Item, admitted: Callable[[], None]) -> BlockedFrame:
         """Let the frame wait for room, behind those that do. `admitted` is called once it has been taken."""
-        place = BlockedFrame(frame, admitted)
-        self.waiting.append(place)
-        return place
+        blocked = BlockedFrame(frame, admitted)
+        self.waiting.append(blocked)
+        return blocked
 
-    def leave(self, place: BlockedFrame) -> None:
+    def leave(self, blocked: BlockedFrame) -> None:
         """A frame that waits is not to be sent any more."""
-        self.waiting.remove(place)
+        self.waiting.remove(blocked)
         self.admit()
 
     def admit(self) -> None:
         """Take what waits, as far as there is room."""
         while self.waiting and (self.size + len(self.waiting[0].frame) <= self._limit or not self.frames):
-            place = self.waiting.popleft()
-            place.give(self._take(place.frame))
+            blocked = self.waiting.popleft()
+            blocked.give(self._take(blocked.frame))
 
     def close(self) -> None:
         """Nobody waits any more."""
@@ -147,8 +147,8 @@ class Queue:
     def _take(self, frame: Item) -> int:
         self.frames.append(frame)
         if self._first is not None:
-            self.marks.append(self._first.posted)
-        self.size += len(frame) + COST
+            self.barriers.append(self._first.posted)
+        self.size += len(frame) + FRAME_OVERHEAD
         self.posted += 1
         return self.posted
 
@@ -160,8 +160,8 @@ class Outbox:
     __slots__ = ("_chunk", "_message", "_offset", "bulk", "control", "credit", "expired", "overdue")
 
     def __init__(self, *, control: int, bulk: int, message: int, chunk: int) -> None:
-        self.control = Queue(control, PRESSED[Lane.CONTROL] * control)
-        self.bulk = Queue(bulk, PRESSED[Lane.BULK] * bulk, self.control)
+        self.control = LaneQueue(control, HARD_LIMIT_FACTOR[Lane.CONTROL] * control)
+        self.bulk = LaneQueue(bulk, HARD_LIMIT_FACTOR[Lane.BULK] * bulk, self.control)
         self._message = message
         self._chunk = chunk
         self._offset = 0
@@ -178,7 +178,7 @@ class Outbox:
         return not (self.control.frames or self.bulk.frames)
 
     @property
-    def is_ample(self) -> bool:
+    def has_full_batch(self) -> bool:
         """Whether the control frames that wait fill a message."""
         return self.control.size >= self._message
 
@@ -186,9 +186,9 @@ class Outbox:
         """Whether all of that bulk frame was written."""
         return number < self.bulk.left or (number == self.bulk.left and not self._offset)
 
-    def is_roomy(self) -> bool:
+    def capacity_recovered(self) -> bool:
         """Whether a lane that had no room has plenty again. Once."""
-        control, bulk = self.control.is_roomy(), self.bulk.is_roomy()
+        control, bulk = self.control.capacity_recovered(), self.bulk.capacity_recovered()
         return control or bulk
 
     def next(self, now: float, ahead: bytes = b"") -> bytes:
@@ -208,7 +208,7 @@ class Outbox:
         add = parts.append
         while frames and room > 0:
             frame = frames.popleft()
-            if isinstance(frame, Timed):
+            if isinstance(frame, DeadlineFrame):
                 if frame.frame.deadline <= now:
                     self._drop(queue, frame)
                     continue
@@ -218,7 +218,7 @@ class Outbox:
             room -= len(frame)
             number += 1
         queue.left += number
-        queue.size -= self._message - room + number * COST
+        queue.size -= self._message - room + number * FRAME_OVERHEAD
         if queue.waiting:
             queue.admit()
 
@@ -226,17 +226,17 @@ class Outbox:
         queue, room = self.bulk, min(self._chunk, self.credit)
         while queue.frames:
             frame = queue.frames[0]
-            if isinstance(frame, Timed):
+            if isinstance(frame, DeadlineFrame):
                 if frame.frame.deadline <= now:
                     queue.frames.popleft()
-                    queue.marks.popleft()
+                    queue.barriers.popleft()
                     self._drop(queue, frame)
                     continue
-                if not room or queue.marks[0] > self.control.left:
+                if not room or queue.barriers[0] > self.control.left:
                     return
                 queue.frames[0] = frame = frame.leave(now)
             rest = len(frame) - self._offset
-            if (rest > room and not room) or queue.marks[0] > self.control.left:
+            if (rest > room and not room) or queue.barriers[0] > self.control.left:
                 return
             size = min(rest, room)
             if not self._offset:
@@ -250,14 +250,14 @@ class Outbox:
                 return
             self._offset = 0
             queue.frames.popleft()
-            queue.marks.popleft()
-            queue.size -= len(frame) + COST
+            queue.barriers.popleft()
+            queue.size -= len(frame) + FRAME_OVERHEAD
             if queue.waiting:
                 queue.admit()
 
-    def _drop(self, queue: Queue, item: Timed) -> None:
+    def _drop(self, queue: LaneQueue, item: DeadlineFrame) -> None:
         queue.left += 1
-        queue.size -= len(item) + COST
+        queue.size -= len(item) + FRAME_OVERHEAD
         self.expired += 1
         self.overdue.append(item.frame)
         if queue.waiting:

@@ -8,10 +8,10 @@ from typing import Final, final
 from ._errors import AlreadyLinked, StaleIncarnation
 from ._settings import Peer
 
-REMEMBERED: Final = 4096
+MAX_NODES: Final = 4096
 """Nodes whose runs are remembered, and those who came last are kept."""
 
-RUNS: Final = 16
+MAX_INCARNATIONS: Final = 16
 """Runs of a node that are remembered."""
 
 
@@ -25,47 +25,47 @@ class PeerTable:
     back.
     """
 
-    __slots__ = ("_me", "_runs", "_taken")
+    __slots__ = ("_connected", "_incarnations", "_me")
 
     def __init__(self, me: str) -> None:
         self._me = me
-        self._taken: dict[str, Peer] = {}
-        self._runs: OrderedDict[str, list[int]] = OrderedDict()
+        self._connected: dict[str, Peer] = {}
+        self._incarnations: OrderedDict[str, list[int]] = OrderedDict()
         """The incarnations of each node, the latest last."""
 
     def check(self, peer: Peer) -> None:
         """Raise `AlreadyLinked` or `StaleIncarnation` if this connection is not to be kept."""
-        if peer.incarnation in self._runs.get(peer.node, ())[:-1]:
-            problem = f"{peer.node} has started anew since, and this is an earlier run of it"
+        if peer.incarnation in self._incarnations.get(peer.node, ())[:-1]:
+            problem = f"node {peer.node!r} has restarted, and this connection is from an earlier incarnation"
             raise StaleIncarnation(peer.address, problem)
-        seated = self._taken.get(peer.node)
+        current = self._connected.get(peer.node)
         if (
-            seated is not None
-            and seated.incarnation == peer.incarnation
-            and seated.dialed != peer.dialed
-            and self._dialer(seated) < self._dialer(peer)
+            current is not None
+            and current.incarnation == peer.incarnation
+            and current.dialed != peer.dialed
+            and self._dialer(current) < self._dialer(peer)
         ):
             raise AlreadyLinked(
-                peer.address, f"the connection that {self._dialer(seated)} made to the same node is kept"
+                peer.address, f"the connection opened by node {self._dialer(current)!r} takes precedence"
             )
 
     def take(self, peer: Peer) -> bool:
         """Seat the peer. Whether it is another run of a node that was known."""
-        runs = self._runs.setdefault(peer.node, [])
-        self._runs.move_to_end(peer.node)
+        runs = self._incarnations.setdefault(peer.node, [])
+        self._incarnations.move_to_end(peer.node)
         restarted = bool(runs) and runs[-1] != peer.incarnation
         if not runs or restarted:
             runs.append(peer.incarnation)
-            del runs[:-RUNS]
-        while len(self._runs) > REMEMBERED:
-            self._runs.popitem(last=False)
-        self._taken[peer.node] = peer
+            del runs[:-MAX_INCARNATIONS]
+        while len(self._incarnations) > MAX_NODES:
+            self._incarnations.popitem(last=False)
+        self._connected[peer.node] = peer
         return restarted
 
     def leave(self, peer: Peer) -> None:
         """The connection has ended. Another one to the same node keeps its seat."""
-        if self._taken.get(peer.node) is peer:
-            del self._taken[peer.node]
+        if self._connected.get(peer.node) is peer:
+            del self._connected[peer.node]
 
     def _dialer(self, peer: Peer) -> str:
         return self._me if peer.dialed else peer.node

@@ -10,10 +10,10 @@ import attrs
 
 from ._errors import LinkSettingsInvalid
 
-LEAST_TOKEN = 16
+MIN_TOKEN_BYTES = 16
 """Bytes of a token."""
 
-LONGEST_NAME = 200
+MAX_NAME_BYTES = 200
 """Bytes of a node id, a cluster name and a fingerprint."""
 
 
@@ -48,22 +48,22 @@ class Identity:
     """The secret of the cluster, at least 16 bytes; empty for none. Never sent. Text is encoded as UTF-8."""
 
     def __attrs_post_init__(self) -> None:
-        mistakes = tuple(self._mistakes())
+        mistakes = tuple(self._validate())
         if mistakes:
             raise LinkSettingsInvalid(mistakes)
 
-    def _mistakes(self) -> Iterator[str]:
+    def _validate(self) -> Iterator[str]:
         if not (self.node and self.node.isprintable()):
-            yield "node must be printable, and not empty"
+            yield "node must be a nonempty printable string"
         for field, text in (("node", self.node), ("cluster", self.cluster), ("fingerprint", self.fingerprint)):
-            if len(text.encode("utf-8", "replace")) > LONGEST_NAME:
-                yield f"{field} must have at most {LONGEST_NAME} bytes"
+            if len(text.encode("utf-8", "replace")) > MAX_NAME_BYTES:
+                yield f"{field} must be at most {MAX_NAME_BYTES} bytes"
         if not 0 <= self.incarnation < 2**63:
             yield "incarnation must be from 0 to 2**63 - 1"
         if not 1 <= self.versions[0] <= self.versions[1] < 2**16:
-            yield "versions must be the oldest and the newest, from 1 to 65535"
-        if self.token and len(self.token) < LEAST_TOKEN:
-            yield f"token must have at least {LEAST_TOKEN} bytes"
+            yield "versions must be an (oldest, newest) pair from 1 to 65535"
+        if self.token and len(self.token) < MIN_TOKEN_BYTES:
+            yield f"token must be at least {MIN_TOKEN_BYTES} bytes (got {len(self.token)})"
 
 
 @attrs.frozen
@@ -132,17 +132,17 @@ class LinkSettings:
     """Bytes of a bulk frame that are sent at a time. Control frames go between two chunks."""
 
     def __attrs_post_init__(self) -> None:
-        mistakes = tuple(self._mistakes())
+        mistakes = tuple(self._validate())
         if mistakes:
             raise LinkSettingsInvalid(mistakes)
 
-    def _mistakes(self) -> Iterator[str]:
+    def _validate(self) -> Iterator[str]:
         for field in ("beat", "suspect", "dead", "handshake", "close"):
             value: float = getattr(self, field)
             if not (isfinite(value) and value > 0):
                 yield f"{field} must be a number of seconds above 0"
         if not self.beat < self.suspect <= self.dead:
-            yield "beat, suspect and dead must grow in this order"
+            yield "heartbeat settings must satisfy beat < suspect <= dead"
         for field, least, most in (
             ("handshake_bytes", 1024, 1 << 20), ("control_queue", 1, 1 << 31), ("control_frame", 1, 1 << 20),
             ("bulk_queue", 1, 1 << 31), ("bulk_frame", 1, 1 << 31), ("window", 4096, 1 << 30), ("chunk", 1024, 1 << 20),

@@ -16,15 +16,15 @@ REFUSED: Final = 4000
 class LinkState:
     """What is known about the end of one link."""
 
-    __slots__ = ("_address", "code", "decided", "detail", "failure", "is_up", "reason", "settled", "why")
+    __slots__ = ("_address", "closing", "code", "detail", "failure", "handshake_done", "is_up", "reason", "why")
 
     def __init__(self, address: str) -> None:
         self._address = address
         self.is_up = False
         """Whether the handshake was over before the end."""
-        self.settled = trio.Event()
+        self.handshake_done = trio.Event()
         """The handshake is over, well or badly."""
-        self.decided = trio.Event()
+        self.closing = trio.Event()
         self.failure: HandshakeFailed | None = None
         self.why: Why | None = None
         self.detail = ""
@@ -32,22 +32,22 @@ class LinkState:
         self.reason = ""
         """With the code, what the peer is told."""
 
-    def rise(self) -> None:
+    def mark_up(self) -> None:
         """The handshake is over: the link is up."""
         self.is_up = True
-        self.settled.set()
+        self.handshake_done.set()
 
     def refuse(self, error: HandshakeFailed) -> None:
         """The connection never becomes a link."""
-        if not self.decided.is_set():
+        if not self.closing.is_set():
             self.failure = error
             self.code, self.reason = REFUSED, error.code
-            self.settled.set()
-            self.decided.set()
+            self.handshake_done.set()
+            self.closing.set()
 
     def end(self, why: Why, detail: str = "", *, code: int = 1000) -> None:
         """The link ends; if it is not up, this is why it never will be."""
-        if self.decided.is_set():
+        if self.closing.is_set():
             return
         if not self.is_up:
             kind = PeerGarbled if why is Why.VIOLATION else ConnectFailed
@@ -58,7 +58,7 @@ class LinkState:
             self.code, self.reason = REFUSED, AlreadyLinked.code
         else:
             self.code, self.reason = code, detail.encode()[:100].decode(errors="ignore")
-        self.decided.set()
+        self.closing.set()
 
     def lost(self, peer: str) -> LinkLost | None:
         """What who uses the link is told; None while it has not ended."""

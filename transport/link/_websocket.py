@@ -34,13 +34,13 @@ if TYPE_CHECKING:
 SUBPROTOCOL: Final = "tenure.link"
 PATH: Final = "/link"
 
-RECEIVE: Final = 1 << 17
+RECEIVE_BYTES: Final = 1 << 17
 """Bytes read at a time."""
 
-LARGEST: Final = 4 << 20
+MAX_MESSAGE_BYTES: Final = 4 << 20
 """Bytes of a message. A bundle is smaller, whatever the settings."""
 
-MOST_UNSENT: Final = 1 << 16
+MAX_UNSENT_BYTES: Final = 1 << 16
 """Bytes of pongs that may wait: who pings without reading ends its link."""
 
 REPLACED: Final = (
@@ -50,7 +50,7 @@ REPLACED: Final = (
 )  # fmt: skip
 
 
-class Listener(Protocol):
+class WebsocketCallbacks(Protocol):
     """What a websocket tells. Every method is sync, and called by the task that reads."""
 
     def opened(self) -> None:
@@ -65,7 +65,7 @@ class Listener(Protocol):
     def violated(self, code: int, problem: str) -> None:
         """The peer broke the protocol. The close frame that says so waits in `unsent`."""
 
-    def parted(self, code: int, reason: str) -> None:
+    def on_close_frame(self, code: int, reason: str) -> None:
         """The peer's close frame came."""
 
     def wake(self) -> None:
@@ -77,16 +77,18 @@ class Websocket(WebSocketConnection):
     """One websocket. `read` it in a task; write what is in `unsent`, and what `message_bytes` makes."""
 
     def __init__(
-        self, stream: trio.abc.Stream, listener: Listener, *, dials: bool, mask: bool = True, host: str = ""
+        self, stream: trio.abc.Stream, listener: WebsocketCallbacks, *, dials: bool, mask: bool = True, host: str = ""
     ) -> None:
-        self._frames = Frames(ConnectionType.CLIENT if dials else ConnectionType.SERVER, mask=mask, largest=LARGEST)
+        self._frames = Frames(
+            ConnectionType.CLIENT if dials else ConnectionType.SERVER, mask=mask, largest=MAX_MESSAGE_BYTES
+        )
         super().__init__(
             stream,
             self._frames,
             host=host if dials else None,
             path=PATH if dials else None,
             client_subprotocols=[SUBPROTOCOL] if dials else None,
-            receive_buffer_size=RECEIVE,
+            receive_buffer_size=RECEIVE_BYTES,
         )
         self.unsent: list[bytes] = []
         """Bytes that are to be written before any other message, and in this order."""
@@ -108,7 +110,7 @@ class Websocket(WebSocketConnection):
         """The message as it is written."""
         return self._frames.message(message)
 
-    def part(self, code: int, reason: str) -> None:
+    def queue_close(self, code: int, reason: str) -> None:
         """Put a close frame into `unsent`, if that can still be said."""
         self._put(CloseConnection(code=code, reason=reason))
 
@@ -123,8 +125,8 @@ class Websocket(WebSocketConnection):
         except (LocalProtocolError, h11.LocalProtocolError):
             return  # a pong, or a close, while the websocket is closing or was never there: nobody wants it
         self.unsent.append(data)
-        if len(self.unsent) > 64 and sum(map(len, self.unsent)) > MOST_UNSENT:
-            self._violated(1008, "it sends more pings than it reads answers")
+        if len(self.unsent) > 64 and sum(map(len, self.unsent)) > MAX_UNSENT_BYTES:
+            self._violated(1008, "too many pings with unread pongs")
         self._listener.wake()
 
     async def _close_stream(self) -> None:
@@ -133,7 +135,7 @@ class Websocket(WebSocketConnection):
         error = sys.exception()
         if not self._ended:
             self._ended = True
-            self._listener.violated(1002, "it does not speak websocket" if error is None else f"{error}"[:200])
+            self._listener.violated(1002, "invalid WebSocket data" if error is None else f"{error}"[:200])
 
     async def _handle_request_event(self, event: Request) -> None:
         if any(name.lower() == b"origin" for name, _ in event.extra_headers):
@@ -148,13 +150,13 @@ class Websocket(WebSocketConnection):
             return
         self._put(RejectConnection(status_code=status, headers=[(b"content-length", b"0")]))
         self._ended = True
-        self._listener.violated(1002, f"its request was answered with {status}")
+        self._listener.violated(1002, f"the upgrade request was rejected with HTTP status {status}")
 
     async def _handle_accept_connection_event(self, event: AcceptConnection) -> None:
         if event.subprotocol == SUBPROTOCOL:
             self._listener.opened()
         else:
-            self._violated(1002, "it is a websocket server of another kind")
+            self._violated(1002, "the server does not support the link subprotocol")
 
     async def _handle_reject_connection_event(self, event: RejectConnection) -> None:
         self._ended = True
@@ -168,17 +170,17 @@ class Websocket(WebSocketConnection):
             return
         data = event.data
         if isinstance(data, str):
-            self._violated(1003, "it sent text")
+            self._violated(1003, "text messages are not supported")
             return
         if event.message_finished and not self._parts:
             self._listener.message(data if type(data) is bytes else bytes(data))
             return
         if event.frame_finished and not event.message_finished:
-            self._violated(1002, "it sent a message in fragments")
+            self._violated(1002, "message fragments are not supported")
             return
         self._size += len(data)
-        if self._size > LARGEST:
-            self._violated(1009, f"it sent a message of more than {LARGEST} bytes")
+        if self._size > MAX_MESSAGE_BYTES:
+            self._violated(1009, f"message exceeds {MAX_MESSAGE_BYTES} bytes")
             return
         self._parts.append(bytes(data))
         if event.message_finished:
@@ -192,12 +194,12 @@ class Websocket(WebSocketConnection):
             self._put(event.response())
             self._ended = True
             reason = event.reason or ""
-            self._listener.parted(event.code, reason if reason.isprintable() else repr(reason))
+            self._listener.on_close_frame(event.code, reason if reason.isprintable() else repr(reason))
         else:  # not the peer's: this is how the library says that a frame cannot be read
-            self._violated(int(event.code), event.reason or "it sent a frame that cannot be read")
+            self._violated(int(event.code), event.reason or "invalid WebSocket frame")
 
     def _violated(self, code: int, problem: str) -> None:
         if not self._ended:
             self._ended = True
-            self.part(code, problem[:100])
+            self.queue_close(code, problem[:100])
             self._listener.violated(code, problem)

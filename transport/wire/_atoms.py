@@ -27,13 +27,13 @@ HEAD: Final = 6
 class NamesSent:
     """The numbers that this side has given. Plain: no I/O."""
 
-    __slots__ = ("_announce", "_most", "_numbers", "heads")
+    __slots__ = ("_announce", "_limit", "_numbers", "heads")
 
     def __init__(self, announce: Callable[[Frame], object], *, most: int = MOST_NAMES) -> None:
         """`announce` puts a frame into the control lane, at once; what it raises is raised by `number`. `most` must not
         be more than what the other side takes."""
         self._announce = announce
-        self._most = most
+        self._limit = most
         self._numbers: dict[str, int] = {}
         self.heads: dict[str, bytes] = {}
         """By the name of a class: what the meta of its messages begins with."""
@@ -50,10 +50,10 @@ class NamesSent:
         try:
             text = name.encode()
         except UnicodeEncodeError as error:
-            raise FrameUnfit(f"the name {name!r} is no text") from error
+            raise FrameUnfit(f"the name {name!r} cannot be encoded as UTF-8") from error
         if not 0 < len(text) <= LONGEST_NAME:
-            raise FrameUnfit(f"a name has 1 to {LONGEST_NAME} bytes, not {len(text)}")
-        if len(self._numbers) >= self._most:
+            raise FrameUnfit(f"a name must be 1 to {LONGEST_NAME} bytes, not {len(text)}")
+        if len(self._numbers) >= self._limit:
             return name
         number = len(self._numbers) + 1
         self._announce(Frame(Operation.ATOM, target=number, body=text))
@@ -62,7 +62,7 @@ class NamesSent:
 
     def mirror_(self) -> NamesReceived:
         """Return the table that the peer builds from this one, for decoding frames that were never sent."""
-        mirror = NamesReceived(most=self._most)
+        mirror = NamesReceived(most=self._limit)
         for name, number in self._numbers.items():
             mirror.learn(Frame(Operation.ATOM, target=number, body=name.encode()))
         return mirror
@@ -84,10 +84,10 @@ class NamesSent:
 class NamesReceived:
     """The numbers that the other side has given. Plain: no I/O."""
 
-    __slots__ = ("_most", "_names", "heads")
+    __slots__ = ("_limit", "_names", "heads")
 
     def __init__(self, *, most: int = MOST_NAMES) -> None:
-        self._most = most
+        self._limit = most
         self._names: list[str] = [""]
         self.heads: dict[bytes, str] = {}
         """The name of a class, by what the meta of its messages begins with."""
@@ -99,15 +99,15 @@ class NamesReceived:
         """Take what an atom frame says. Raises `NameRefused`."""
         number, text = atom.target, bytes(atom.body[: LONGEST_NAME + 1])
         if not isinstance(number, int) or number != len(self._names):
-            raise NameRefused(number if isinstance(number, int) else 0, "numbers count up from 1, one by one")
-        if number > self._most:
-            raise NameRefused(number, f"there is room for {self._most}")
+            raise NameRefused(number if isinstance(number, int) else 0, "numbers must be consecutive, starting at 1")
+        if number > self._limit:
+            raise NameRefused(number, f"the table is limited to {self._limit} names")
         if not 0 < len(text) <= LONGEST_NAME:
-            raise NameRefused(number, f"a name has 1 to {LONGEST_NAME} bytes")
+            raise NameRefused(number, f"a name must be 1 to {LONGEST_NAME} bytes")
         try:
             name = text.decode()
         except UnicodeDecodeError:
-            raise NameRefused(number, "it is not UTF-8") from None
+            raise NameRefused(number, "the name is not UTF-8") from None
         self._names.append(name)
 
     def name(self, number: int | str) -> str:
@@ -115,7 +115,7 @@ class NamesReceived:
         if isinstance(number, str):
             return number
         if not 0 <= number < len(self._names):
-            raise NameRefused(number, "it was never given")
+            raise NameRefused(number, "the number was never assigned")
         return self._names[number]
 
 

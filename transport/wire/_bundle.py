@@ -26,7 +26,7 @@ CREDIT: Final = 4
 OPTIONAL: Final = 8
 """What is from here on, and unknown, is skipped."""
 
-LONGEST: Final = (1 << 28) - 1
+MAX_RECORD_BYTES: Final = (1 << 28) - 1
 
 _LENGTH: Final = struct.Struct("<I")
 length_of = _LENGTH.pack
@@ -44,22 +44,22 @@ def read_bundle(message: bytes) -> tuple[list[bytes], list[tuple[int, bytes]]]:
     Raises `BundleRefused` if the message is no bundle: all of it is lost then.
     """
     if message[:1] != BEGIN:
-        raise BundleRefused("a bundle of an unknown version")
+        raise BundleRefused("unknown bundle version")
     frames: list[bytes] = []
     others: list[tuple[int, bytes]] = []
     at, end, unpack = 1, len(message), _LENGTH.unpack_from
     while at < end:
         if end - at < 4:
-            raise BundleRefused("a bundle that ends within a length")
+            raise BundleRefused("truncated length prefix")
         (length,) = unpack(message, at)
         at += 4
-        if length <= LONGEST:
+        if length <= MAX_RECORD_BYTES:
             frames.append(message[at : at + length])
         else:
-            kind, length = length >> 28, length & LONGEST
+            kind, length = length >> 28, length & MAX_RECORD_BYTES
             if kind < OPTIONAL:
                 others.append((kind, message[at : at + length]))
         at += length
     if at != end:
-        raise BundleRefused("a bundle that is shorter than its frames")
+        raise BundleRefused("truncated record")
     return frames, others

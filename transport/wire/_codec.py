@@ -10,7 +10,7 @@ import msgspec
 from lifecycle._util._struct import Struct
 
 from ._hooks import Hooks
-from ._type_check import Kind, UnsupportedType, bare, class_of, field_kinds
+from ._type_check import Kind, UnsupportedType, class_of, field_kinds, unwrap
 from ._union_tags import TagRemover, UntaggedResolver
 from ._value_check import ValueChecker, check_unchanged
 
@@ -39,28 +39,28 @@ class TypeCodec(Struct, frozen=True):
     """Does all that `read` does, where msgspec can do it alone."""
 
 
-def make_form(name: str, kind: Kind, untagged: UntaggedResolver) -> TypeCodec:
+def build_codec(name: str, kind: Kind, untagged: UntaggedResolver) -> TypeCodec:
     """Build the codec for `kind`. Raises `UnsupportedType` for a type that cannot be serialized."""
     try:
         # Hooks are not shared, so a codec never depends on what was registered, or rejected, before it.
-        return _make_form(name, kind, Hooks(untagged))
+        return _build_codec(name, kind, Hooks(untagged))
     except UnsupportedType:
         raise
     except Exception as error:
         raise UnsupportedType(f"unsupported type ({type(error).__name__}: {error})") from error
 
 
-def _make_form(name: str, kind: Kind, hooks: Hooks) -> TypeCodec:
-    packs, unpacks = hooks.out.is_simple(kind), hooks.back.is_simple(kind)
+def _build_codec(name: str, kind: Kind, hooks: Hooks) -> TypeCodec:
+    packs, unpacks = hooks.encoding.is_simple(kind), hooks.decoding.is_simple(kind)
     checker, remover = ValueChecker(kind), TagRemover()
 
     def untag(data: bytes) -> bytes:
         return pack(remover.remove(msgspec.msgpack.decode(data), kind))
 
-    if bare(kind) is bytes:
+    if unwrap(kind) is bytes:
         return TypeCodec(name, _write_body, _read_body, checker.check, untag)
-    bodies = [field for field, of in field_kinds(kind).items() if bare(of) is bytes] if class_of(kind) else []
-    write, read = _with_body(bare(kind), bodies, hooks) if bodies else _without_body(kind, hooks)
+    bodies = [field for field, of in field_kinds(kind).items() if unwrap(of) is bytes] if class_of(kind) else []
+    write, read = _with_body(unwrap(kind), bodies, hooks) if bodies else _without_body(kind, hooks)
     if checker.has_init_logic:
         write, packs = _with_trial_decode(write, read), False
     unpack = msgspec.msgpack.Decoder(kind).decode if unpacks and not bodies else None
@@ -97,7 +97,7 @@ def _with_body(kind: Kind, bodies: list[str], hooks: Hooks) -> tuple[Write, Read
         fields = write_fields(value)
         body = fields[first]
         if body.__class__ is not bytes:
-            raise TypeError(f"the field {first!r} holds no bytes, but {body.__class__.__qualname__}")
+            raise TypeError(f"the field {first!r} must be bytes, got {body.__class__.__qualname__}")
         fields[first] = None
         return pack(fields), body
 
@@ -113,7 +113,7 @@ def _with_body(kind: Kind, bodies: list[str], hooks: Hooks) -> tuple[Write, Read
 
 def _write_body(value: Any) -> tuple[bytes, bytes]:
     if value.__class__ is not bytes:
-        raise TypeError(f"this is no bytes, but {value.__class__.__qualname__}")
+        raise TypeError(f"expected bytes, got {value.__class__.__qualname__}")
     return _NIL, value
 
 

@@ -24,7 +24,7 @@ class BundleRefused(Refused):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"a message breaks the rules of links ({self.problem}): close the link"
+        return f"Link protocol violation ({self.problem}); close the link"
 
 
 class FrameRefused(Refused):
@@ -35,7 +35,7 @@ class FrameRefused(Refused):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"a frame is malformed ({self.problem}): it was dropped"
+        return f"Dropped a malformed frame: {self.problem}"
 
 
 class OperationUnknown(Refused):
@@ -47,9 +47,7 @@ class OperationUnknown(Refused):
         self.id = id
 
     def __str__(self) -> str:
-        return (
-            f"operation {self.operation} of frame {self.id} is unknown here: the peer is newer, and must do without it"
-        )
+        return f"Unknown operation {self.operation} in frame {self.id}. The peer may run a newer version."
 
 
 class NameRefused(Refused):
@@ -61,7 +59,7 @@ class NameRefused(Refused):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"name number {self.number} was refused: {self.problem}"
+        return f"Invalid interned name number {self.number}: {self.problem}"
 
 
 class ClassUnknown(Refused):
@@ -72,9 +70,7 @@ class ClassUnknown(Refused):
         self.name = name
 
     def __str__(self) -> str:
-        return (
-            f"messages of class {self.name!r} are unknown here: add it, under this name, to the Messages of this link"
-        )
+        return f"Received unknown message class {self.name!r}. Register it under that name with Messages.add()."
 
 
 class MessageRefused(Refused):
@@ -86,7 +82,7 @@ class MessageRefused(Refused):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"a message does not fit {self.name!r}: {self.problem}"
+        return f"Cannot deserialize message {self.name!r}: {self.problem}"
 
 
 # ---------------------------------------------------------------- what was to be sent
@@ -100,7 +96,7 @@ class FrameUnfit(WireError):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"a frame cannot be written: {self.problem}"
+        return f"Cannot encode frame: {self.problem}"
 
 
 class ClassUnfit(WireError):
@@ -113,8 +109,8 @@ class ClassUnfit(WireError):
         self.problem = problem
 
     def __str__(self) -> str:
-        place = f", field {self.field!r}" if self.field else ""
-        return f"{self.name!r} cannot be sent{place}: {self.problem}"
+        place = f"field {self.field!r} of " if self.field else ""
+        return f"Cannot serialize {place}{self.name!r}: {self.problem}"
 
 
 class ClassNotAdded(WireError):
@@ -125,9 +121,7 @@ class ClassNotAdded(WireError):
         self.name = name
 
     def __str__(self) -> str:
-        return (
-            f"messages of class {self.name!r} cannot be sent: add the class to the Messages of this link, on both sides"
-        )
+        return f"Message class {self.name!r} is not registered. Call Messages.add() on both sides."
 
 
 class MessageUnfit(WireError):
@@ -139,4 +133,4 @@ class MessageUnfit(WireError):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"a message of class {self.name!r} cannot be sent: {self.problem}"
+        return f"Cannot serialize message {self.name!r}: {self.problem}"

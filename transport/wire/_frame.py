@@ -11,7 +11,7 @@ from lifecycle._util._struct import Struct
 
 from ._errors import FrameRefused, FrameUnfit, OperationUnknown
 
-LONGEST_COPY: Final = 4096
+MAX_COPY_BYTES: Final = 4096
 
 Buffer: TypeAlias = bytes | memoryview
 """Received bytes. More than 4 KiB are a view, which keeps the whole frame in memory."""
@@ -81,22 +81,20 @@ class Frame(Struct, frozen=True, gc=False):
                 return _pack(self.operation, 0, len(meta), self.id, self.target, self.sender, left) + meta + self.body
             except (struct.error, ArithmeticError, ValueError):
                 pass  # a number is out of range, or is a name
-        return self._write_rest(_NO_DEADLINE if deadline == _NEVER else _milliseconds(deadline - now))
+        return self._write_extended(_NO_DEADLINE if deadline == _NEVER else _milliseconds(deadline - now))
 
-    def _write_rest(self, left: int) -> bytes:
+    def _write_extended(self, left: int) -> bytes:
         """The same, for a frame that has more than most have."""
         size = len(self.meta)
         if size > LONGEST_META:
-            raise FrameUnfit(
-                f"its meta has {size} bytes, {LONGEST_META} are allowed; put large data into a field of bytes"
-            )
+            raise FrameUnfit(f"meta is {size} bytes, limit is {LONGEST_META}; put large data into a field of bytes")
         trace, between, flags = self.trace, b"", size >> 16 << 4
         target, target_name = _number_and_name(self.target)
         sender, sender_name = _number_and_name(self.sender)
         try:
             if trace is not None:
                 if len(trace.trace_id) != 16 or len(trace.span_id) != 8:
-                    raise FrameUnfit("a trace id has 16 bytes, a span id 8")
+                    raise FrameUnfit("trace_id must be 16 bytes and span_id 8 bytes")
                 flags |= _TRACED
                 between = _TRACE.pack(trace.trace_id, trace.span_id, trace.flags)
             if target_name or sender_name:
@@ -104,7 +102,7 @@ class Frame(Struct, frozen=True, gc=False):
                 between += _SIZE.pack(len(target_name)) + target_name + _SIZE.pack(len(sender_name)) + sender_name
             header = _pack(self.operation, flags, size & 0xFFFF, self.id, target, sender, left)
         except struct.error as error:
-            raise FrameUnfit(f"one of its numbers is out of range ({error})") from error
+            raise FrameUnfit(f"a header field is out of range ({error})") from error
         return b"".join((header, between, self.meta, self.body))
 
 
@@ -115,9 +113,9 @@ def _number_and_name(party: int | str) -> tuple[int, bytes]:
     try:
         name = party.encode()
     except UnicodeEncodeError as error:
-        raise FrameUnfit(f"the name {party!r} is no text") from error
+        raise FrameUnfit(f"the name {party!r} cannot be encoded as UTF-8") from error
     if len(name) > LONGEST_NAME:
-        raise FrameUnfit(f"a name has {len(name)} bytes, {LONGEST_NAME} are allowed")
+        raise FrameUnfit(f"a name must be at most {LONGEST_NAME} bytes (got {len(name)})")
     return 0, name
 
 
@@ -135,31 +133,31 @@ def read_frame(data: bytes, now: float) -> Frame | None:
     try:
         operation, flags, size, id, target, sender, left = _unpack(data)
     except struct.error:
-        raise FrameRefused("it is shorter than a header") from None
+        raise FrameRefused("truncated header") from None
     if operation not in _KNOWN:
         if operation >= _MAY_BE_UNKNOWN:
             return None
         raise OperationUnknown(operation, id)
     at, trace = 24, None
     if flags:
-        at, size, target, sender, trace = _read_rest(data, flags, size, target, sender)
+        at, size, target, sender, trace = _read_extensions(data, flags, size, target, sender)
     end = at + size
     if end > len(data):
-        raise FrameRefused("it ends within its meta")
+        raise FrameRefused("truncated meta")
     deadline = _NEVER if left == _NO_DEADLINE else now + left / 1000
-    body = data[end:] if len(data) - end <= LONGEST_COPY else memoryview(data)[end:]
+    body = data[end:] if len(data) - end <= MAX_COPY_BYTES else memoryview(data)[end:]
     return Frame(operation, id, target, sender, deadline, data[at:end], body, trace)
 
 
-def _read_rest(data: bytes, flags: int, size: int, target: int, sender: int) -> _Rest:
+def _read_extensions(data: bytes, flags: int, size: int, target: int, sender: int) -> _Extensions:
     """What stands between header and meta, and what the flags say of both."""
     if flags & _UNKNOWN_FLAGS:
-        raise FrameRefused(f"its flags {flags:#04x} are unknown")
+        raise FrameRefused(f"unknown flags {flags:#04x}")
     at, trace = 24, None
     if flags & _TRACED:
         at += 25
         if len(data) < at:
-            raise FrameRefused("it ends within its trace")
+            raise FrameRefused("truncated trace")
         trace = Trace(*_TRACE.unpack_from(data, 24))
     size |= flags >> 4 << 16
     if not flags & _NAMED:
@@ -172,10 +170,10 @@ def _read_rest(data: bytes, flags: int, size: int, target: int, sender: int) -> 
 def _read_name(data: bytes, at: int) -> tuple[str, int]:
     start = at + 2
     if len(data) < start:
-        raise FrameRefused("it ends within a name")
+        raise FrameRefused("truncated name")
     end = start + _SIZE.unpack_from(data, at)[0]
     if len(data) < end or end - start > LONGEST_NAME:
-        raise FrameRefused("it ends within a name, or the name is too long")
+        raise FrameRefused("truncated name, or the name is too long")
     try:
         return str(data[start:end], "utf-8"), end
     except UnicodeDecodeError:
@@ -187,7 +185,7 @@ def _milliseconds(seconds: float) -> int:
     return math.ceil(min(seconds * 1000, _NO_DEADLINE - 1)) if seconds > 0 else 0
 
 
-_Rest: TypeAlias = tuple[int, int, int | str, int | str, Trace | None]
+_Extensions: TypeAlias = tuple[int, int, int | str, int | str, Trace | None]
 """Where the meta begins, its size, for whom, from whom, the trace."""
 
 _HEADER: Final = struct.Struct("<BBHQIII")

@@ -35,7 +35,7 @@ Reader: TypeAlias = Callable[[Any, Any], Any]
 Fields: TypeAlias = dict[str, Any]
 
 
-class WrongChoice(ValueError):
+class UnionMismatch(ValueError):
     """A union was to hold what it does not."""
 
 
@@ -45,15 +45,15 @@ class Hooks:
 
     def __init__(self, untagged: UntaggedResolver) -> None:
         self._untagged = untagged
-        self.out = TypeChecker(reading=False)
-        self.back = TypeChecker(reading=True)
+        self.encoding = TypeChecker(reading=False)
+        self.decoding = TypeChecker(reading=True)
         self._converter = Converter(detailed_validation=False)
         self._writers: dict[Kind, Writer] = {}
         self._readers: dict[Kind, Reader] = {}
 
     def writer(self, kind: Kind) -> Writer:
         """What makes a value one that msgspec packs."""
-        if self.out.is_simple(kind):
+        if self.encoding.is_simple(kind):
             return identity
         if not _is_hashable(kind):
             return self._make_writer(kind)
@@ -65,7 +65,7 @@ class Hooks:
 
     def reader(self, kind: Kind) -> Reader:
         """What makes a value of what msgspec unpacks for `self.unpacked(kind)`."""
-        if self.back.is_simple(kind):
+        if self.decoding.is_simple(kind):
             return _same
         if not _is_hashable(kind):
             return self._make_reader(kind)
@@ -112,7 +112,7 @@ class Hooks:
         """Tag every class of a union that has several. The order must not matter, because `A | B == B | A`."""
         classes = [one for one in kinds if class_of(one) is not None]
         if not classes:
-            write = self.writer(_but_none(kinds))
+            write = self.writer(_non_none_member(kinds))
             return lambda value: None if value is None else write(value)
         writers = {class_of(one): self.writer(one) for one in classes}
         tagged = len(classes) > 1
@@ -129,16 +129,16 @@ class Hooks:
 
     def unpacked(self, kind: Kind) -> Kind:
         """The type for which msgspec unpacks a value, before `reader(kind)` gets it."""
-        if self.back.is_simple(kind):
+        if self.decoding.is_simple(kind):
             return kind
         kinds = members(kind)
         if len(kinds) > 1:
             is_optional = not any(class_of(one) for one in kinds)
-            one = self.unpacked(_but_none(kinds)) if is_optional else msgspec.Raw
+            one = self.unpacked(_non_none_member(kinds)) if is_optional else msgspec.Raw
             return one if one is msgspec.Raw else one | None
         kind = kinds[0]
         if class_of(kind) is not None:
-            return msgspec.Raw if kind in self.back.recursive else self._fields(kind)
+            return msgspec.Raw if kind in self.decoding.recursive else self._fields(kind)
         origin, arguments = origin_of(kind), arguments_of(kind)
         if origin is dict:
             return _alias(dict, (arguments[0], self.unpacked(arguments[1])))
@@ -163,7 +163,7 @@ class Hooks:
         kind = kinds[0]
         if class_of(kind) is not None:
             read_fields = self.read_fields(kind)
-            if kind not in self.back.recursive:
+            if kind not in self.decoding.recursive:
                 return lambda fields, _: read_fields(fields)
             unpack = self.unpack_fields(kind)
             return lambda raw, _: read_fields(unpack(raw))
@@ -182,7 +182,7 @@ class Hooks:
         classes = [one for one in kinds if class_of(one) is not None]
         others = [one for one in kinds if class_of(one) is None]
         if not classes:
-            one = _but_none(kinds)
+            one = _non_none_member(kinds)
             read = self.reader(one)
             if self.unpacked(one) is msgspec.Raw:
                 return lambda raw, _: None if memoryview(raw)[0] == _NIL else read(raw, _)
@@ -199,17 +199,17 @@ class Hooks:
             if len(named) > 1 and begin == _PAIR:
                 name, fields = _unpack_choice(raw)
                 if name not in named:
-                    raise WrongChoice(f"{name[:100]!r} is not in the union")
+                    raise UnionMismatch(f"{name[:100]!r} is not in the union")
                 return named[name](fields)
             if read_other is None:
-                raise WrongChoice("this is none of the classes of the union")
+                raise UnionMismatch("the value matches none of the classes of the union")
             return read_other(raw)
 
         return read_one
 
     def _class_reader(self, kind: Kind) -> Callable[[msgspec.Raw], Any]:
         """What makes an object of packed fields."""
-        if self.back.is_simple(kind):
+        if self.decoding.is_simple(kind):
             return msgspec.msgpack.Decoder(kind).decode
         unpack, read_fields = self.unpack_fields(kind), self.read_fields(kind)
         return lambda raw: read_fields(unpack(raw))
@@ -218,8 +218,8 @@ class Hooks:
 def explain(error: Exception) -> str:
     """What was wrong with a value, in a line."""
     if isinstance(error, KeyError) and error.args:
-        return f"Object missing required field `{error.args[0]}`"[:LONGEST_PROBLEM]
-    return str(error)[:LONGEST_PROBLEM] or type(error).__name__
+        return f"Object missing required field `{error.args[0]}`"[:MAX_ERROR_LENGTH]
+    return str(error)[:MAX_ERROR_LENGTH] or type(error).__name__
 
 
 _alias: Final = cast("Callable[[type, tuple[Kind, ...]], Kind]", types.GenericAlias)
@@ -230,7 +230,7 @@ def _by_name(hooks: dict[str, Any]) -> Any:
     """For the functions of cattrs, which take two arguments more."""
     for name in ("cl", "converter"):
         if name in hooks:
-            raise UnsupportedType("a class that msgspec cannot handle alone cannot have a field of this name", name)
+            raise UnsupportedType("this field name is reserved by cattrs; rename the field", name)
     return hooks
 
 
@@ -246,11 +246,11 @@ def _same(value: Any, _: Any) -> Any:
     return value
 
 
-def _but_none(kinds: list[Kind]) -> Kind:
+def _non_none_member(kinds: list[Kind]) -> Kind:
     return next(one for one in kinds if one is not types.NoneType)
 
 
-LONGEST_PROBLEM: Final = 300
+MAX_ERROR_LENGTH: Final = 300
 """Characters in the text of an error: a peer may have chosen them."""
 
 _unpack_choice: Final = msgspec.msgpack.Decoder(tuple[str, msgspec.Raw]).decode

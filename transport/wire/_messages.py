@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, final
 import msgspec
 
 from ._atoms import HEAD, head_of
-from ._codec import TypeCodec, make_form, pack
+from ._codec import TypeCodec, build_codec, pack
 from ._errors import ClassNotAdded, ClassUnfit, ClassUnknown, MessageRefused, MessageUnfit
 from ._frame import LONGEST_NAME
 from ._hooks import explain
@@ -39,13 +39,13 @@ class Messages:
         What travels as the body does not count. Fields are read in one go: 64 KiB of the worst kind take a tenth of a
         second.
         """
-        if not 0 < longest <= MOST:
-            raise ValueError(f"longest must be 1 to {MOST} bytes, not {longest}")
-        self._longest = longest
+        if not 0 < longest <= MAX_FIELD_BYTES:
+            raise ValueError(f"longest must be 1 to {MAX_FIELD_BYTES} bytes, not {longest}")
+        self._max_bytes = longest
         self._untagged = UntaggedResolver()
-        self._forms: dict[type[Any], TypeCodec] = {}
+        self._codecs: dict[type[Any], TypeCodec] = {}
         self._named: dict[str, TypeCodec] = {}
-        self._answers: dict[type[Any], TypeCodec] = {}
+        self._reply_codecs: dict[type[Any], TypeCodec] = {}
 
     def __repr__(self) -> str:
         return f"<Messages, {len(self._named)} classes>"
@@ -59,7 +59,7 @@ class Messages:
 
     def __contains__(self, message: type[object]) -> bool:
         """Whether this class was added."""
-        return message in self._forms
+        return message in self._codecs
 
     def add(self, message: type[M], *, name: str | None = None, answer: object = None) -> type[M]:
         """Let objects of the class `message` be sent and received; returns the class.
@@ -73,22 +73,22 @@ class Messages:
         if name is None:
             name = f"{message.__module__}.{message.__qualname__}"
         if class_of(message) is not message:
-            raise ClassUnfit(name, "", "it is neither an attrs class nor a dataclass")
-        if name in self._named or message in self._forms:
-            raise ClassUnfit(name, "", "the name is taken, or the class was added under another one")
+            raise ClassUnfit(name, "", "the class is neither an attrs class nor a dataclass")
+        if name in self._named or message in self._codecs:
+            raise ClassUnfit(name, "", "the name is taken, or the class is already registered")
         if not 0 < len(name.encode()) <= LONGEST_NAME:
-            raise ClassUnfit(name[:100], "", f"a name has 1 to {LONGEST_NAME} bytes")
+            raise ClassUnfit(name[:100], "", f"a name must be 1 to {LONGEST_NAME} bytes")
         try:
-            form = make_form(name, message, self._untagged)
-        except UnsupportedType as unfit:
-            raise ClassUnfit(name, ".".join(unfit.path), unfit.problem) from unfit
+            codec = build_codec(name, message, self._untagged)
+        except UnsupportedType as unsupported:
+            raise ClassUnfit(name, ".".join(unsupported.path), unsupported.problem) from unsupported
         try:
-            answers = make_form(name, answer, self._untagged)
-        except UnsupportedType as unfit:
-            raise ClassUnfit(name, ".".join(("(answer)", *unfit.path)), unfit.problem) from unfit
+            answers = build_codec(name, answer, self._untagged)
+        except UnsupportedType as unsupported:
+            raise ClassUnfit(name, ".".join(("(answer)", *unsupported.path)), unsupported.problem) from unsupported
         self._untagged.register(message, answer)
-        self._forms[message] = self._named[name] = form
-        self._answers[message] = answers
+        self._codecs[message] = self._named[name] = codec
+        self._reply_codecs[message] = answers
         return message
 
     def write(self, message: object, names: NamesSent) -> tuple[bytes, bytes]:
@@ -97,20 +97,20 @@ class Messages:
         Raises `ClassNotAdded`, `MessageUnfit`, and what announcing the name raises.
         """
         try:
-            form = self._forms[message.__class__]
+            codec = self._codecs[message.__class__]
         except KeyError:
             raise ClassNotAdded(message.__class__.__qualname__) from None
-        head = names.heads.get(form.name) or names.head(form.name)
+        head = names.heads.get(codec.name) or names.head(codec.name)
         try:
-            form.check(message)
-            if form.packs:
+            codec.check(message)
+            if codec.packs:
                 fields, body = pack(message), b""
             else:
-                fields, body = form.write(message)
+                fields, body = codec.write(message)
         except Exception as error:
-            raise MessageUnfit(form.name, explain(error)) from error
-        if len(fields) > self._longest:
-            raise self._too_long(form, fields)
+            raise MessageUnfit(codec.name, explain(error)) from error
+        if len(fields) > self._max_bytes:
+            raise self._too_long(codec, fields)
         return head + fields, body
 
     def read(self, meta: bytes, body: Buffer, names: NamesReceived) -> object:
@@ -119,40 +119,40 @@ class Messages:
         Raises a `Refused`, whatever was sent: `ClassUnknown`, `MessageRefused`, `NameRefused`.
         """
         try:
-            form = self._named[names.heads[meta[:HEAD]]]
+            codec = self._named[names.heads[meta[:HEAD]]]
             fields = meta[HEAD:]
         except KeyError:
-            form, fields = self._read_head(meta, names)
-        if len(fields) > self._longest:
-            raise self._refused_as_too_long(form, fields)
+            codec, fields = self._read_head(meta, names)
+        if len(fields) > self._max_bytes:
+            raise self._refused_as_too_long(codec, fields)
         try:
-            if form.unpack is not None:
-                return form.unpack(fields)
-            return form.read(fields, body)
+            if codec.unpack is not None:
+                return codec.unpack(fields)
+            return codec.read(fields, body)
         except Exception as error:
-            return _read_without_tags(form, fields, body, error)
+            return _read_without_tags(codec, fields, body, error)
 
     def write_answer(self, message: type[object], answer: object) -> tuple[bytes, bytes]:
         """Meta and body of the frame that answers a message of this class. Raises `ClassNotAdded`, `MessageUnfit`."""
-        form = self._answers.get(message) or self._no_answer(message)
+        codec = self._reply_codecs.get(message) or self._no_answer(message)
         try:
-            form.check(answer)
-            packed, body = form.write(answer)
+            codec.check(answer)
+            packed, body = codec.write(answer)
         except Exception as error:
-            raise MessageUnfit(form.name, f"its answer: {explain(error)}") from error
-        if len(packed) > self._longest:
-            raise self._too_long(form, packed)
+            raise MessageUnfit(codec.name, f"invalid reply: {explain(error)}") from error
+        if len(packed) > self._max_bytes:
+            raise self._too_long(codec, packed)
         return packed, body
 
     def read_answer(self, message: type[object], meta: bytes, body: Buffer) -> object:
         """The answer to a message of this class. Raises `ClassNotAdded`, `MessageRefused`."""
-        form = self._answers.get(message) or self._no_answer(message)
-        if len(meta) > self._longest:
-            raise self._refused_as_too_long(form, meta)
+        codec = self._reply_codecs.get(message) or self._no_answer(message)
+        if len(meta) > self._max_bytes:
+            raise self._refused_as_too_long(codec, meta)
         try:
-            return form.read(meta, body)
+            return codec.read(meta, body)
         except Exception as error:
-            return _read_without_tags(form, meta, body, error, "its answer: ")
+            return _read_without_tags(codec, meta, body, error, "invalid reply: ")
 
     def _no_answer(self, message: type[object]) -> NoReturn:
         raise ClassNotAdded(message.__qualname__)
@@ -162,32 +162,32 @@ class Messages:
         try:
             number, fields = _unpack_pair(meta)
         except Exception as error:
-            raise MessageRefused("", f"this is no pair of class and fields ({explain(error)})") from error
+            raise MessageRefused("", f"expected a [class, fields] pair ({explain(error)})") from error
         name = names.name(number)
-        form = self._named.get(name)
-        if form is None:
+        codec = self._named.get(name)
+        if codec is None:
             raise ClassUnknown(name)
         if isinstance(number, int) and meta.startswith(head_of(number)):
             names.heads[meta[:HEAD]] = name
-        return form, bytes(fields)
+        return codec, bytes(fields)
 
-    def _too_long(self, form: TypeCodec, fields: bytes) -> MessageUnfit:
-        problem = f"{len(fields)} bytes of packed fields, where {self._longest} are allowed"
-        return MessageUnfit(form.name, f"{problem}; put large data into a field of bytes, or set `longest`")
+    def _too_long(self, codec: TypeCodec, fields: bytes) -> MessageUnfit:
+        problem = f"serialized fields are {len(fields)} bytes, limit is {self._max_bytes}"
+        return MessageUnfit(codec.name, f"{problem}; put large data into a field of bytes, or set `longest`")
 
-    def _refused_as_too_long(self, form: TypeCodec, fields: bytes) -> MessageRefused:
-        return MessageRefused(form.name, f"{len(fields)} bytes of packed fields, where {self._longest} are allowed")
+    def _refused_as_too_long(self, codec: TypeCodec, fields: bytes) -> MessageRefused:
+        return MessageRefused(codec.name, f"serialized fields are {len(fields)} bytes, limit is {self._max_bytes}")
 
 
-def _read_without_tags(form: TypeCodec, data: bytes, body: Buffer, error: Exception, prefix: str = "") -> object:
+def _read_without_tags(codec: TypeCodec, data: bytes, body: Buffer, error: Exception, prefix: str = "") -> object:
     """Retry after `error`, in case the sender has widened a field to a union. Raises `MessageRefused` for `error`."""
     with suppress(Exception):  # The first error describes the data as it was sent.
-        if b"\x92" in data and (untagged := form.untag(data)) != data:  # A tag is an array of two.
-            return form.read(untagged, body)
-    raise MessageRefused(form.name, prefix + explain(error)) from error
+        if b"\x92" in data and (untagged := codec.untag(data)) != data:  # A tag is an array of two.
+            return codec.read(untagged, body)
+    raise MessageRefused(codec.name, prefix + explain(error)) from error
 
 
-MOST: Final = (1 << 20) - 2048
+MAX_FIELD_BYTES: Final = (1 << 20) - 2048
 """Bytes of packed fields at most: beside them, a meta has room for the name of the class."""
 
 _unpack_pair: Final = msgspec.msgpack.Decoder(tuple[int | str, msgspec.Raw]).decode

@@ -16,10 +16,10 @@ import msgspec
 
 from ._annotations import evaluate, own_annotations
 
-LEAVES: Final = frozenset(
+SCALAR_TYPES: Final = frozenset(
     {types.NoneType, bool, int, float, str, bytes, datetime, date, time, timedelta, Decimal, UUID}
 )
-KEYS: Final = frozenset({int, str, bytes, datetime, date, UUID})
+KEY_TYPES: Final = frozenset({int, str, bytes, datetime, date, UUID})
 """What a dict may have as its keys, beside enums and literals."""
 
 _MAX_GENERIC_NESTING: Final = 16
@@ -48,7 +48,7 @@ def arguments_of(kind: Kind) -> tuple[Kind, ...]:
     return typing.get_args(kind)
 
 
-def bare(kind: Kind) -> Kind:
+def unwrap(kind: Kind) -> Kind:
     """The type itself, without `Annotated`, `NewType`, or the name of an alias."""
     while True:
         if origin_of(kind) is Annotated:
@@ -84,7 +84,7 @@ def _check_alias(kind: Kind, enclosing: tuple[Kind, ...]) -> None:
 
 def members(kind: Kind) -> list[Kind]:
     """The types that a union is of; any other type alone."""
-    kind = bare(kind)
+    kind = unwrap(kind)
     if origin_of(kind) in (Union, types.UnionType):
         found = [one for member in arguments_of(kind) for one in members(member)]
         return [one for index, one in enumerate(found) if one not in found[:index]]
@@ -93,7 +93,7 @@ def members(kind: Kind) -> list[Kind]:
 
 def class_of(kind: Kind) -> Any:
     """The attrs class or dataclass that `kind` is, without its arguments; None for any other type."""
-    kind = bare(kind)
+    kind = unwrap(kind)
     found = origin_of(kind) or kind
     if isinstance(found, type) and (attrs.has(found) or dataclasses.is_dataclass(found)):
         return found
@@ -102,7 +102,7 @@ def class_of(kind: Kind) -> Any:
 
 def field_kinds(kind: Kind) -> dict[str, Kind]:
     """The type of each field that is sent, by its name. Raises `UnsupportedType` for one that cannot be told."""
-    hints = _hints(bare(kind))
+    hints = _hints(unwrap(kind))
     for field in _fields(kind):
         if field.init and field.name not in hints:
             if field.type is None:
@@ -179,7 +179,7 @@ class TypeChecker:
         if len(kinds) > 1:
             return self._is_simple_union(kind, kinds)
         kind = kinds[0]
-        if isinstance(kind, type) and kind in LEAVES:
+        if isinstance(kind, type) and kind in SCALAR_TYPES:
             return True
         origin, arguments = origin_of(kind), arguments_of(kind)
         if class_of(kind) is not None:
@@ -198,7 +198,7 @@ class TypeChecker:
         if origin is Literal or (isinstance(kind, type) and issubclass(kind, Enum) and not issubclass(kind, Flag)):
             _check_by_msgspec(kind)
             return True
-        raise UnsupportedType(_why_not(kind))
+        raise UnsupportedType(_unsupported_reason(kind))
 
     def _is_simple_union(self, whole: Kind, kinds: list[Kind]) -> bool:
         simple = [self.is_simple(one) for one in kinds]
@@ -211,9 +211,9 @@ class TypeChecker:
             return False
         for one in others:
             if not self.is_simple(one) or origin_of(one) is dict:
-                raise UnsupportedType(f"{_text(one)} cannot be told from the other types of the union")
+                raise UnsupportedType(f"{_text(one)} cannot be distinguished from the other types of the union")
             if len(classes) > 1 and origin_of(one) is not None and origin_of(one) is not Literal:
-                raise UnsupportedType(f"{_text(one)} cannot be told from the classes of the union")
+                raise UnsupportedType(f"{_text(one)} cannot be distinguished from the classes of the union")
         if len({cls.__name__ for cls in classes if cls is not None}) < len(classes):
             raise UnsupportedType("two classes of the union have the same name")
         if others:
@@ -229,12 +229,12 @@ class TypeChecker:
                 raise UnsupportedType("the generic class contains itself with ever larger type arguments")
             self._open.add(kind)
             try:
-                self._simple[kind] = self._look_at_class(kind)
+                self._simple[kind] = self._check_class(kind)
             finally:
                 self._open.remove(kind)
         return self._simple[kind]
 
-    def _look_at_class(self, kind: Kind) -> bool:
+    def _check_class(self, kind: Kind) -> bool:
         cls = class_of(kind)
         hints = _hints(kind)
         for name, hint in hints.items():
@@ -245,8 +245,8 @@ class TypeChecker:
         for name, field in field_kinds(kind).items():
             try:
                 simple &= self.is_simple(field)
-            except UnsupportedType as unfit:
-                raise UnsupportedType(unfit.problem, name, *unfit.path) from unfit
+            except UnsupportedType as unsupported:
+                raise UnsupportedType(unsupported.problem, name, *unsupported.path) from unsupported
             except Exception as error:
                 raise UnsupportedType(f"unsupported type ({error})", name) from error
             simple &= name in hints  # msgspec does not see attr.ib(type=...).
@@ -261,7 +261,7 @@ class TypeChecker:
         for one in members(kind):
             origin = origin_of(one) or one
             if getattr(origin, "__hash__", None) is None:
-                raise UnsupportedType(f"{_text(one)} has no hash, so that a set cannot hold it")
+                raise UnsupportedType(f"{_text(one)} is unhashable and cannot be a set item")
             if origin is tuple:
                 for item in arguments_of(one):
                     self._check_hashable(item)
@@ -269,9 +269,9 @@ class TypeChecker:
     def _check_key(self, kind: Kind) -> None:
         for one in members(kind):
             is_enum = isinstance(one, type) and issubclass(one, Enum)
-            if one not in KEYS and not is_enum and origin_of(one) is not Literal:
+            if one not in KEY_TYPES and not is_enum and origin_of(one) is not Literal:
                 raise UnsupportedType(
-                    f"a dict with keys of {_text(one)}; keys are int, str, bytes, datetime, date, UUID or an enum"
+                    f"unsupported dict keys of {_text(one)}; use int, str, bytes, datetime, date, UUID or an enum"
                 )
         self.is_simple(kind)
 
@@ -280,7 +280,7 @@ def _check_arguments(kind: Kind) -> None:
     """Raise `UnsupportedType` unless a container type names its item types."""
     origin, arguments = origin_of(kind), arguments_of(kind)
     if not hasattr(kind, "__args__"):  # `typing.Tuple`, as opposed to `tuple[()]`.
-        raise UnsupportedType(_why_not(origin))
+        raise UnsupportedType(_unsupported_reason(origin))
     if origin is not tuple:
         valid = len(arguments) == (2 if origin is dict else 1)
     else:
@@ -332,14 +332,14 @@ def _text(kind: Kind) -> str:
     return kind.__qualname__ if isinstance(kind, type) and not arguments_of(kind) else str(kind)
 
 
-def _why_not(kind: Kind) -> str:
+def _unsupported_reason(kind: Kind) -> str:
     name = _text(kind)
     if kind is Any or kind is object or isinstance(kind, TypeVar):
-        return f"{name} does not say what arrives: name the types"
+        return f"{name} is not supported; use a concrete type"
     if kind in (list, set, frozenset, tuple, dict):
-        return f"{name} does not say what it holds: write {name}[...]"
+        return f"{name} needs an item type; write {name}[...]"
     if isinstance(kind, type) and issubclass(kind, Flag):
-        return f"{name} is a flag, whose combinations have no names: send an int"
+        return f"{name} is a flag enum, which is not supported; use int"
     if getattr(origin_of(kind), "__module__", "") == "collections.abc":
-        return f"{name} may be of many types: write list, tuple, set, frozenset or dict"
-    return f"{name} is no attrs class, no dataclass, and none of the types that can be sent"
+        return f"{name} is abstract; use list, tuple, set, frozenset or dict"
+    return f"{name} is not an attrs class, a dataclass or a supported built-in type"

@@ -15,7 +15,7 @@ from actors._supervision._child import Child
 from leases import HoldingError, MemberInfo, StoreError
 from transport.link import NotAMember, Redial, TcpAddress
 
-from ._peers import NOWHERE, RUN, ClusterPeers
+from ._peers import NO_ADDRESS, RUN, ClusterPeers
 
 if TYPE_CHECKING:
     from actors.node._node import Node
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("tenure.actors.node")
 
-MOST_PAUSE: Final = 2.0
+MAX_JOIN_DELAY: Final = 2.0
 """Seconds between two attempts to join, at most."""
 
 
@@ -72,16 +72,16 @@ class Cluster:
         listen = node.settings.listen
         if not address and listen and isinstance(listen[0], TcpAddress) and listen[0].host in ("0.0.0.0", "::"):
             raise InvalidSetting(
-                f"{listen[0]} is everywhere: tell the cluster by address= where others reach this node"
+                f"{listen[0]} is a wildcard address. Pass address= with the address that peers should connect to."
             )
         self.node = node
         self.leases = leases
         self._address = address
-        self._info = MemberInfo(node.name, address or NOWHERE, frozenset(capabilities), metadata or {})
+        self._info = MemberInfo(node.name, address or NO_ADDRESS, frozenset(capabilities), metadata or {})
         self._ttl = ttl
         self._membership: Membership | None = None
-        self._others = ClusterPeers(node)
-        self._rival: Member | None = None
+        self._members = ClusterPeers(node)
+        self._successor: Member | None = None
         """Another process that has joined under this node's name since."""
         self._is_open = False
         """Whether others may be linked: from the moment at which they can see that this node has joined."""
@@ -89,8 +89,8 @@ class Cluster:
         node.gate = self
 
     def __repr__(self) -> str:
-        state = "a member" if self.has_joined else "no member"
-        return f"<Cluster {self.name}, {len(self._others)} others, {self.node.name} is {state}>"
+        state = "a member" if self.has_joined else "not a member"
+        return f"<Cluster {self.name}, {len(self._members)} peers, {self.node.name} is {state}>"
 
     @property
     def name(self) -> str:
@@ -108,8 +108,10 @@ class Cluster:
         if self._membership is None:
             return ()
         linked = {self.node.name, *self.node.others}
-        members = [self._membership.member, *self._others.members]
-        return tuple(_seen(member, member.name in linked) for member in sorted(members, key=lambda each: each.name))
+        members = [self._membership.member, *self._members.members]
+        return tuple(
+            _describe_member(member, member.name in linked) for member in sorted(members, key=lambda each: each.name)
+        )
 
     async def until(self, predicate: Callable[[tuple[ClusterMember, ...]], object]) -> None:
         """Wait until `predicate(members)` is true: asked at once, and after each change. A checkpoint."""
@@ -153,7 +155,7 @@ class Cluster:
         """Be a member until cancelled; started when it is one. `ClusterKeeper` runs it.
 
         Whoever has lost its membership joins again, as another run of the node. Raises what is the caller's mistake."""
-        redial = Redial(most=MOST_PAUSE)
+        redial = Redial(most=MAX_JOIN_DELAY)
         is_ready = False
 
         def ready() -> None:
@@ -166,64 +168,70 @@ class Cluster:
             began = trio.current_time()
             try:
                 async with self.leases.members(self.name) as seen:
-                    rival = self._rival
-                    await seen.until(lambda _: rival is None or self.node.name not in seen)  # noqa: B023
-                    self._rival = None
-                    await self._belong(seen, ready)
-                    _log.error("another process has joined %s as %s: this one waits", self.name, self.node.name)
+                    successor = self._successor
+                    await seen.until(lambda _: successor is None or self.node.name not in seen)  # noqa: B023
+                    self._successor = None
+                    await self._run_membership(seen, ready)
+                    _log.error(
+                        "Another process joined cluster %r as node %r. Waiting for it to leave.",
+                        self.name,
+                        self.node.name,
+                    )
             except (StoreError, HoldingError) as error:
-                _log.warning("%s is no member of %s, and tries to join again: %s", self.node.name, self.name, error)
+                _log.warning(
+                    "Node %r is not a member of cluster %r. Rejoining after error: %s", self.node.name, self.name, error
+                )
                 await trio.sleep(redial.failed(trio.current_time() - began))
 
-    async def _belong(self, seen: Members, ready: Callable[[], None]) -> None:
+    async def _run_membership(self, seen: Members, ready: Callable[[], None]) -> None:
         """Be a member, until another process joins under the same name."""
         while not self.node.is_running:
             await self.node.change.wait()
         record = self._record(str(self.node.begin_anew()))
         self._is_open = True
-        self._look(seen)
+        self._reconcile(seen)
         try:
             async with self.leases.join(record, cluster=self.name, ttl=self._ttl) as membership:
-                take_back = membership.lease.on_lost(partial(self.fence, "this node has lost its lease"))
+                unsubscribe = membership.lease.on_lost(partial(self.fence, "the local node lost its lease"))
                 try:
                     self._membership = membership
-                    self._look(seen)
+                    self._reconcile(seen)
                     ready()
                     await self._follow(seen)
                 finally:
-                    take_back()
-                    self.fence("this node is no member any more")
+                    unsubscribe()
+                    self.fence("the local node left the cluster")
         finally:
-            self.fence("this node has not joined")
+            self.fence("the local node has not joined the cluster")
 
     async def _follow(self, seen: Members) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow_node)
-            while self._rival is None:
+            while self._successor is None:
                 await seen.__anext__()
-                self._look(seen)
+                self._reconcile(seen)
             nursery.cancel_scope.cancel()
 
     async def leave(self) -> None:
         """Take leave of the other members, so that what was told them still arrives. Nobody is linked after that."""
         self._is_open = False
-        await self.node.part(self._others.forget())
+        await self.node.part(self._members.forget())
 
     def fence(self, why: str) -> None:
         """This node is no member: cut all links to others, whose actors are lost here at once. Sync."""
         self._membership = None
         self._is_open = False
-        for name in self._others.forget():
+        for name in self._members.forget():
             self.node.give_up(name, why)
-        self._tell_change()
+        self._notify_change()
 
     # -- who may be linked
 
     def admit(self, peer: Peer) -> None:
         """Raise `NotAMember` unless both are members. See `Gate`."""
         if not self._is_open:
-            raise NotAMember(peer.address, f"{self.node.name} is no member of {self.name} now")
-        self._others.admit(peer)
+            raise NotAMember(peer.address, f"node {self.node.name!r} is not a member of cluster {self.name!r}")
+        self._members.admit(peer)
 
     def check(self) -> float:
         """Until when this node surely has its lease. See `Gate`: a process that was stopped learns here that it has
@@ -233,23 +241,23 @@ class Cluster:
         try:
             self._membership.check()
         except HoldingError:
-            self.fence("this node has lost its lease")
+            self.fence("the local node lost its lease")
             return 0.0
         return self._membership.lease.deadline
 
     # -- what it sees
 
-    def _look(self, seen: Members) -> None:
+    def _reconcile(self, seen: Members) -> None:
         """Give up who is gone, and dial who is new."""
         if not self._is_open:
             return
         me = self.node.name
         mine = seen.get(me)
         if self._membership is not None and mine is not None and mine.incarnation > self._membership.incarnation:
-            self._rival = mine
+            self._successor = mine
             return
-        self._others.look(seen, None if self._membership is None else self._membership.member)
-        self._tell_change()
+        self._members.reconcile(seen, None if self._membership is None else self._membership.member)
+        self._notify_change()
 
     async def _follow_node(self) -> None:
         """Dial anew when the node has started anew, tell where it listens now, and who is linked."""
@@ -258,17 +266,17 @@ class Cluster:
             change = self.node.change
             if self.node.is_running and starts != self.node.starts:
                 starts = self.node.starts
-                self._others.dial_anew()
+                self._members.redial_all()
                 try:
                     await self._publish()
                 except (StoreError, HoldingError) as error:
-                    _log.warning("%s cannot tell its address: %s", self.node.name, error)
-            self._tell_change()
+                    _log.warning("Cannot publish the address of node %r: %s", self.node.name, error)
+            self._notify_change()
             await change.wait()
 
     def _record(self, run: str) -> MemberInfo:
         listens = self.node.addresses
-        address = self._address or (str(listens[0]) if listens else NOWHERE)
+        address = self._address or (str(listens[0]) if listens else NO_ADDRESS)
         return attrs.evolve(self._info, address=address, metadata={**self._info.metadata, RUN: run})
 
     async def _publish(self) -> None:
@@ -277,11 +285,11 @@ class Cluster:
             info = self._record(membership.member.metadata[RUN])
             await membership.update(address=info.address, capabilities=info.capabilities, metadata=info.metadata)
 
-    def _tell_change(self) -> None:
+    def _notify_change(self) -> None:
         self._change.set()
         self._change = trio.Event()
 
 
-def _seen(member: Member, is_linked: bool) -> ClusterMember:
+def _describe_member(member: Member, is_linked: bool) -> ClusterMember:
     metadata = {key: value for key, value in member.metadata.items() if key != RUN}
     return ClusterMember(member.name, member.address, member.capabilities, metadata, member.incarnation, is_linked)

@@ -17,19 +17,19 @@ import sys
 def main(link: int, lifeline: int) -> None:
     """Start, with the numbers of both files."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, _leave_it)  # a terminal or a service manager sends them to everybody
+        signal.signal(number, _ignore_signal)  # a terminal or a service manager sends them to everybody
     setup = json.loads(_read_line(lifeline))
     end_with(lifeline)
     os.set_inheritable(link, False)
     os.set_inheritable(lifeline, False)
     sys.path[:] = setup.pop("path")
-    _call_yourself(setup["name"])
+    _set_process_name(setup["name"])
     from actors.node._process._main import run
 
     run(link, setup)
 
 
-def _call_yourself(name: str) -> None:
+def _set_process_name(name: str) -> None:
     """What `ps` and `top` show, on Linux."""
     try:
         with open("/proc/self/comm", "wb") as file:
@@ -38,7 +38,7 @@ def _call_yourself(name: str) -> None:
         pass
 
 
-def _leave_it(number: int, frame: object) -> None:
+def _ignore_signal(number: int, frame: object) -> None:
     """The program decides who ends. Not ignored, since that would be inherited by what this process starts."""
 
 

@@ -14,6 +14,7 @@ from actors._core._message import Request
 from actors._mailbox._settings import Mailbox
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
+from lifecycle._util._released_name import released_as
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from actors._core._system import System
     from actors.node._remoting._spawn_spec import SpawnSpec
 
-LOOK_EVERY = 0.02
+POLL_INTERVAL = 0.02
 """Seconds between two looks at a request that nobody waits for any more, but which may not be cancelled."""
 
 
@@ -35,8 +36,9 @@ class End(Request[None]):
     mode: Literal["stop", "drain", "kill"]
 
 
+@released_as("LetGo")
 @attrs.frozen
-class LetGo(Request[bool]):
+class AwaitCancellation(Request[bool]):
     """Answered when the actor has no longer in hand the request with this number, which was cancelled before. Says
     whether the actor has ended, or is about to."""
 
@@ -50,33 +52,34 @@ class GetReport(Request[bytes]):
     shield: ClassVar[bool] = True
 
 
+@released_as("Warden")
 @final
-class Warden(Actor[End | LetGo | GetReport]):
+class ProcessController(Actor[End | AwaitCancellation | GetReport]):
     """Starts the one actor that the process is for, in the system `inside`, and ends that system."""
 
     mailbox = Mailbox(limit=100_000)
 
     def __init__(self, inside: System) -> None:
         self._inside = inside
-        self._guest: Cell | None = None
+        self._actor: Cell | None = None
         self._reports: list[Later[bytes]] = []
-        self.came = trio.Event()
+        self.actor_started = trio.Event()
         """Set when the actor runs."""
 
-    async def spawn(self, recipe: SpawnSpec, args: tuple[object, ...], name: str) -> Ref[Any]:
+    async def spawn(self, spec: SpawnSpec, args: tuple[object, ...], name: str) -> Ref[Any]:
         """Start the actor. It is never started again here: who has asked for it decides."""
-        guests = await self._inside.supervise(one_for_one())
-        child = Child[Any](recipe.body, *args, name=name, restart="temporary", mailbox=Mailbox(limit=100_000))
-        ref = await guests.start(child)
-        self._guest = ref.box_.cell
-        self.came.set()
+        supervisor = await self._inside.supervise(one_for_one())
+        child = Child[Any](spec.body, *args, name=name, restart="temporary", mailbox=Mailbox(limit=100_000))
+        ref = await supervisor.start(child)
+        self._actor = ref.box_.cell
+        self.actor_started.set()
         return ref
 
-    async def wait_gone(self) -> None:
+    async def wait_actor_stopped(self) -> None:
         """Wait until the actor has come, and has ended."""
-        await self.came.wait()
-        assert self._guest is not None
-        await self._guest.wait_ended()
+        await self.actor_started.wait()
+        assert self._actor is not None
+        await self._actor.wait_ended()
 
     def report(self, text: str) -> None:
         """Everything has ended."""
@@ -87,21 +90,21 @@ class Warden(Actor[End | LetGo | GetReport]):
     def end(self, msg: End) -> None:
         """See `End`."""
         left = self.context.deadline - trio.current_time()
-        if self._guest is not None:
-            self._guest.end(msg.mode)
+        if self._actor is not None:
+            self._actor.end(msg.mode)
         if left < inf:
-            self._inside.group.freeze(left, "the program has told it to end")
+            self._inside.group.freeze(left, "the parent process requested shutdown")
             self._inside.drain()
         if msg.mode == "kill":
             self._inside.kill()
 
-    @handles(LetGo)
-    async def let_go(self, msg: LetGo) -> bool:
-        """See `LetGo`."""
-        guest = self._guest
-        while guest is not None and _has_in_hand(guest, msg.serial):  # noqa: ASYNC110 (nobody tells of it)
-            await trio.sleep(LOOK_EVERY)
-        return guest is None or guest.is_leaving or guest.state != "running"
+    @handles(AwaitCancellation)
+    async def await_cancellation(self, msg: AwaitCancellation) -> bool:
+        """See `AwaitCancellation`."""
+        actor = self._actor
+        while actor is not None and _is_processing(actor, msg.serial):  # noqa: ASYNC110 (nobody tells of it)
+            await trio.sleep(POLL_INTERVAL)
+        return actor is None or actor.is_leaving or actor.state != "running"
 
     @handles(GetReport)
     def get_report(self, msg: GetReport) -> Later[bytes]:
@@ -111,6 +114,9 @@ class Warden(Actor[End | LetGo | GetReport]):
         return later
 
 
-def _has_in_hand(cell: Cell, serial: int) -> bool:
+def _is_processing(cell: Cell, serial: int) -> bool:
     item = cell.current
-    return cell.exit is None and item is not None and getattr(item[2], "serial", 0) == serial
+    if cell.exit is not None or item is None:
+        return False
+    _, _, ask = item
+    return getattr(ask, "serial", 0) == serial

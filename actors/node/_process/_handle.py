@@ -28,7 +28,7 @@ _BOOT = Path(__file__).with_name("_boot.py")
 
 
 @final
-class Process:
+class ActorProcess:
     """One process, and the node that is linked with nobody else."""
 
     def __init__(self, child: ChildProcess, stream: trio.SocketStream, lifeline: int, system: System) -> None:
@@ -43,23 +43,23 @@ class Process:
         return f"<Process {self.pid}>"
 
     @staticmethod
-    async def start(name: str, system: System, within: float) -> Process:
+    async def start(name: str, system: System, within: float) -> ActorProcess:
         """Start a process for the actor `name`. Raises `OSError`. Cancelling leaves none behind."""
         ours, theirs = socket.socketpair()
-        heard, lifeline = os.pipe()
+        read_end, lifeline = os.pipe()
         # -P: the folder of the program is no place to import from.
-        command = [sys.executable, "-P", str(_BOOT), str(theirs.fileno()), str(heard)]
+        command = [sys.executable, "-P", str(_BOOT), str(theirs.fileno()), str(read_end)]
         try:
-            child = await ChildProcess.start(command, (theirs.detach(), heard))
+            child = await ChildProcess.start(command, (theirs.detach(), read_end))
         except BaseException:
             ours.close()
             os.close(lifeline)
             raise
-        process = Process(child, trio.SocketStream(trio.socket.from_stdlib_socket(ours)), lifeline, system)
+        process = ActorProcess(child, trio.SocketStream(trio.socket.from_stdlib_socket(ours)), lifeline, system)
         try:
-            await _greet(lifeline, _setup(name, within))
+            await _send_setup(lifeline, _setup(name, within))
         except BaseException:
-            await process.bury()  # noqa: ASYNC102, ASYNC120 (shielded, and it ends at once)
+            await process.reap()  # noqa: ASYNC102, ASYNC120 (shielded, and it ends at once)
             raise
         return process
 
@@ -86,10 +86,10 @@ class Process:
                 await self.node.carry(self._stream, dials=True)
             except LinkError:
                 pass  # it has died before it could say a word
-            self.node.lose_all("its process has ended")
+            self.node.lose_all("the child process exited")
             nursery.cancel_scope.cancel()
 
-    async def bury(self, within: float = 0.0) -> None:
+    async def reap(self, within: float = 0.0) -> None:
         """Give it so many seconds to end by itself, then kill it, and wait until it has ended. Not ended by
         cancellation."""
         with trio.CancelScope(shield=True):
@@ -108,7 +108,7 @@ def _setup(name: str, within: float) -> Setup:
     return {"name": name, "within": within, "level": root.level, "format": text}
 
 
-async def _greet(lifeline: int, setup: Setup) -> None:
+async def _send_setup(lifeline: int, setup: Setup) -> None:
     """Say what it needs to know first. The other end is not read while this is too long for the pipe."""
     async with trio.lowlevel.FdStream(os.dup(lifeline)) as stream:
         await stream.send_all(json.dumps({"path": sys.path, **setup}).encode() + b"\n")

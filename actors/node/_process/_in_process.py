@@ -10,7 +10,7 @@ from actors._errors import InvalidSetting
 from actors.node._proxy._proxy import check_ahead
 from actors.node._remoting._spawn_spec import SpawnSpec
 
-from ._proxy import ProcessStandIn
+from ._proxy import ProcessProxy
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -45,12 +45,12 @@ def in_process(body: Callable[..., object], /, *, ahead: int = 1, overrun: float
     """
     check_ahead(ahead)
     if not overrun >= 0:
-        raise InvalidSetting(f"overrun is a number of seconds, 0 or more, not {overrun!r}")
-    return InProcess(body, ahead, overrun)
+        raise InvalidSetting(f"overrun must be at least 0 seconds (got {overrun!r})")
+    return ProcessFactory(body, ahead, overrun)
 
 
 @final
-class InProcess:
+class ProcessFactory:
     """Makes the actors that stand here for those in processes."""
 
     def __init__(self, body: Callable[..., object], ahead: int, overrun: float) -> None:
@@ -65,4 +65,4 @@ class InProcess:
         return f"in_process({self.__qualname__})"
 
     def __call__(self, *args: object) -> Actor[Any]:
-        return ProcessStandIn(self.stands_for_, args, self._ahead, self._overrun)
+        return ProcessProxy(self.stands_for_, args, self._ahead, self._overrun)

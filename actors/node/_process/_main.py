@@ -17,12 +17,12 @@ from actors.node._node import Node
 from actors.node._settings import NodeSettings
 from transport.link import LinkSettings
 
-from ._controller import Warden
+from ._controller import ProcessController
 
 if TYPE_CHECKING:
     from io import TextIOWrapper
 
-WARDEN: Final = "warden"
+CONTROLLER: Final = "warden"
 """The name by which that is exported."""
 
 PROGRAM: Final = "program"
@@ -75,13 +75,13 @@ async def _main(link: socket.socket, setup: Setup) -> None:
     async with open_system(name=node.name, shutdown_within=setup["within"]) as outside:
         await outside.spawn(NodeKeeper, node, name="node")
         async with open_system(outside.service, name=node.name, shutdown_within=setup["within"]) as inside:
-            warden = Warden(inside)
-            node.export(await outside.spawn(warden, name=WARDEN), WARDEN)
-            node.spawn_by(warden.spawn)
+            controller = ProcessController(inside)
+            node.export(await outside.spawn(controller, name=CONTROLLER), CONTROLLER)
+            node.spawn_by(controller.spawn)
             outside.service.spawner.spawn(_carry, node, stream, name="link")
-            await warden.wait_gone()
+            await controller.wait_actor_stopped()
         assert inside.report is not None
-        warden.report(inside.report.to_json())
+        controller.report(inside.report.to_json())
 
 
 async def _carry(node: Node, stream: trio.abc.Stream) -> None:

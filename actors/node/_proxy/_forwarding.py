@@ -28,29 +28,30 @@ class ForwardedMessage(Ask):
     It leaves as a request, also if it was told, so that its end is known.
     """
 
-    __slots__ = ("_errands", "item", "unsent")
+    __slots__ = ("_in_flight", "item", "unsent")
 
-    def __init__(self, item: MessageEnvelope, there: Cell, errands: InFlightWindow) -> None:
-        super().__init__(item[0], item[1], there)
+    def __init__(self, item: MessageEnvelope, remote_actor: Cell, in_flight: InFlightWindow) -> None:
+        message, sender, _ = item
+        super().__init__(message, sender, remote_actor)
         self.item = item
         self.unsent = False
         """Whether it has never left this process."""
-        self._errands = errands
+        self._in_flight = in_flight
         trace = trace_of(item)
         if trace is not None:
             self.trace = trace
 
     def deadline(self) -> float:
-        ask = self.item[2]
+        _, _, ask = self.item
         return inf if ask is None else ask.deadline()
 
     def settle(self, value: object) -> None:
         if not self.done:
             self.done = True
-            ask = self.item[2]
+            _, _, ask = self.item
             if ask is not None and not ask.done:
                 ask.settle(value)
-            self._errands.end(self)
+            self._in_flight.end(self)
 
     def fail(self, error: BaseException) -> None:
         if self.done:
@@ -61,10 +62,10 @@ class ForwardedMessage(Ask):
             case DeliveryUnknown() | NodeLost():
                 pass  # the end of the actor there will say more
             case ActorStopped():
-                self._errands.doubted(self, error)
+                self._in_flight.on_possible_exit(self, error)
             case ActorCrashed():
                 self._answer(error)
-                self._errands.doubted(self, error)
+                self._in_flight.on_possible_exit(self, error)
             case _:
                 self.end(error)
 
@@ -73,14 +74,14 @@ class ForwardedMessage(Ask):
         if error is not None:
             self._answer(error)
         self.done = True
-        self._errands.end(self)
+        self._in_flight.end(self)
 
     def _answer(self, error: BaseException) -> None:
         if self.done:
             return
         self.done = True
         message, sender, ask = self.item
-        here = self._errands.cell
+        here = self._in_flight.cell
         if isinstance(error, (ActorCrashed, ActorStopped, MessageRefused, NoReply, NotPortable)):
             error.path = here.path  # who has asked knows nothing of another actor
         if ask is not None:
@@ -109,14 +110,14 @@ class InFlightWindow:
     def __init__(
         self,
         cell: Cell,
-        most: int,
-        doubted: Callable[[ForwardedMessage, Exception], object],
+        limit: int,
+        on_possible_exit: Callable[[ForwardedMessage, Exception], object],
         gone: Callable[[ForwardedMessage], object],
     ) -> None:
         self.cell = cell
-        self.doubted = doubted
+        self.on_possible_exit = on_possible_exit
         self._gone = gone
-        self._most = most
+        self._limit = limit
         self._open: dict[ForwardedMessage, None] = {}
 
     def __len__(self) -> int:
@@ -125,27 +126,28 @@ class InFlightWindow:
     @property
     def room(self) -> bool:
         """Whether there may be one more."""
-        return len(self._open) < self._most
+        return len(self._open) < self._limit
 
-    def begin(self, item: MessageEnvelope, there: Cell) -> ForwardedMessage:
+    def begin(self, item: MessageEnvelope, remote_actor: Cell) -> ForwardedMessage:
         """The message leaves the mailbox for the actor `there`."""
-        errand = ForwardedMessage(item, there, self)
-        self._open[errand] = None
-        if item[2] is not None:
-            self.cell.extras.forwarded[item[2]] = lambda: self._abandon(errand)
+        forwarded = ForwardedMessage(item, remote_actor, self)
+        self._open[forwarded] = None
+        _, _, ask = item
+        if ask is not None:
+            self.cell.extras.forwarded[ask] = lambda: self._abandon(forwarded)
         if self.cell.current is None:
-            self._show_first()
-        return errand
+            self._update_current()
+        return forwarded
 
-    def end(self, errand: ForwardedMessage) -> None:
+    def end(self, forwarded: ForwardedMessage) -> None:
         """It is out of hand there."""
-        if errand in self._open:
-            self._forget(errand)
+        if forwarded in self._open:
+            self._forget(forwarded)
             self.cell.handled += 1
-            uncharge(errand.item)
+            uncharge(forwarded.item)
             self.cell.box.wake()
 
-    def give_back(self, cause: Exception | None, *, known: bool, killed: bool) -> None:
+    def requeue_or_fail(self, cause: Exception | None, *, known: bool, killed: bool) -> None:
         """The actor there has ended.
 
         If that is `known` from itself, it has answered before to all that it had begun, but for the message in hand
@@ -153,32 +155,35 @@ class InFlightWindow:
         message in hand at a crash.
         """
         items: list[MessageEnvelope] = []
-        for errand in list(self._open):
-            if errand.done:
-                self.end(errand)
-            elif errand.unsent or (known and not killed):
-                self._forget(errand)
-                errand.done = True
-                items.append(errand.item)
+        for forwarded in list(self._open):
+            if forwarded.done:
+                self.end(forwarded)
+            elif forwarded.unsent or (known and not killed):
+                self._forget(forwarded)
+                forwarded.done = True
+                items.append(forwarded.item)
             else:
                 killed = False
                 path = self.cell.path
-                errand.end(ActorStopped(path, None) if cause is None else ActorCrashed(path, errand.message, cause))
+                forwarded.end(
+                    ActorStopped(path, None) if cause is None else ActorCrashed(path, forwarded.message, cause)
+                )
         self.cell.box.put_back(items)
 
-    def _abandon(self, errand: ForwardedMessage) -> None:
+    def _abandon(self, forwarded: ForwardedMessage) -> None:
         self.cell.abandoned += 1
-        errand.abandoned = True
-        self._gone(errand)
+        forwarded.abandoned = True
+        self._gone(forwarded)
 
-    def _forget(self, errand: ForwardedMessage) -> None:
-        del self._open[errand]
-        if errand.item[2] is not None:
-            self.cell.extras.forwarded.pop(errand.item[2], None)
-        if self.cell.current is errand.item:
-            self._show_first()
+    def _forget(self, forwarded: ForwardedMessage) -> None:
+        del self._open[forwarded]
+        _, _, ask = forwarded.item
+        if ask is not None:
+            self.cell.extras.forwarded.pop(ask, None)
+        if self.cell.current is forwarded.item:
+            self._update_current()
 
-    def _show_first(self) -> None:
+    def _update_current(self) -> None:
         """The oldest is what the actor has in hand, for those who look at its load, or at what it does."""
         first = next(iter(self._open), None)
         self.cell.current = None if first is None else first.item

@@ -8,8 +8,9 @@ import trio
 
 from actors._core._actor import Actor
 from actors.node._remoting._spawn_spec import SpawnSpec
+from lifecycle._util._released_name import released_as
 
-from ._proxy import StandIn, check_ahead
+from ._proxy import ProxyActor, check_ahead
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,12 +23,13 @@ if TYPE_CHECKING:
 
     from ._forwarding import ForwardedMessage
 
-WEIGH: Final = 1.0
+EXIT_TIMEOUT: Final = 1.0
 """Seconds that an actor which says that it has ended may take until it has."""
 
 
+@released_as("RemoteStandIn")
 @final
-class RemoteStandIn(StandIn):
+class RemoteProxy(ProxyActor):
     """Starts the actor anew where the other node has been lost, once that is back."""
 
     def __init__(self, node: Node, at: str, body: Any, args: tuple[Any, ...], ahead: int) -> None:
@@ -36,11 +38,11 @@ class RemoteStandIn(StandIn):
         self._at = at
         self._body = body
         self._args = args
-        self._there: Ref[Any] | None = None
+        self._remote: Ref[Any] | None = None
         self._watching = trio.CancelScope(shield=True)
         self._ended = trio.Event()
 
-    async def arrive(self, nursery: trio.Nursery) -> Ref[Any] | None:
+    async def start_remote(self, nursery: trio.Nursery) -> Ref[Any] | None:
         self._nursery = nursery
         connecting, watching = trio.CancelScope(), trio.CancelScope()
         nursery.start_soon(self._cancel_on_stop, connecting, watching)
@@ -51,9 +53,9 @@ class RemoteStandIn(StandIn):
             watching.cancel()
         if connecting.cancelled_caught:
             return None
-        self._there = await self._node.spawn_on(self._at, self._body, *self._args)
-        nursery.start_soon(self._watch, self._there)
-        return self._there
+        self._remote = await self._node.spawn_on(self._at, self._body, *self._args)
+        nursery.start_soon(self._watch, self._remote)
+        return self._remote
 
     async def _cancel_on_stop(self, connecting: trio.CancelScope, watching: trio.CancelScope) -> None:
         """Stop waiting for a node that may never return, unless a drain still has messages to deliver."""
@@ -62,45 +64,45 @@ class RemoteStandIn(StandIn):
                 await self.cell.box.park()
             connecting.cancel()
 
-    async def _watch(self, there: Ref[Any]) -> None:
+    async def _watch(self, remote_actor: Ref[Any]) -> None:
         with self._watching:
-            while there.alive:
-                await there.box_.cell.wait_change()
-            self.over = True
+            while remote_actor.alive:
+                await remote_actor.box_.cell.wait_change()
+            self.remote_stopped = True
             self._ended.set()
             self.cell.box.wake()
 
-    def tell_end(self, mode: StopMode) -> None:
-        assert self._there is not None
-        self._there.box_.cell.end(mode)
+    def request_stop(self, mode: StopMode) -> None:
+        assert self._remote is not None
+        self._remote.box_.cell.end(mode)
 
-    async def depart(self) -> None:
-        if self._there is not None and not self.over:
-            self._there.box_.cell.end("kill")
-            with trio.CancelScope(shield=True, deadline=self.last_moment()):
+    async def close_remote(self) -> None:
+        if self._remote is not None and not self.remote_stopped:
+            self._remote.box_.cell.end("kill")
+            with trio.CancelScope(shield=True, deadline=self.cleanup_deadline()):
                 await self._ended.wait()
         self._watching.cancel()
 
-    def abandoned(self, errand: ForwardedMessage) -> None:
-        assert self._there is not None
-        self._there.box_.cell.on_ask_abandoned(errand)
-        errand.end()
+    def abandoned(self, forwarded: ForwardedMessage) -> None:
+        assert self._remote is not None
+        self._remote.box_.cell.on_ask_abandoned(forwarded)
+        forwarded.end()
 
-    def doubted(self, errand: ForwardedMessage, error: Exception) -> None:
-        self._nursery.start_soon(self._weigh, errand, error)
+    def on_possible_exit(self, forwarded: ForwardedMessage, error: Exception) -> None:
+        self._nursery.start_soon(self._confirm_exit, forwarded, error)
 
-    async def _weigh(self, errand: ForwardedMessage, error: Exception) -> None:
-        with trio.CancelScope(shield=True, deadline=trio.current_time() + WEIGH):
+    async def _confirm_exit(self, forwarded: ForwardedMessage, error: Exception) -> None:
+        with trio.CancelScope(shield=True, deadline=trio.current_time() + EXIT_TIMEOUT):
             await self._ended.wait()
-        if not self.over:
-            errand.end(error)
+        if not self.remote_stopped:
+            forwarded.end(error)
 
-    def loss(self, exit_: Exit) -> Exception | None:
+    def loss_error(self, exit_: Exit) -> Exception | None:
         return exit_.cause if isinstance(exit_.cause, Exception) else None
 
 
 @final
-class Remote:
+class RemoteFactory:
     """Makes the actors that stand here for those on another node."""
 
     def __init__(self, node: Node, at: str, body: Callable[..., object], ahead: int) -> None:
@@ -117,4 +119,4 @@ class Remote:
         return f"<{self.__qualname__} at node {self._at}>"
 
     def __call__(self, *args: object) -> Actor[Any]:
-        return RemoteStandIn(self._node, self._at, self.stands_for_, args, self._ahead)
+        return RemoteProxy(self._node, self._at, self.stands_for_, args, self._ahead)

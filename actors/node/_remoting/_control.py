@@ -90,83 +90,83 @@ class ControlRequests:
         `NotDelivered` while there is no link, and `DeliveryUnknown` if it breaks meanwhile. A checkpoint; cancelled,
         nothing is known of what was asked."""
         await trio.lowlevel.checkpoint_if_cancelled()
-        speech = self._session.speech
-        if speech is None:
-            raise NotDelivered(about, "there is no link now")
+        outbound = self._session.outbound
+        if outbound is None:
+            raise NotDelivered(about, "the node is disconnected")
         serial = self._session.next_serial()
-        question = ControlRequest()
-        self._open[serial] = question, about, content
+        request = ControlRequest()
+        self._open[serial] = request, about, content
         try:
-            speech.say(operation, content, id=serial, deadline=trio.current_effective_deadline())
-            await question.answered.wait()
+            outbound.send_control(operation, content, id=serial, deadline=trio.current_effective_deadline())
+            await request.answered.wait()
         finally:
             self._open.pop(serial, None)
-        if question.error is not None:
-            raise question.error
-        assert question.found is not None
-        return question.found
+        if request.error is not None:
+            raise request.error
+        assert request.found is not None
+        return request.found
 
     def stop(self, cell: RemoteCell, mode: StopMode) -> None:
         """Tell an actor there to end. Said again by the next link, if this one breaks."""
         serial = self._session.next_serial()
         self._stops[serial] = cell, mode
-        if self._session.speech is not None:
-            self._say_stop(self._session.speech, serial, cell, mode)
+        if self._session.outbound is not None:
+            self._send_stop(self._session.outbound, serial, cell, mode)
 
-    def _say_stop(self, speech: FrameSender, serial: int, cell: RemoteCell, mode: StopMode) -> None:
-        until = self._session.home.system.deadline.work
-        speech.say(Operation.STOP, Stop(mode), id=serial, about=cell.address, deadline=until)
+    def _send_stop(self, outbound: FrameSender, serial: int, cell: RemoteCell, mode: StopMode) -> None:
+        until = self._session.local.system.deadline.work
+        outbound.send_control(Operation.STOP, Stop(mode), id=serial, about=cell.address, deadline=until)
 
     def ended(self, cell: RemoteCell) -> None:
         """The actor has ended: it need not be told."""
         for serial in [serial for serial, (each, _) in self._stops.items() if each is cell]:
             del self._stops[serial]
 
-    def renew(self, speech: FrameSender) -> None:
+    def renew(self, outbound: FrameSender) -> None:
         """There is another link."""
         for serial, (cell, mode) in list(self._stops.items()):
-            self._say_stop(speech, serial, cell, mode)
+            self._send_stop(outbound, serial, cell, mode)
 
     def interrupt(self, why: str) -> None:
         """The link has ended."""
-        for question, about, _ in list(self._open.values()):
-            question.fail(DeliveryUnknown(about, why))
+        for request, about, _ in list(self._open.values()):
+            request.fail(DeliveryUnknown(about, why))
 
     def lose(self, lost: Exception) -> None:
         """The session is over."""
         self._stops.clear()
-        for question, _, _ in list(self._open.values()):
-            question.fail(lost)
+        for request, _, _ in list(self._open.values()):
+            request.fail(lost)
 
     def replied(self, frame: Frame) -> None:
         """An answer came, perhaps to a question that nobody asks any more."""
         entry = self._open.get(frame.id)
         if entry is not None:
-            question, about, _ = entry
+            request, about, _ = entry
             try:
                 found = _read_found(frame.meta)
             except msgspec.MsgspecError:
-                question.fail(RemoteFailure("InvalidReply", f"the reply about {about} cannot be decoded"))
+                request.fail(RemoteFailure("InvalidReply", f"the reply about {about} cannot be decoded"))
                 raise
             # Create the ref now: the next frame may report that the actor stopped, before the caller resumes.
-            question.found = self._session.cell(found.address, found.generation).ref
-            question.answered.set()
+            request.found = self._session.cell(found.address, found.generation).ref
+            request.answered.set()
 
-    def failed(self, serial: int, said: EncodedError) -> None:
+    def failed(self, serial: int, encoded: EncodedError) -> None:
         """A refusal came."""
         entry = self._open.get(serial)
         if entry is not None:
-            question, about, content = entry
-            question.fail(decode_error(said, about, content))
+            request, about, content = entry
+            request.fail(decode_error(encoded, about, content))
             return
         stop = self._stops.pop(serial, None)
         if stop is not None:
-            cell = stop[0]
-            cell.refusal = decode_error(said, cell.path, None)
+            cell, _ = stop
+            cell.refusal = decode_error(encoded, cell.path, None)
             cell.changed()
 
 
-def say_found(session: PeerSession, serial: int, found: Found) -> None:
+def send_found(session: PeerSession, serial: int, found: Found) -> None:
     """Answer a question of the other node."""
-    if session.speech is not None:
-        session.speech.say(Operation.REPLY, found, id=serial)
+    if session.outbound is not None:
+        session.outbound.send_control(Operation.REPLY, found, id=serial)

@@ -31,7 +31,7 @@ from transport.wire import Refused, WireError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-LONGEST_TEXT: Final = 2000
+MAX_TEXT_LENGTH: Final = 2000
 """Characters of an exception's text, and of its traceback, that are told."""
 
 
@@ -101,9 +101,9 @@ def encode_error(error: BaseException) -> EncodedError:
     code = next((cls for cls in _STRUCTURED if isinstance(error, cls)), type(error)).__name__
     match error:
         case ActorStopped():
-            return _about(error.exit.cause if error.exit else None, code, error.exit.kind if error.exit else "")
+            return _encode_cause(error.exit.cause if error.exit else None, code, error.exit.kind if error.exit else "")
         case ActorCrashed() | StartFailed():
-            return _about(error.cause, code)
+            return _encode_cause(error.cause, code)
         case MessageRefused() | NoReply():
             return EncodedError(code)
         case Refused() | WireError():
@@ -111,15 +111,15 @@ def encode_error(error: BaseException) -> EncodedError:
         case _ if type(error) is _PLAIN.get(code):
             return EncodedError(code, attrs.astuple(cast("attrs.AttrsInstance", error)))
         case _:
-            return _about(error, "")
+            return _encode_cause(error, "")
 
 
-def decode_error(said: EncodedError, path: str, message: object) -> Exception:
+def decode_error(encoded: EncodedError, path: str, message: object) -> Exception:
     """The exception that stands for it here. `message` is what was asked of the actor at `path`."""
-    failure = RemoteFailure(said.kind or "Exception", said.text, said.trace)
-    match said.code:
+    failure = RemoteFailure(encoded.kind or "Exception", encoded.text, encoded.trace)
+    match encoded.code:
         case "ActorStopped":
-            exit_ = Exit(_EXITS[said.exit], failure if said.kind else None) if said.exit in _EXITS else None
+            exit_ = Exit(_EXITS[encoded.exit], failure if encoded.kind else None) if encoded.exit in _EXITS else None
             return ActorStopped(path, exit_)
         case "ActorCrashed":
             return ActorCrashed(path, message, failure)
@@ -130,11 +130,11 @@ def decode_error(said: EncodedError, path: str, message: object) -> Exception:
         case "NoReply":
             return NoReply(path, message)
         case "Refused":
-            return NotPortable(path, type(message), f"it was refused there ({said.text})")
+            return NotPortable(path, type(message), f"the receiving node rejected it ({encoded.text})")
         case "WireError":
-            return NotPortable(path, type(message), f"its answer cannot be sent back ({said.text})")
+            return NotPortable(path, type(message), f"its reply cannot be serialized ({encoded.text})")
         case code if code in _PLAIN:
-            return _plain(_PLAIN[code], said.fields, path) or failure
+            return _plain(_PLAIN[code], encoded.fields, path) or failure
         case _:
             return failure
 
@@ -152,19 +152,19 @@ def _plain(kind: Callable[..., Exception], fields: tuple[str | int | None, ...],
     return kind(**found)
 
 
-def ending(exit_: Exit) -> EncodedExit:
+def encode_exit(exit_: Exit) -> EncodedExit:
     """What the other side is told of an end."""
-    return EncodedExit(exit_.kind, None if exit_.cause is None else _about(exit_.cause, ""))
+    return EncodedExit(exit_.kind, None if exit_.cause is None else _encode_cause(exit_.cause, ""))
 
 
-def ended(said: EncodedExit) -> Exit:
+def decode_exit(encoded: EncodedExit) -> Exit:
     """The end as this side sees it."""
-    cause = said.cause
+    cause = encoded.cause
     failure = None if cause is None else RemoteFailure(cause.kind, cause.text, cause.trace)
-    return Exit(_EXITS.get(said.kind, "lost"), failure)
+    return Exit(_EXITS.get(encoded.kind, "lost"), failure)
 
 
-def _about(cause: BaseException | None, code: str, exit_: str = "") -> EncodedError:
+def _encode_cause(cause: BaseException | None, code: str, exit_: str = "") -> EncodedError:
     if cause is None:
         return EncodedError(code, exit=exit_)
     if isinstance(cause, RemoteFailure):  # it has come from further away
@@ -174,10 +174,10 @@ def _about(cause: BaseException | None, code: str, exit_: str = "") -> EncodedEr
     except Exception:  # a failing __str__ must not hide the failure that it stands for
         text = ""
     frames = traceback.extract_tb(cause.__traceback__)[-8:]
-    trace = "".join(f"  {frame.filename}:{frame.lineno} in {frame.name}\n" for frame in frames)[-LONGEST_TEXT:]
+    trace = "".join(f"  {frame.filename}:{frame.lineno} in {frame.name}\n" for frame in frames)[-MAX_TEXT_LENGTH:]
     return EncodedError(code, (), type(cause).__qualname__, text, _encodable(trace), exit_)
 
 
 def _encodable(text: str) -> str:
     """Truncate `text` and escape lone surrogates, which file names may contain and UTF-8 cannot."""
-    return text[:LONGEST_TEXT].encode(errors="backslashreplace").decode()
+    return text[:MAX_TEXT_LENGTH].encode(errors="backslashreplace").decode()

@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._core._ref import Ref
 
-LONGEST_PATH: Final = 500
+MAX_PATH_LENGTH: Final = 500
 """Characters of a path that stand in an address, for people; the number behind them tells actors apart."""
 
 
 @attrs.define(eq=False)
-class Entry:
+class ExportEntry:
     """An actor that others may know."""
 
     cell: Cell
@@ -44,8 +44,8 @@ class ExportTable:
         self._node = node
         self._ended = ended
         self._serial = 0
-        self._names: dict[str, Entry] = {}
-        self._entries: dict[str, Entry] = {}
+        self._names: dict[str, ExportEntry] = {}
+        self._entries: dict[str, ExportEntry] = {}
         self._addresses: dict[Cell, str] = {}
 
     def __len__(self) -> int:
@@ -64,25 +64,25 @@ class ExportTable:
         if cell.exit is None:
             self._names[name] = self.open(cell, None if takes is None else frozenset(takes))
 
-    def open(self, cell: Cell, takes: frozenset[type[object]] | None = None) -> Entry:
+    def open(self, cell: Cell, takes: frozenset[type[object]] | None = None) -> ExportEntry:
         """Let whoever knows the address of this actor send to it."""
         entry = self._entries[self.address_of(cell)]
         entry.takes = takes
         return entry
 
-    def admit(self, cell: Cell) -> Entry:
+    def admit(self, cell: Cell) -> ExportEntry:
         """The same, but for an actor that is exported already: what it takes stays as it was said."""
         entry = self._entries[self.address_of(cell)]
         return self.open(cell) if entry.takes is not None and not entry.takes else entry
 
-    def found(self, name: str) -> Entry:
+    def found(self, name: str) -> ExportEntry:
         """The actor that is exported by this name. Raises `NotExported`."""
         try:
             return self._names[name]
         except KeyError:
             raise NotExported(self._node, name[:200]) from None
 
-    def entry(self, address: str) -> Entry | None:
+    def entry(self, address: str) -> ExportEntry | None:
         """The actor with this address; None if it has ended, or never was."""
         return self._entries.get(address)
 
@@ -95,8 +95,8 @@ class ExportTable:
         address = self._addresses.get(cell)
         if address is None:
             self._serial += 1
-            address = self._addresses[cell] = f"{cell.path[-LONGEST_PATH:]}#{self._serial}"
-            self._entries[address] = Entry(cell, address, frozenset())
+            address = self._addresses[cell] = f"{cell.path[-MAX_PATH_LENGTH:]}#{self._serial}"
+            self._entries[address] = ExportEntry(cell, address, frozenset())
             cell.extras.exit_callbacks.append(self.forget)
         return address
 
@@ -111,7 +111,7 @@ class ExportTable:
         self._ended(address, cell)
 
 
-def bodies_of(cell: Cell) -> tuple[str, ...]:
+def type_names_of(cell: Cell) -> tuple[str, ...]:
     """The names of the body that an actor is made from, and of those that it derives from."""
     factory: Any = original(cell.body.factory)
     made = factory if isinstance(factory, type) or not hasattr(factory, "handlers_") else type(factory)
@@ -119,8 +119,8 @@ def bodies_of(cell: Cell) -> tuple[str, ...]:
     return names if names[0] else (type(factory).__qualname__,)
 
 
-def check_made_from(cell: Cell, specimen: str) -> None:
+def check_actor_type(cell: Cell, specimen: str) -> None:
     """Raise `WrongSpecimen` unless the actor is made from the body with this name, or one that derives from it."""
-    names = bodies_of(cell)
+    names = type_names_of(cell)
     if specimen and specimen not in names:
         raise WrongSpecimen(cell.path, specimen, names[0])

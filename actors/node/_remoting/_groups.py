@@ -12,7 +12,7 @@ from actors._routing._group import Group
 from lifecycle._util._struct import Struct
 from transport.wire import Operation
 
-from ._exports import bodies_of, check_made_from
+from ._exports import check_actor_type, type_names_of
 from ._remote_cell import RemoteCell
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 M = TypeVar("M")
 
-MOST_PLACES: Final = 10_000
+MAX_MEMBERSHIPS: Final = 10_000
 """Places in groups that one node may have; others are not seen."""
 
 _log = logging.getLogger("tenure.actors.node")
@@ -43,14 +43,14 @@ class GroupMembership(Struct, frozen=True):
     """What it is made from: its class and those that it derives from, or its function. Empty when it has left."""
 
 
-_read_place: Final = msgspec.msgpack.Decoder(GroupMembership).decode
+_read_membership: Final = msgspec.msgpack.Decoder(GroupMembership).decode
 
 
 @final
 class NodeGroup(Group[M]):
     """A group whose members may be on any node. Actors of this process join it here, those of others there."""
 
-    def __init__(self, name: str, specimen: str, groups: Groups) -> None:
+    def __init__(self, name: str, specimen: str, groups: GroupRegistry) -> None:
         super().__init__(name)
         self.specimen = specimen
         self._groups = groups
@@ -62,21 +62,21 @@ class NodeGroup(Group[M]):
         """
         cell = ref.box_.cell
         if isinstance(cell, RemoteCell):
-            raise InvalidSetting(f"{cell.path} is on another node: let it join {self.name} there")
-        check_made_from(cell, self.specimen)
+            raise InvalidSetting(f"Actor {cell.path} is remote. Add it to group {self.name!r} on its own node.")
+        check_actor_type(cell, self.specimen)
         is_new = ref not in self._joined
         super().join(ref)
         if is_new and ref in self._joined:
-            self._groups.came(self.name, cell)
+            self._groups.on_joined(self.name, cell)
 
-    def see(self, ref: Ref[Any]) -> None:
+    def add_remote(self, ref: Ref[Any]) -> None:
         """A member of another node."""
         super().join(ref)
 
     def left_(self, ref: Ref[Any]) -> None:
         super().left_(ref)
         if not isinstance(ref.box_.cell, RemoteCell):
-            self._groups.left(self.name, ref.box_.cell)
+            self._groups.on_left(self.name, ref.box_.cell)
 
 
 @final
@@ -86,37 +86,37 @@ class GroupMemberships:
     def __init__(self) -> None:
         self._known: dict[str, dict[str, GroupMembership]] = {}
         self._count = 0
-        self._told: set[GroupMembership] | None = None
+        self._resent: set[GroupMembership] | None = None
         """What the present link has told so far; None when it has told all."""
 
     def __iter__(self) -> Iterator[GroupMembership]:
-        return iter([place for places in self._known.values() for place in places.values()])
+        return iter([membership for memberships in self._known.values() for membership in memberships.values()])
 
     def begin(self) -> None:
         """There is a new link."""
-        self._told = set()
+        self._resent = set()
 
-    def take(self, place: GroupMembership) -> bool:
+    def add(self, membership: GroupMembership) -> bool:
         """One that is told. False if there are too many."""
-        places = self._known.get(place.address)
-        if places is None or place.group not in places:
-            if self._count >= MOST_PLACES:
+        memberships = self._known.get(membership.address)
+        if memberships is None or membership.group not in memberships:
+            if self._count >= MAX_MEMBERSHIPS:
                 return False
             self._count += 1
-            places = self._known.setdefault(place.address, {})
-        places[place.group] = place
-        if self._told is not None:
-            self._told.add(place)
+            memberships = self._known.setdefault(membership.address, {})
+        memberships[membership.group] = membership
+        if self._resent is not None:
+            self._resent.add(membership)
         return True
 
-    def drop(self, place: GroupMembership) -> bool:
+    def drop(self, membership: GroupMembership) -> bool:
         """The actor is not there any more. False if it was not known to be."""
-        places = self._known.get(place.address, {})
-        if places.pop(place.group, None) is None:
+        memberships = self._known.get(membership.address, {})
+        if memberships.pop(membership.group, None) is None:
             return False
         self._count -= 1
-        if not places:
-            del self._known[place.address]
+        if not memberships:
+            del self._known[membership.address]
         return True
 
     def ended(self, address: str) -> None:
@@ -125,16 +125,16 @@ class GroupMemberships:
 
     def complete(self) -> list[GroupMembership]:
         """All have been told. Those that were known, and are there no more."""
-        told, self._told = self._told, None
-        return [] if told is None else [place for place in self if place not in told]
+        resent, self._resent = self._resent, None
+        return [] if resent is None else [membership for membership in self if membership not in resent]
 
 
 @final
-class Groups:
+class GroupRegistry:
     """The groups of a node, by name, and the places of others' actors in them."""
 
-    def __init__(self, home: LocalNode) -> None:
-        self._home = home
+    def __init__(self, local: LocalNode) -> None:
+        self._local = local
         self._groups: dict[str, NodeGroup[Any]] = {}
 
     def group(self, name: str, specimen: str) -> NodeGroup[Any]:
@@ -143,77 +143,82 @@ class Groups:
         group = self._groups.get(name)
         if group is None:
             group = self._groups[name] = NodeGroup(name, specimen, self)
-            for session in self._home.sessions.values():
-                for place in session.places:
-                    self._see(session, place)
+            for session in self._local.sessions.values():
+                for membership in session.memberships:
+                    self._add_remote(session, membership)
         elif group.specimen != specimen:
             raise WrongSpecimen(f"the group {name}", specimen, group.specimen)
         return group
 
     # -- what happens here
 
-    def came(self, group: str, cell: Cell) -> None:
+    def on_joined(self, group: str, cell: Cell) -> None:
         """An actor of this process has joined."""
-        place = self._place(group, cell)
-        for session in self._home.sessions.values():
-            self._tell(session, place)
+        membership = self._membership(group, cell)
+        for session in self._local.sessions.values():
+            self._announce(session, membership)
 
-    def left(self, group: str, cell: Cell) -> None:
+    def on_left(self, group: str, cell: Cell) -> None:
         """An actor of this process has left, or has been told to end."""
-        address = self._home.directory.known(cell)
+        address = self._local.export_table.known(cell)
         if address is not None:
-            for session in self._home.sessions.values():
-                self._tell(session, GroupMembership(group, address))
+            for session in self._local.sessions.values():
+                self._announce(session, GroupMembership(group, address))
 
-    def tell_all(self, session: PeerSession) -> None:
+    def announce_all(self, session: PeerSession) -> None:
         """There is a new link."""
-        session.places.begin()
+        session.memberships.begin()
         for group in self._groups.values():
             for ref in group.members:
                 cell = ref.box_.cell
                 if not isinstance(cell, RemoteCell):
-                    self._tell(session, self._place(group.name, cell))
-        self._tell(session, GroupMembership(""))
+                    self._announce(session, self._membership(group.name, cell))
+        self._announce(session, GroupMembership(""))
 
-    def _place(self, group: str, cell: Cell) -> GroupMembership:
-        return GroupMembership(group, self._home.directory.admit(cell).address, bodies_of(cell))
+    def _membership(self, group: str, cell: Cell) -> GroupMembership:
+        return GroupMembership(group, self._local.export_table.admit(cell).address, type_names_of(cell))
 
-    def _tell(self, session: PeerSession, place: GroupMembership) -> None:
-        if session.speech is not None:
-            if place.bodies:
-                session.known_there.add(place.address)
-            session.speech.say(Operation.PLACE, place)
+    def _announce(self, session: PeerSession, membership: GroupMembership) -> None:
+        if session.outbound is not None:
+            if membership.bodies:
+                session.announced.add(membership.address)
+            session.outbound.send_control(Operation.PLACE, membership)
 
     # -- what others tell
 
-    def heard(self, session: PeerSession, frame: Frame) -> None:
+    def on_frame(self, session: PeerSession, frame: Frame) -> None:
         """Another node tells of an actor of its own."""
-        place = _read_place(frame.meta)
-        if not place.address:
-            for gone in session.places.complete():
-                self._dismiss(session, gone)
-        elif not place.bodies:
-            self._dismiss(session, place)
-        elif session.places.take(place):
-            self._see(session, place)
-        else:
-            _log.warning("%s has over %d places in groups: %s is left out", session.node, MOST_PLACES, place.address)
-
-    def _see(self, session: PeerSession, place: GroupMembership) -> None:
-        group = self._groups.get(place.group)
-        if group is None:
-            return
-        if group.specimen in place.bodies:
-            group.see(session.cell(place.address).ref)
+        membership = _read_membership(frame.meta)
+        if not membership.address:
+            for gone in session.memberships.complete():
+                self._remove_remote(session, gone)
+        elif not membership.bodies:
+            self._remove_remote(session, membership)
+        elif session.memberships.add(membership):
+            self._add_remote(session, membership)
         else:
             _log.warning(
-                "%s on %s is in the group %s, and no %s: it is left out",
-                place.address, session.node, group.name, group.specimen,
+                "Node %r exceeds the limit of %d group memberships. Ignoring %s.",
+                session.node,
+                MAX_MEMBERSHIPS,
+                membership.address,
+            )
+
+    def _add_remote(self, session: PeerSession, membership: GroupMembership) -> None:
+        group = self._groups.get(membership.group)
+        if group is None:
+            return
+        if group.specimen in membership.bodies:
+            group.add_remote(session.cell(membership.address).ref)
+        else:
+            _log.warning(
+                "Ignoring actor %s of node %r in group %r: it is not a %s.",
+                membership.address, session.node, group.name, group.specimen,
             )  # fmt: skip
 
-    def _dismiss(self, session: PeerSession, place: GroupMembership) -> None:
-        if not session.places.drop(place):
+    def _remove_remote(self, session: PeerSession, membership: GroupMembership) -> None:
+        if not session.memberships.drop(membership):
             return
-        group, cell = self._groups.get(place.group), session.known(place.address)
+        group, cell = self._groups.get(membership.group), session.known(membership.address)
         if group is not None and cell is not None:
             group.leave(cell.ref)

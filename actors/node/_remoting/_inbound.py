@@ -11,7 +11,7 @@ from trio.lowlevel import reschedule
 from actors._errors import ActorCrashed, ActorError, ActorStopped, MessageRefused
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused
 
-from ._error_codec import decode_error, ended, pack, read_error, read_exit
+from ._error_codec import decode_error, decode_exit, pack, read_error, read_exit
 from ._load_reporter import LoadReporter
 from ._remote_cell import WINDOW, RemoteAsk, cost_of, path_in
 from ._trace import ReceivedHeaders, traced_item
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from actors._mailbox._queue import MessageEnvelope
     from transport.link import Link
 
-    from ._exports import Entry
+    from ._exports import ExportEntry
     from ._remote_cell import RemoteCell
     from ._session import PeerSession
 
@@ -40,16 +40,16 @@ _read_load: Final = msgspec.msgpack.Decoder(int).decode
 class InboundTarget:
     """An actor here that the other node sends to, and what may be granted it to send more."""
 
-    __slots__ = ("_grant", "_target", "cell", "due", "entry", "teller")
+    __slots__ = ("_grant", "_target", "cell", "due", "entry", "reporter")
 
-    def __init__(self, entry: Entry | None, target: int | str, grant: Callable[..., None]) -> None:
+    def __init__(self, entry: ExportEntry | None, target: int | str, grant: Callable[..., None]) -> None:
         self.entry = entry
         self.cell = None if entry is None else entry.cell
         """None for one that has ended, or never was."""
         self._target = target
         self._grant = grant
         self.due = 0
-        self.teller: LoadReporter | None = None
+        self.reporter: LoadReporter | None = None
 
     def taken(self, cost: int) -> None:
         """A message is out of the way."""
@@ -57,8 +57,8 @@ class InboundTarget:
         if 2 * self.due >= WINDOW:
             due, self.due = self.due, 0
             self._grant(self._target, due)
-        if self.teller is not None:
-            self.teller.stir()
+        if self.reporter is not None:
+            self.reporter.schedule()
 
     def tell(self, load: int) -> None:
         """Tell how much the actor has to do, with all that it has taken."""
@@ -71,18 +71,28 @@ class FrameDispatcher:
     """Reads the frames of one link, in their order. Sync: it puts messages into mailboxes and wakes who waits."""
 
     __slots__ = (
-        "_headers", "_inlets", "_known", "_left", "_messages", "_operations", "_senders", "_session", "_traces",
-        "_turn", "_until", "link",
+        "_headers",
+        "_known",
+        "_left",
+        "_messages",
+        "_operations",
+        "_recipients",
+        "_senders",
+        "_session",
+        "_traces",
+        "_turn",
+        "_until",
+        "link",
     )  # fmt: skip
 
     def __init__(self, link: Link, session: PeerSession) -> None:
         self.link: Link = link
         self._session = session
-        self._messages = session.home.vocabulary.messages
+        self._messages = session.local.message_types.messages
         self._known = NamesReceived()
-        self._inlets: dict[str, InboundTarget] = {}
+        self._recipients: dict[str, InboundTarget] = {}
         self._senders: dict[str, RemoteCell] = {}
-        self._traces = session.home.system.tracer is not None
+        self._traces = session.local.system.tracer is not None
         self._headers = ReceivedHeaders()
         self._turn = 0
         self._left = 0
@@ -97,12 +107,12 @@ class FrameDispatcher:
             Operation.CREDIT: self._credit,
             Operation.WATCH: self._watch,
             Operation.DOWN: self._down,
-            Operation.STOP: lambda frame: session.home.stop(session, frame, self._known.name(frame.target)),
-            Operation.FIND: lambda frame: session.home.find(session, frame),
-            Operation.SPAWN: lambda frame: session.home.spawn(session, frame),
+            Operation.STOP: lambda frame: session.local.stop(session, frame, self._known.name(frame.target)),
+            Operation.FIND: lambda frame: session.local.find(session, frame),
+            Operation.SPAWN: lambda frame: session.local.spawn(session, frame),
             Operation.CONTEXT: self._headers.add,
             Operation.LOAD: self._observe,
-            Operation.PLACE: lambda frame: session.home.groups.heard(session, frame),
+            Operation.PLACE: lambda frame: session.local.groups.on_frame(session, frame),
         }
 
     def take(self, frame: Frame) -> None:
@@ -115,8 +125,8 @@ class FrameDispatcher:
 
     def _message(self, frame: Frame) -> None:
         address = self._known.name(frame.target)
-        inlet = self._inlets.get(address) or self._inlet(address, frame.target)
-        cell = inlet.cell
+        recipient = self._recipients.get(address) or self._recipient(address, frame.target)
+        cell = recipient.cell
         cost = cost_of(len(frame.meta) + len(frame.body))
         asked = frame.operation == _ASK
         sender = message = None
@@ -127,11 +137,11 @@ class FrameDispatcher:
             message = self._messages.read(frame.meta, frame.body, self._known)
             if cell is None or cell.exit is not None:
                 raise ActorStopped("", None if cell is None else cell.exit)
-            takes = None if inlet.entry is None else inlet.entry.takes  # it may have been exported since
+            takes = None if recipient.entry is None else recipient.entry.takes  # it may have been exported since
             if takes is not None and type(message) not in takes:
                 raise MessageRefused(cell.path, type(message))
         except (Refused, ActorError) as error:
-            inlet.taken(cost)
+            recipient.taken(cost)
             if asked:
                 self._session.refuse(frame.id, error)
             else:
@@ -140,37 +150,40 @@ class FrameDispatcher:
         ask = None
         if asked:
             ask = RemoteAsk(message, sender, cell, self._session, frame.id, frame.deadline)
-            self._session.in_hand[frame.id] = ask
+            self._session.inbound_asks[frame.id] = ask
         box = cell.box
         if self._traces:
             self._offer(
-                traced_item(frame.trace, self._headers.take(frame.id), (message, sender, ask), cell), cell, inlet, cost
+                traced_item(frame.trace, self._headers.take(frame.id), (message, sender, ask), cell),
+                cell,
+                recipient,
+                cost,
             )
         elif box.waiter is not None and self._handle(cell, (message, sender, ask)):
-            inlet.taken(cost)
+            recipient.taken(cost)
         elif len(box.data) < box.fast_path_limit and not box.is_control[type(message)]:  # as `Ref.tell` does it
             waiter = box.waiter
             if waiter is not None:
                 reschedule(waiter)
                 box.waiter = None
             box.data.append((message, sender, ask))
-            inlet.taken(cost)
+            recipient.taken(cost)
         else:
-            self._offer((message, sender, ask), cell, inlet, cost)
+            self._offer((message, sender, ask), cell, recipient, cost)
 
     def _dead_letter(self, recipient: Cell | str, message: object, sender: Cell | None, error: Exception) -> None:
         """Record a tell that cannot be delivered. `recipient` is only a path if the actor is gone."""
-        home = self._session.home
-        home.refused += 1
+        local = self._session.local
+        local.refused += 1
         reason: DeadReason = "stopped" if isinstance(error, ActorStopped) else "refused"
         if isinstance(error, Refused):
-            home.warn_undecodable(
+            local.warn_undecodable(
                 self._session.node, recipient if isinstance(recipient, str) else recipient.path, error
             )
             # Dead letters are retained. A copy has no traceback, which would keep the frame's body alive.
             message, reason = copy(error), "undecodable"
         if isinstance(recipient, str):
-            home.system.dead_letters.add(recipient, message, sender, reason)
+            local.system.dead_letters.add(recipient, message, sender, reason)
         else:
             recipient.dead_letter(message, sender, reason)
 
@@ -179,7 +192,7 @@ class FrameDispatcher:
         message, _, ask = item
         box = cell.box
         handler = box.inline.get(type(message))
-        if handler is None or not self._may_go_on(box.slice.clock):
+        if handler is None or not self._has_inline_budget(box.slice.clock):
             return False
         cell.current = item
         try:
@@ -198,7 +211,7 @@ class FrameDispatcher:
                     ask.settle(value)
         return True
 
-    def _may_go_on(self, clock: Callable[[], float]) -> bool:
+    def _has_inline_budget(self, clock: Callable[[], float]) -> bool:
         """Whether this turn of the link has time for another message. What is left goes by the mailboxes."""
         if self._turn != self.link.messages:
             self._turn = self.link.messages
@@ -207,24 +220,25 @@ class FrameDispatcher:
         self._left -= 1
         return self._left >= 0 and clock() < self._until
 
-    def _offer(self, item: MessageEnvelope, cell: Cell, inlet: InboundTarget, cost: int) -> None:
+    def _offer(self, item: MessageEnvelope, cell: Cell, recipient: InboundTarget, cost: int) -> None:
         try:
             if not cell.box.offer(item):
-                cell.box.add_blocked_send(item, lambda: inlet.taken(cost))
+                cell.box.add_blocked_send(item, lambda: recipient.taken(cost))
                 return
         except ActorError as error:
-            if item[2] is not None:
-                item[2].fail(error)
+            message, sender, ask = item
+            if ask is not None:
+                ask.fail(error)
             else:
-                cell.dead_letter(item[0], item[1], "full")
-        inlet.taken(cost)
+                cell.dead_letter(message, sender, "full")
+        recipient.taken(cost)
 
-    def _inlet(self, address: str, target: int | str) -> InboundTarget:
-        entry = self._session.home.directory.entry(address)
-        inlet = InboundTarget(entry, target, self._grant)
+    def _recipient(self, address: str, target: int | str) -> InboundTarget:
+        entry = self._session.local.export_table.entry(address)
+        recipient = InboundTarget(entry, target, self._grant)
         if entry is not None:
-            self._inlets[address] = inlet
-        return inlet
+            self._recipients[address] = recipient
+        return recipient
 
     def _grant(self, target: int | str, cost: int, load: bytes = b"") -> None:
         if not self.link.lost:
@@ -232,10 +246,10 @@ class FrameDispatcher:
 
     def _observe(self, frame: Frame) -> None:
         address = self._known.name(frame.target)
-        inlet = self._inlets.get(address) or self._inlet(address, frame.target)
-        if inlet.cell is not None and inlet.teller is None:
-            inlet.teller = LoadReporter(inlet.cell, inlet.tell, lambda: self.link.lost is not None)
-            inlet.teller.stir()
+        recipient = self._recipients.get(address) or self._recipient(address, frame.target)
+        if recipient.cell is not None and recipient.reporter is None:
+            recipient.reporter = LoadReporter(recipient.cell, recipient.tell, lambda: self.link.lost is not None)
+            recipient.reporter.schedule()
 
     def _sender(self, address: str) -> RemoteCell:
         cell = self._session.cell(address)
@@ -245,14 +259,14 @@ class FrameDispatcher:
 
     def forget(self, address: str) -> None:
         """An actor here has ended."""
-        self._inlets.pop(address, None)
+        self._recipients.pop(address, None)
 
     # -- answers
 
     def _reply(self, frame: Frame) -> None:
         entry = self._session.asks.pop(frame.id, None)
         if entry is None:
-            self._session.questions.replied(frame)
+            self._session.control.replied(frame)
             return
         ask, box, *_ = entry
         box.load -= 1
@@ -263,13 +277,13 @@ class FrameDispatcher:
 
     def _error(self, frame: Frame) -> None:
         entry = self._session.asks.pop(frame.id, None)
-        said = read_error(frame.meta)
+        encoded = read_error(frame.meta)
         if entry is None:
-            self._session.questions.failed(frame.id, said)
+            self._session.control.failed(frame.id, encoded)
             return
         ask, box, *_ = entry
         box.load -= 1
-        ask.fail(decode_error(said, ask.cell.path, ask.message))
+        ask.fail(decode_error(encoded, ask.cell.path, ask.message))
 
     def _cancel(self, frame: Frame) -> None:
         self._session.abandon(frame.id)
@@ -285,7 +299,7 @@ class FrameDispatcher:
     def _down(self, frame: Frame) -> None:
         address = self._known.name(frame.target)
         self._senders.pop(address, None)
-        self._session.places.ended(address)
+        self._session.memberships.ended(address)
         cell = self._session.known(address)
         if cell is not None:
-            cell.has_ended(ended(read_exit(frame.meta)))
+            cell.has_ended(decode_exit(read_exit(frame.meta)))

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 @attrs.define
-class LinkSums:
+class LinkTotals:
     """Sums over the links to one node, or to all that have no label of their own. The first ones only grow; those from
     `up` on are how it is now."""
 
@@ -54,12 +54,12 @@ class LinkCounters:
     def __init__(self) -> None:
         self.names: LabelLimiter = LabelLimiter()
         self._links: dict[Link, str] = {}
-        self._past: dict[str, LinkSums] = {}
+        self._past: dict[str, LinkTotals] = {}
 
     def begin(self, node: str, link: Link) -> None:
         """There is a link."""
         label = self._links[link] = self.names.of(node)
-        self._past.setdefault(label, LinkSums()).opened += 1
+        self._past.setdefault(label, LinkTotals()).opened += 1
 
     def end(self, link: Link) -> None:
         """It has ended."""
@@ -67,7 +67,7 @@ class LinkCounters:
         if label is not None:
             self._past[label].add(link.stats())
 
-    def nodes(self) -> dict[str, LinkSums]:
+    def nodes(self) -> dict[str, LinkTotals]:
         """The sums as they are now, by the labels of the nodes."""
         found = {label: attrs.evolve(past) for label, past in self._past.items()}
         for link, label in self._links.items():

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
     from actors._core._cell import Cell
 
-EVERY: Final = 0.02
+REPORT_INTERVAL: Final = 0.02
 """Seconds between two words on one actor, at least."""
 
 
@@ -18,28 +18,28 @@ class LoadReporter:
     """For one actor and one link: tells at once, and then while the actor is busy with what came by that link, until it
     has told that there is nothing to do."""
 
-    __slots__ = ("_cell", "_is_over", "_last", "_tell", "_waits")
+    __slots__ = ("_cell", "_is_over", "_last", "_report", "_scheduled")
 
-    def __init__(self, cell: Cell, tell: Callable[[int], object], is_over: Callable[[], bool]) -> None:
+    def __init__(self, cell: Cell, report: Callable[[int], object], is_over: Callable[[], bool]) -> None:
         self._cell = cell
-        self._tell = tell
+        self._report = report
         self._is_over = is_over
         self._last = -1
-        self._waits = False
+        self._scheduled = False
 
-    def stir(self) -> None:
+    def schedule(self) -> None:
         """Something came for the actor."""
-        if not self._waits:
-            self._waits = True
-            self._cell.system.timers.call_after(EVERY, self._look)
+        if not self._scheduled:
+            self._scheduled = True
+            self._cell.system.timers.call_after(REPORT_INTERVAL, self._sample)
 
-    def _look(self) -> None:
-        self._waits = False
+    def _sample(self) -> None:
+        self._scheduled = False
         if self._cell.exit is not None or self._is_over():
             return
         load = self._cell.load()
         if load or load != self._last:
             self._last = load
-            self._tell(load)
+            self._report(load)
             if load:
-                self.stir()
+                self.schedule()

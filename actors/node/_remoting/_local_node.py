@@ -12,9 +12,9 @@ import trio
 from actors._errors import ActorError, NotABody
 from actors.node._errors import NotGranted
 
-from ._control import Find, Found, Spawn, Stop, say_found
-from ._exports import ExportTable, check_made_from
-from ._groups import Groups
+from ._control import Find, Found, Spawn, Stop, send_found
+from ._exports import ExportTable, check_actor_type
+from ._groups import GroupRegistry
 from ._link_counters import LinkCounters
 from ._spawn_spec import SpawnSpec
 from ._wire_names import resolve
@@ -49,19 +49,19 @@ class LocalNode:
     def __init__(
         self,
         node: str,
-        vocabulary: MessageTypeRegistry,
+        message_types: MessageTypeRegistry,
         grants: Mapping[str, frozenset[Grant]],
         *,
         imports: bool = False,
     ) -> None:
         self.node = node
-        self.vocabulary = vocabulary
-        self.directory: ExportTable = ExportTable(node, self._ended)
-        self.groups: Groups = Groups(self)
-        self.recipes: dict[str, SpawnSpec] = {}
+        self.message_types = message_types
+        self.export_table: ExportTable = ExportTable(node, self._ended)
+        self.groups: GroupRegistry = GroupRegistry(self)
+        self.spawn_specs: dict[str, SpawnSpec] = {}
         self.sessions: dict[str, PeerSession] = {}
         """By node, those that are not lost."""
-        self.traffic: LinkCounters = LinkCounters()
+        self.link_counters: LinkCounters = LinkCounters()
         """What links to other nodes have carried."""
         self.refused: int = 0
         """Messages from other processes that nobody here could take, and nobody waits for."""
@@ -105,13 +105,13 @@ class LocalNode:
             self._warned.add(key)
             _log.warning("Cannot deserialize a message from node %r to %s; it is a dead letter: %s", node, path, error)
 
-    def answer_unfit(self, ask: RemoteAsk, error: Exception) -> None:
+    def log_invalid_reply(self, ask: RemoteAsk, error: Exception) -> None:
         """A handler has answered with what cannot be sent."""
-        _log.error("%s gave an answer that cannot leave the process: %s", ask.cell.path, error)
+        _log.error("Cannot serialize a reply of actor %s: %s", ask.cell.path, error)
 
     # -- what other nodes ask
 
-    def may(self, session: PeerSession, what: Grant) -> None:
+    def check_grant(self, session: PeerSession, what: Grant) -> None:
         """Raise `NotGranted` unless that node may do it."""
         for who in (session.node, "*"):
             if what in self._grants.get(who, ()):
@@ -122,24 +122,24 @@ class LocalNode:
         """Tell the address of an exported actor."""
         asked = _read_find(frame.meta)
         try:
-            entry = self.directory.found(asked.name)
-            check_made_from(entry.cell, asked.specimen)
+            entry = self.export_table.found(asked.name)
+            check_actor_type(entry.cell, asked.specimen)
         except ActorError as error:
             session.refuse(frame.id, error)
             return
-        session.known_there.add(entry.address)
-        say_found(session, frame.id, Found(entry.address, entry.cell.generation))
+        session.announced.add(entry.address)
+        send_found(session, frame.id, Found(entry.address, entry.cell.generation))
 
     def stop(self, session: PeerSession, frame: Frame, address: str) -> None:
         """End an actor; the other node hears of it when it has. What is not over by the frame's deadline is killed."""
         mode = _read_stop(frame.meta).mode
-        entry = self.directory.entry(address)
+        entry = self.export_table.entry(address)
         if entry is None:
             session.watched(address)
             return
         try:
-            if not session.has_started(entry.cell):
-                self.may(session, "stop")
+            if not session.has_spawned(entry.cell):
+                self.check_grant(session, "stop")
         except NotGranted as error:
             session.refuse(frame.id, error)
             return
@@ -162,35 +162,35 @@ class LocalNode:
 
     async def _spawn(self, session: PeerSession, frame: Frame, asked: Spawn) -> None:
         try:
-            self.may(session, "spawn")
-            recipe = self._recipe(asked.body, asked.import_path)
-            args = recipe.unpack(asked.arguments, self.vocabulary.messages)
+            self.check_grant(session, "spawn")
+            spec = self._find_spec(asked.body, asked.import_path)
+            args = spec.unpack(asked.arguments, self.message_types.messages)
             assert self.spawner is not None
             with trio.CancelScope(deadline=frame.deadline):
-                ref: Ref[Any] = await self.spawner(recipe, args, asked.name)
-                entry = self.directory.open(ref.box_.cell)
-                session.guest(ref)
-                session.known_there.add(entry.address)
-                say_found(session, frame.id, Found(entry.address, ref.generation))
+                ref: Ref[Any] = await self.spawner(spec, args, asked.name)
+                entry = self.export_table.open(ref.box_.cell)
+                session.add_spawned(ref)
+                session.announced.add(entry.address)
+                send_found(session, frame.id, Found(entry.address, ref.generation))
                 if entry.cell.exit is not None:  # It finished before this task resumed.
-                    self.directory.forget(entry.cell)
+                    self.export_table.forget(entry.cell)
         except Exception as error:  # whatever its constructor raised is the other side's to know
             _log.warning("Cannot spawn an actor for node %r: %s", session.node, error)
             session.refuse(frame.id, error)
 
-    def _recipe(self, name: str, path: str) -> SpawnSpec:
-        recipe = self.recipes.get(name)
-        if recipe is None:
+    def _find_spec(self, name: str, path: str) -> SpawnSpec:
+        spec = self.spawn_specs.get(name)
+        if spec is None:
             if not self._imports:
-                raise NotABody(name, "nothing that this node lets others spawn")
-            recipe = self.allow(resolve(name, path))
-        return recipe
+                raise NotABody(name, "not registered for remote spawning with Node.allow()")
+            spec = self.allow(resolve(name, path))
+        return spec
 
     def allow(self, body: Any) -> SpawnSpec:
         """Let others spawn from this body."""
-        recipe = SpawnSpec(body)
-        if recipe.name not in self.recipes:
-            recipe.add_to(self.vocabulary.messages)
-            self.vocabulary.learn(body)
-            self.recipes[recipe.name] = recipe
-        return self.recipes[recipe.name]
+        spec = SpawnSpec(body)
+        if spec.name not in self.spawn_specs:
+            spec.add_to(self.message_types.messages)
+            self.message_types.learn(body)
+            self.spawn_specs[spec.name] = spec
+        return self.spawn_specs[spec.name]

@@ -30,7 +30,7 @@ class MessageTypeRegistry:
 
     def __init__(self, messages: Messages) -> None:
         self.messages = messages
-        self._unfit: dict[type[object], ClassUnfit] = {}
+        self._unsupported: dict[type[object], ClassUnfit] = {}
 
     def learn(self, specimen: object) -> None:
         """Add the messages that such an actor takes: a class, an object, or a function over an inbox."""
@@ -39,12 +39,12 @@ class MessageTypeRegistry:
     def add(self, classes: Iterable[type[object]]) -> None:
         """Add these classes, but for those that are there."""
         for cls in classes:
-            if cls in self.messages or cls in self._unfit:
+            if cls in self.messages or cls in self._unsupported:
                 continue
             try:
                 self.messages.add(cls, name=wire_name(cls), answer=answer_of(cls))
             except ClassUnfit as error:
-                self._unfit[cls] = error
+                self._unsupported[cls] = error
 
     def check(self, path: str, message: object) -> None:
         """Raise `NotPortable` unless `message` can be serialized for the actor at `path`."""
@@ -60,10 +60,10 @@ class MessageTypeRegistry:
 
     def problem(self, cls: type[object]) -> str:
         """Why a message of this class cannot be sent."""
-        unfit = self._unfit.get(cls)
-        if unfit is not None:
-            return str(unfit)
-        return "the actor was not known to take it: add the class to the node's messages, on both sides"
+        unsupported = self._unsupported.get(cls)
+        if unsupported is not None:
+            return str(unsupported)
+        return "the message class is not registered; call node.messages.add() on both nodes"
 
 
 def messages_of(specimen: object) -> tuple[type[object], ...]:

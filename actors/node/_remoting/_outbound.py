@@ -10,7 +10,7 @@ from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
 from transport.wire import Frame, NamesSent, Operation, Refused, WireError, read_frame
 
 from ._error_codec import encode_error, pack
-from ._remote_cell import RemoteCell, asked_until, cost_of, path_in
+from ._remote_cell import RemoteCell, ask_deadline, cost_of, path_in
 from ._trace import encode_headers, trace_sent
 
 if TYPE_CHECKING:
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from actors._mailbox._queue import MessageEnvelope
     from transport.link import Link
 
-    from ._remote_cell import RemoteAsk, RemoteBox
+    from ._remote_cell import RemoteAsk, RemoteQueue
     from ._session import PeerSession
 
-SMALL: Final = 16384
+MAX_CONTROL_BYTES: Final = 16384
 """Bytes of a message that takes the control lane, at most."""
 
 # Members of an enum are looked up slowly.
@@ -36,24 +36,24 @@ _REPLY: Final = int(Operation.REPLY)
 class FrameSender:
     """Writes frames for one link, whose names it numbers."""
 
-    __slots__ = ("_link", "_messages", "_names", "_senders", "_session", "_traces", "_vocabulary", "boxes")
+    __slots__ = ("_link", "_messages", "_names", "_senders", "_session", "_traces", "_types", "boxes")
 
     def __init__(self, link: Link, session: PeerSession) -> None:
         self._link = link
         self._session = session
-        self._vocabulary = session.home.vocabulary
-        self._messages = session.home.vocabulary.messages
+        self._types = session.local.message_types
+        self._messages = session.local.message_types.messages
         self._names = NamesSent(link.press)
         self._senders: dict[Cell, int | str] = {}
-        self._traces = session.home.system.tracer is not None
-        self.boxes: dict[int | str, RemoteBox] = {}
+        self._traces = session.local.system.tracer is not None
+        self.boxes: dict[int | str, RemoteQueue] = {}
         """Where credits go, by the number of the actor."""
 
     @property
     def link(self) -> Link:
         return self._link
 
-    def carry(self, box: RemoteBox, item: MessageEnvelope) -> bool:
+    def carry(self, box: RemoteQueue, item: MessageEnvelope) -> bool:
         """Send a message. False if there is no room for it now. Raises `NotPortable`."""
         message, sender, ask = item
         names, link = self._names, self._link
@@ -63,7 +63,7 @@ class FrameSender:
             origin = 0 if sender is None else self._senders.get(sender) or self._number_of(sender)
             size = len(meta) + len(body)
             lane = _CONTROL
-            if size > SMALL or (box.bulk and not link.is_through(box.bulk)):
+            if size > MAX_CONTROL_BYTES or (box.bulk and not link.is_through(box.bulk)):
                 lane = _BULK
             trace, headers = (trace_sent(item), encode_headers(item)) if self._traces else (None, b"")
             if ask is None:
@@ -72,7 +72,7 @@ class FrameSender:
                 )
             else:
                 ask.serial = serial = self._session.next_serial()
-                frame = Frame(_ASK, serial, target, origin, asked_until(ask), meta, body, trace)
+                frame = Frame(_ASK, serial, target, origin, ask_deadline(ask), meta, body, trace)
             if headers:
                 context = Frame(Operation.CONTEXT, frame.id, int(lane is _BULK), meta=headers)
                 number = link.post_with_preamble_(context, frame, lane)
@@ -81,7 +81,7 @@ class FrameSender:
         except (OutboxFull, LinkLost):
             return False
         except (WireError, FrameTooLarge) as error:
-            raise self._vocabulary.not_portable(box.cell.path, message, error) from error
+            raise self._types.not_portable(box.cell.path, message, error) from error
         if target not in self.boxes:
             self.boxes[target] = box
         box.credit -= cost_of(size)
@@ -97,17 +97,17 @@ class FrameSender:
         if not frames:
             return
         # Decoding them here saves retaining every message while it is queued.
-        names, home = self._names.mirror_(), self._session.home
+        names, local = self._names.mirror_(), self._session.local
         for frame in frames:
             try:
                 message = self._messages.read(frame.meta, frame.body, names)
             except Refused as error:
                 message = error
-            sender = home.directory.entry(names.name(frame.sender))
+            sender = local.export_table.entry(names.name(frame.sender))
             path = f"//{self._session.node}{path_in(names.name(frame.target))}"
-            home.system.dead_letters.add(path, message, None if sender is None else sender.cell, "disconnected")
+            local.system.dead_letters.add(path, message, None if sender is None else sender.cell, "disconnected")
 
-    def observe(self, box: RemoteBox) -> None:
+    def observe(self, box: RemoteQueue) -> None:
         """Ask to be told how much an actor there has to do."""
         target = self._names.number(box.cell.address)
         self.boxes[target] = box
@@ -117,12 +117,12 @@ class FrameSender:
         """What stands for the actor that sends; 0 for one that is itself elsewhere."""
         if isinstance(sender, RemoteCell) or sender.exit is not None:
             return 0
-        address = self._session.home.directory.address_of(sender)
-        self._session.known_there.add(address)
+        address = self._session.local.export_table.address_of(sender)
+        self._session.announced.add(address)
         number = self._senders[sender] = self._names.number(address)
         return number
 
-    def close(self, box: RemoteBox) -> None:
+    def close(self, box: RemoteQueue) -> None:
         """An actor of the other process has ended."""
         self.boxes.pop(self._names.known(box.cell.address), None)
 
@@ -139,23 +139,23 @@ class FrameSender:
         """Send the answer to a request; in its place an error if it is none."""
         try:
             meta, body = self._messages.write_answer(type(ask.message), value)
-            lane = _CONTROL if len(meta) + len(body) <= SMALL else _BULK
+            lane = _CONTROL if len(meta) + len(body) <= MAX_CONTROL_BYTES else _BULK
             self._link.press(Frame(_REPLY, ask.serial, 0, 0, inf, meta, body), lane)
         except (WireError, FrameTooLarge) as error:
             if value is not None and not isinstance(ask.message, Request):
                 self.answer(ask, None)  # A proxy forwards a tell as a request, and ignores the handler's result.
                 return
-            self._session.home.answer_unfit(ask, error)
+            self._session.local.log_invalid_reply(ask, error)
             self.refuse(ask.serial, error)
 
     def refuse(self, serial: int, error: BaseException) -> None:
         """Send an error in place of an answer, to whatever was asked."""
         self._link.press(Frame(Operation.ERROR, serial, meta=pack(encode_error(error))))
 
-    def say(
+    def send_control(
         self, operation: Operation, content: object = None, *, id: int = 0, about: str = "", deadline: float = inf
     ) -> None:
         """Something of the node's own; `about` is the address of an actor. Nothing that was sent before comes later."""
         meta = b"" if content is None else pack(content)
-        lane = _CONTROL if self._link.is_quiet and len(meta) <= SMALL else _BULK
+        lane = _CONTROL if self._link.is_quiet and len(meta) <= MAX_CONTROL_BYTES else _BULK
         self._link.press(Frame(operation, id, about or 0, 0, deadline, meta), lane)

@@ -35,10 +35,8 @@ RELEASED: Final = {
 }
 """Class names, separated by spaces, by the module that defined them in version 0.1.0."""
 
-RENAMED: Final = {
-    "actors.node.AwaitCancellation": "LetGo",
-    "actors.node.ProcessController": "Warden",
+RENAMED: Final[dict[str, str]] = {
     "actors.tubes.IpcOwner": "FarOwner",
     "actors.tubes.ServerBase": "Host",
 }
-"""The released name of each renamed class, by its public package and new name."""
+"""The released name of each renamed class that does not use `released_as`, by its public package and new name."""

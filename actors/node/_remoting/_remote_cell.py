@@ -38,22 +38,22 @@ _log = logging.getLogger("tenure.actors.node")
 WINDOW: Final = 1024
 """Messages that may be on their way to one actor; a large one counts as several."""
 
-UNIT: Final = 16384
+BYTES_PER_CREDIT: Final = 16384
 """Bytes of a message that count as one more."""
 
 
 def cost_of(size: int) -> int:
     """What a message of so many bytes takes of the window."""
-    return 1 + size // UNIT
+    return 1 + size // BYTES_PER_CREDIT
 
 
-class RemoteBox(MessageQueue):
+class RemoteQueue(MessageQueue):
     """The way to an actor in another process: its limit is what may be on the way, and its policy to wait.
 
     Told messages wait here while the link is being renewed, as far as there is room.
     """
 
-    __slots__ = ("bulk", "credit", "load", "way")
+    __slots__ = ("bulk", "credit", "load", "outbound")
 
     cell: RemoteCell  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
     SPEC: ClassVar[Mailbox] = Mailbox(limit=WINDOW)
@@ -65,7 +65,7 @@ class RemoteBox(MessageQueue):
         """The last frame in the bulk lane of the present link: what follows must not overtake it."""
         self.load: int = 0
         """What the actor had to do when all that has left before was taken, less what it has answered since."""
-        self.way: FrameSender | None = cell.session.speech
+        self.outbound: FrameSender | None = cell.session.outbound
         """None while there is no link."""
 
     @property
@@ -76,22 +76,23 @@ class RemoteBox(MessageQueue):
     @property
     def is_running(self) -> bool:
         """Whether the link is up, so that routers can skip a disconnected member."""
-        return self.way is not None and not self.closed
+        return self.outbound is not None and not self.closed
 
     def offer(self, item: MessageEnvelope) -> bool:
         if self.slice.thread != get_ident():
             raise WrongThread(self.cell.path)
-        way = self.way
-        if way is not None and self.credit > 0 and not self.waiting and way.carry(self, item):
+        outbound = self.outbound
+        if outbound is not None and self.credit > 0 and not self.waiting and outbound.carry(self, item):
             return True
         if self.closed:
             self._refuse_closed(item)
             return True
-        if item[2] is not None:
+        message, _, ask = item
+        if ask is not None:
             return False
         # A queued tell is serialized later, when its sender can no longer be given the error.
-        self.cell.session.home.vocabulary.check(self.cell.path, item[0])
-        if way is not None or len(self.waiting or ()) >= WINDOW:
+        self.cell.session.local.message_types.check(self.cell.path, message)
+        if outbound is not None or len(self.waiting or ()) >= WINDOW:
             return False
         self.add_blocked_send(item)
         return True
@@ -107,30 +108,30 @@ class RemoteBox(MessageQueue):
             parked.wake()
 
     def _admitted(self, parked: BlockedSend) -> bool:
-        ask = parked.item[2]
+        message, sender, ask = parked.item
         try:
-            way = self.way
-            if way is None or self.credit <= 0 or not way.carry(self, parked.item):
+            outbound = self.outbound
+            if outbound is None or self.credit <= 0 or not outbound.carry(self, parked.item):
                 return False
         except NotPortable as error:
             if ask is None:
                 _log.warning("Dropped a queued message: %s", error)
-                self.cell.dead_letter(parked.item[0], parked.item[1], "refused")
+                self.cell.dead_letter(message, sender, "refused")
             else:
                 ask.fail(error)
         if ask is not None:
             ask.parked = False
         return True
 
-    def turn(self, way: FrameSender | None) -> None:
+    def reset_link(self, outbound: FrameSender | None) -> None:
         """There is another link, with nothing on its way, or none now."""
-        self.way = way
+        self.outbound = outbound
         self.credit = WINDOW
         self.bulk = self.load = 0
 
 
 @final
-class TracedRemoteBox(TracingMixin, RemoteBox):
+class TracedRemoteQueue(TracingMixin, RemoteQueue):
     """The same in a system with a tracer."""
 
     __slots__ = ()
@@ -143,11 +144,11 @@ class RemoteCell(Cell):
     __slots__ = ("_path", "address", "is_observed", "refusal", "session")
 
     exit: Exit | None
-    box: RemoteBox  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
+    box: RemoteQueue  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
 
     def __init__(self, session: PeerSession, address: str, path: str, generation: int, system: System) -> None:
         name = path.rpartition("/")[2] or path
-        super().__init__(name, system.root, _ELSEWHERE, RemoteBox.SPEC, None, system.group)
+        super().__init__(name, system.root, _REMOTE_BODY, RemoteQueue.SPEC, None, system.group)
         self._path = f"//{session.node}{path}"
         self.session: PeerSession = session
         self.address: str = address
@@ -157,7 +158,7 @@ class RemoteCell(Cell):
         """Whether the other node is to tell how much the actor has to do."""
         self.generation = generation
         self.state: State = "running"
-        made = RemoteBox if system.tracer is None else TracedRemoteBox
+        made = RemoteQueue if system.tracer is None else TracedRemoteQueue
         self.box = made(self, system)  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
         self.ref: Ref[Any] = Ref(self.box)
 
@@ -203,8 +204,8 @@ class RemoteCell(Cell):
         if self.exit is None:
             self.exit = exit_
             self.state = "ended"
-            self.session.questions.ended(self)
-            self.box.way = None
+            self.session.control.ended(self)
+            self.box.outbound = None
             self.box.close()
             self.session.forget(self)
             if self.extras_if_any is not None:
@@ -212,7 +213,7 @@ class RemoteCell(Cell):
             self.changed()
 
 
-class _Elsewhere(Body):
+class _RemoteBody(Body):
     """Runs nothing."""
 
     __slots__ = ()
@@ -222,7 +223,7 @@ class _Elsewhere(Body):
         return "elsewhere"
 
 
-_ELSEWHERE: Final = _Elsewhere(None, (), inline=False)
+_REMOTE_BODY: Final = _RemoteBody(None, (), inline=False)
 
 
 @final
@@ -270,7 +271,7 @@ class RemoteAsk(Ask):
             self.session.answer_failure(self, error)
 
 
-def asked_until(ask: Ask) -> float:
+def ask_deadline(ask: Ask) -> float:
     """Until when the asker waits. The one who is about to wait is running, and has no task in the ask yet."""
     if ask.task is None and type(ask) is Ask and not ask.deferred:
         return deadline_of(trio.lowlevel.current_task())

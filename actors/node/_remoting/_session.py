@@ -11,7 +11,7 @@ from actors.node._errors import DeliveryUnknown, NodeLost, NotDelivered
 from transport.wire import Operation
 
 from ._control import ControlRequests
-from ._error_codec import ending
+from ._error_codec import encode_exit
 from ._groups import GroupMemberships
 from ._inbound import FrameDispatcher
 from ._outbound import FrameSender
@@ -27,13 +27,13 @@ if TYPE_CHECKING:
 
     from ._error_codec import EncodedExit
     from ._local_node import LocalNode
-    from ._remote_cell import RemoteAsk, RemoteBox
+    from ._remote_cell import RemoteAsk, RemoteQueue
 
 EXPIRY_GRACE: Final = 1.0
 """Seconds between dropping an expired request and failing it. The asker's own timeout normally comes first; the error
 is for an asker that extended its deadline after sending, and would otherwise wait forever."""
 
-REMEMBERED: Final = 10_000
+MAX_REMEMBERED_EXITS: Final = 10_000
 """Ends of actors that are remembered for a node that did not hear of them, as its link was broken."""
 
 
@@ -45,28 +45,28 @@ class PeerSession:
     over for both: all its refs are `lost`, and are found anew in the next session.
     """
 
-    def __init__(self, id: int, node: str, home: LocalNode) -> None:
+    def __init__(self, id: int, node: str, local: LocalNode) -> None:
         self.id = id
         self.node = node
-        self.home = home
-        self.asks: dict[int, tuple[Ask, RemoteBox, Link, Lane, int]] = {}
+        self.local = local
+        self.asks: dict[int, tuple[Ask, RemoteQueue, Link, Lane, int]] = {}
         """Requests that have left, and by which frame."""
-        self.in_hand: dict[int, RemoteAsk] = {}
+        self.inbound_asks: dict[int, RemoteAsk] = {}
         """Requests of the other node that have no answer yet."""
-        self.known_there: set[str] = set()
+        self.announced: set[str] = set()
         """The actors of this process that the other node has heard of."""
-        self.questions: ControlRequests = ControlRequests(self)
-        self.places: GroupMemberships = GroupMemberships()
+        self.control: ControlRequests = ControlRequests(self)
+        self.memberships: GroupMemberships = GroupMemberships()
         self.lost: NodeLost | None = None
-        self.breaks: int = 0
+        self.disconnects: int = 0
         """How often a link of it has ended."""
         self._serial = 0
-        self._guests: dict[Cell, None] = {}
+        self._spawned: dict[Cell, None] = {}
         """Actors that the other node has started here: they end with the session."""
         self._refs: WeakValueDictionary[str, Ref[Any]] = WeakValueDictionary()
-        self._ends: OrderedDict[str, EncodedExit] = OrderedDict()
-        self._speech: FrameSender | None = None
-        self.hearing: FrameDispatcher | None = None
+        self._exits: OrderedDict[str, EncodedExit] = OrderedDict()
+        self._sender: FrameSender | None = None
+        self.inbound: FrameDispatcher | None = None
         """Takes the frames of the present link; None while there is none."""
 
     def __repr__(self) -> str:
@@ -76,7 +76,7 @@ class PeerSession:
     @property
     def is_up(self) -> bool:
         """Whether messages leave now."""
-        return self._speech is not None
+        return self._sender is not None
 
     @property
     def refs(self) -> int:
@@ -85,11 +85,11 @@ class PeerSession:
 
     @property
     def link(self) -> Link | None:
-        return None if self._speech is None else self._speech.link
+        return None if self._sender is None else self._sender.link
 
     @property
-    def speech(self) -> FrameSender | None:
-        return self._speech
+    def outbound(self) -> FrameSender | None:
+        return self._sender
 
     def next_serial(self) -> int:
         self._serial += 1
@@ -99,34 +99,34 @@ class PeerSession:
 
     def begin(self, link: Link) -> None:
         """There is a link, the first or another one. What has waited leaves by it."""
-        self._speech = FrameSender(link, self)
-        self.hearing = FrameDispatcher(link, self)
+        self._sender = FrameSender(link, self)
+        self.inbound = FrameDispatcher(link, self)
         for address, ref in list(self._refs.items()):
             box: Any = ref.box_
             if box.cell.exit is None:
-                box.turn(self._speech)
-                self._speech.say(Operation.WATCH, about=address)
+                box.reset_link(self._sender)
+                self._sender.send_control(Operation.WATCH, about=address)
                 if box.cell.is_observed:
-                    self._speech.observe(box)
-        self.home.groups.tell_all(self)
-        self.questions.renew(self._speech)
+                    self._sender.observe(box)
+        self.local.groups.announce_all(self)
+        self.control.renew(self._sender)
         self.admit()
 
     def interrupt(self, link: Link, *, clean: bool) -> None:
         """The link has ended. If it was not a clean end, nobody knows what became of what had left by it."""
         if self.link is link:
-            self.breaks += 1
-            speech, self._speech, self.hearing = self._speech, None, None
+            self.disconnects += 1
+            outbound, self._sender, self.inbound = self._sender, None, None
             for ref in list(self._refs.values()):
                 box: Any = ref.box_
-                box.turn(None)
-            if speech is not None:
-                speech.dead_letter_unsent()
-        why = "its link broke" if link.lost is None else str(link.lost.why.value)
+                box.reset_link(None)
+            if outbound is not None:
+                outbound.dead_letter_unsent()
+        why = "the connection broke" if link.lost is None else str(link.lost.why.value)
         for serial, (_, _, by, lane, number) in list(self.asks.items()):
             if by is link and not (clean and link.has_left(number, lane)):
-                self._give_up(serial, why)
-        self.questions.interrupt(why)
+                self._fail_ask(serial, why)
+        self.control.interrupt(why)
         if not clean:
             self._abandon()
 
@@ -135,21 +135,21 @@ class PeerSession:
         if self.lost is not None:
             return
         self.lost = NodeLost(self.node, why)
-        speech, self._speech, self.hearing = self._speech, None, None
+        outbound, self._sender, self.inbound = self._sender, None, None
         for serial in list(self.asks):
-            self._give_up(serial, why)
+            self._fail_ask(serial, why)
         self._abandon()
-        self.questions.lose(self.lost)
-        for guest in list(self._guests):
-            guest.end("stop")
+        self.control.lose(self.lost)
+        for spawned in list(self._spawned):
+            spawned.end("stop")
         exit_ = Exit("lost", self.lost)
         for ref in list(self._refs.values()):
             cell: Any = ref.box_.cell
             cell.has_ended(exit_)
-        if speech is not None and speech.link.lost is not None:
-            speech.dead_letter_unsent()
+        if outbound is not None and outbound.link.lost is not None:
+            outbound.dead_letter_unsent()
 
-    def _give_up(self, serial: int, why: str) -> None:
+    def _fail_ask(self, serial: int, why: str) -> None:
         """No answer comes to this request."""
         entry = self.asks.pop(serial, None)
         if entry is not None:  # else the failure of another one has ended it
@@ -159,12 +159,12 @@ class PeerSession:
 
     def _abandon(self) -> None:
         """The askers there have been told that no answer comes."""
-        for serial in list(self.in_hand):
+        for serial in list(self.inbound_asks):
             self.abandon(serial)
 
     def abandon(self, serial: int) -> None:
         """Nobody there waits any more for the answer to this request."""
-        ask = self.in_hand.pop(serial, None)
+        ask = self.inbound_asks.pop(serial, None)
         if ask is not None and not ask.done:
             ask.abandoned = True
             ask.cell.on_ask_abandoned(ask)
@@ -186,7 +186,7 @@ class PeerSession:
         """What stands here for an actor there: one, as long as anybody has it."""
         cell = self.known(address)
         if cell is None:
-            cell = RemoteCell(self, address, path_in(address), generation, self.home.system)
+            cell = RemoteCell(self, address, path_in(address), generation, self.local.system)
             self._refs[address] = cell.ref
             if self.lost is not None:
                 cell.has_ended(Exit("lost", self.lost))
@@ -194,17 +194,17 @@ class PeerSession:
 
     def forget(self, cell: RemoteCell) -> None:
         """The actor has ended."""
-        if self._speech is not None:
-            self._speech.close(cell.box)
+        if self._sender is not None:
+            self._sender.close(cell.box)
 
-    def observe(self, box: RemoteBox) -> None:
+    def observe(self, box: RemoteQueue) -> None:
         """Be told how much an actor there has to do."""
-        if self._speech is not None:
-            self._speech.observe(box)
+        if self._sender is not None:
+            self._sender.observe(box)
 
     def credited(self, target: int | str, cost: int, load: int | None = None) -> None:
         """An actor there has taken messages, and may have told what it has to do."""
-        box = None if self._speech is None else self._speech.boxes.get(target)
+        box = None if self._sender is None else self._sender.boxes.get(target)
         if box is not None:
             box.credit += cost
             if load is not None:
@@ -219,76 +219,80 @@ class PeerSession:
 
         def fail() -> None:
             if entry := self.asks.pop(serial, None):
-                entry[0].fail(NotDelivered(entry[0].cell.path, "its original deadline passed in the send queue"))
+                ask, *_ = entry
+                ask.fail(NotDelivered(ask.cell.path, "its original deadline passed in the send queue"))
 
-        self.home.system.timers.call_after(EXPIRY_GRACE, fail)
+        self.local.system.timers.call_after(EXPIRY_GRACE, fail)
 
     def report_expired(self, serial: int) -> None:
         """Fail an expired request of the peer after a grace period, unless it is canceled or may still be answered."""
 
         def fail() -> None:
-            ask = self.in_hand.get(serial)
-            if ask is not None and not ask.deferred and (ask.cell.current is None or ask.cell.current[2] is not ask):
+            ask = self.inbound_asks.get(serial)
+            if ask is None or ask.deferred:
+                return
+            _, _, current_ask = ask.cell.current or (None, None, None)
+            if current_ask is not ask:
                 ask.fail(TimeoutError("the request's original deadline passed before it was handled"))
 
-        self.home.system.timers.call_after(EXPIRY_GRACE, fail)
+        self.local.system.timers.call_after(EXPIRY_GRACE, fail)
 
     def cancel(self, ask: Ask) -> None:
         """Nobody waits for this answer any more."""
         entry = self.asks.pop(ask.serial, None)
-        if entry is not None and self._speech is not None:
+        if entry is not None and self._sender is not None:
             _, _, link, lane, number = entry
-            if link is self._speech.link:
-                self._speech.cancel(ask.serial, lane, number)
+            if link is self._sender.link:
+                self._sender.cancel(ask.serial, lane, number)
 
     def stop(self, cell: RemoteCell, mode: StopMode) -> None:
         """Tell an actor there to end. If it may not be told, `cell.refusal` says so."""
-        self.questions.stop(cell, mode)
+        self.control.stop(cell, mode)
 
     # -- actors here
 
-    def guest(self, ref: Ref[Any]) -> None:
+    def add_spawned(self, ref: Ref[Any]) -> None:
         """The other node has started this actor."""
-        self._guests[ref.box_.cell] = None
+        self._spawned[ref.box_.cell] = None
         if self.lost is not None:
             ref.box_.cell.end("stop")
 
-    def has_started(self, cell: Cell) -> bool:
+    def has_spawned(self, cell: Cell) -> bool:
         """Whether the other node has started that actor: it may end it too."""
-        return cell in self._guests
+        return cell in self._spawned
 
     def answer(self, ask: RemoteAsk, value: object) -> None:
         """A request of the other node has its answer."""
-        if self.in_hand.pop(ask.serial, None) is ask and self._speech is not None:
-            self._speech.answer(ask, value)
+        if self.inbound_asks.pop(ask.serial, None) is ask and self._sender is not None:
+            self._sender.answer(ask, value)
 
     def answer_failure(self, ask: RemoteAsk, error: BaseException) -> None:
         """A request of the other node has failed."""
-        if self.in_hand.pop(ask.serial, None) is ask:
+        if self.inbound_asks.pop(ask.serial, None) is ask:
             self.refuse(ask.serial, error)
 
     def refuse(self, serial: int, error: BaseException) -> None:
         """Answer with an error."""
-        if self._speech is not None:
-            self._speech.refuse(serial, error)
+        if self._sender is not None:
+            self._sender.refuse(serial, error)
 
     def has_ended(self, address: str, cell: Cell) -> None:
         """An actor here has ended: the other node is told, if it has heard of it."""
-        self._guests.pop(cell, None)
-        if self.hearing is not None:
-            self.hearing.forget(address)
-        if address not in self.known_there or cell.exit is None:
+        self._spawned.pop(cell, None)
+        if self.inbound is not None:
+            self.inbound.forget(address)
+        if address not in self.announced or cell.exit is None:
             return
-        self.known_there.remove(address)
-        self._ends[address] = end = ending(cell.exit)
-        if len(self._ends) > REMEMBERED:
-            self._ends.popitem(last=False)
-        if self._speech is not None:
-            self._speech.forget(cell)
-            self._speech.say(Operation.DOWN, end, about=address)
+        self.announced.remove(address)
+        self._exits[address] = end = encode_exit(cell.exit)
+        if len(self._exits) > MAX_REMEMBERED_EXITS:
+            self._exits.popitem(last=False)
+        if self._sender is not None:
+            self._sender.forget(cell)
+            self._sender.send_control(Operation.DOWN, end, about=address)
 
     def watched(self, address: str) -> None:
         """The other node is back, and has not heard of an end of this actor."""
-        if self.home.directory.entry(address) is None and self._speech is not None:
-            end = self._ends.get(address) or ending(Exit("lost"))
-            self._speech.say(Operation.DOWN, end, about=address)
+        if self.local.export_table.entry(address) is None and self._sender is not None:
+            end = self._exits.get(address) or encode_exit(Exit("lost"))
+            self._sender.send_control(Operation.DOWN, end, about=address)

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("tenure.actors.node")
 
-REFUSALS: Final = 100
+MAX_INVALID_FRAMES: Final = 100
 """Frames without sense that a link may bring; then it is cut."""
 
 
@@ -49,8 +49,8 @@ class SessionManager:
     everything is sync.
     """
 
-    def __init__(self, settings: NodeSettings, home: LocalNode) -> None:
-        self._home = home
+    def __init__(self, settings: NodeSettings, local: LocalNode) -> None:
+        self._local = local
         self._patience = settings.patience
         self.links = Links(
             Identity(settings.name, settings.cluster, settings.fingerprint, token=settings.token),
@@ -59,7 +59,7 @@ class SessionManager:
             admit=self._admit,
             opened=self._opened,
             expired=self._expired,
-            roomy=self._roomy,
+            roomy=self._on_capacity,
             closed=self._closed,
         )
         self.gate: AdmissionPolicy | None = None
@@ -68,20 +68,20 @@ class SessionManager:
         """Set when another node is there, or is lost."""
         self._until = 0.0
         """When the gate is to be asked again, before anything more is taken from other nodes."""
-        self._meeting: dict[Link, tuple[PeerSession | None, int]] = {}
+        self._negotiating: dict[Link, tuple[PeerSession | None, int]] = {}
         """Links whose other side has not said yet what it remembers."""
         self._by_link: dict[Link, PeerSession] = {}
         self._next: dict[PeerSession, tuple[Link, list[Frame]]] = {}
         """Links that take over when an earlier one has ended, and what has come by them."""
         self._refused: dict[Link, int] = {}
-        self._leaves = False
+        self._leaving = False
         """Whether a link that comes now comes too late."""
 
     def open(self) -> None:
         """Accept links, also after an earlier `leave`."""
-        self._leaves = False
+        self._leaving = False
 
-    def tell_change(self) -> None:
+    def notify_change(self) -> None:
         """Let those look again that wait for `change`."""
         self.change.set()
         self.change = trio.Event()
@@ -95,7 +95,7 @@ class SessionManager:
 
     async def leave(self) -> None:
         """Take leave of all others, and of those that come meanwhile. Waits until they know."""
-        self._leaves = True
+        self._leaving = True
         await self.part([link.peer.node for link in self.links if link.peer is not None])
 
     async def part(self, nodes: list[str]) -> None:
@@ -108,7 +108,7 @@ class SessionManager:
 
     def give_up(self, node: str, why: str) -> None:
         """Cut the link to that node, if there is one: its actors are lost here at once."""
-        session = self._home.sessions.get(node)
+        session = self._local.sessions.get(node)
         link = self.links.to(node)
         if link is not None:
             link.cut()  # First, so that the session knows that queued messages will not be sent.
@@ -117,22 +117,22 @@ class SessionManager:
 
     def lose(self, session: PeerSession, why: str) -> None:
         """The session is over."""
-        if self._home.sessions.get(session.node) is session:
-            del self._home.sessions[session.node]
+        if self._local.sessions.get(session.node) is session:
+            del self._local.sessions[session.node]
         self._next.pop(session, None)
         session.lose(why)
-        self.tell_change()
+        self.notify_change()
 
     def _await_reconnect(self, session: PeerSession, why: str) -> None:
         """End the session unless the peer reconnects within `patience`."""
-        breaks = session.breaks
+        disconnects = session.disconnects
 
         def expire() -> None:
-            if not session.is_up and session.breaks == breaks:
+            if not session.is_up and session.disconnects == disconnects:
                 self.lose(session, why)
 
         # A system timer, not a task of the node: it must fire even if the keeper crashes or is killed meanwhile.
-        self._home.system.timers.call_after(self._patience, expire)
+        self._local.system.timers.call_after(self._patience, expire)
 
     # -- what links tell; sync
 
@@ -142,16 +142,16 @@ class SessionManager:
 
     def _opened(self, link: Link, restarted: bool) -> None:
         assert link.peer is not None
-        self._home.traffic.begin(link.peer.node, link)
-        if self._leaves:
+        self._local.link_counters.begin(link.peer.node, link)
+        if self._leaving:
             link.close()
             return
-        session = self._home.sessions.get(link.peer.node)
+        session = self._local.sessions.get(link.peer.node)
         if restarted and session is not None:
-            self.lose(session, "it has started anew")
+            self.lose(session, "the peer restarted")
             session = None
         fresh = secrets.randbits(62) + 1
-        self._meeting[link] = session, fresh
+        self._negotiating[link] = session, fresh
         link.press(Frame(Operation.SESSION, meta=pack(Resume(session.id if session else 0, fresh))))
 
     def _receive(self, link: Link, data: bytes, lane: Lane) -> None:
@@ -164,12 +164,12 @@ class SessionManager:
                 return
             session = self._by_link.get(link)
             if session is None:
-                if link in self._meeting and frame.operation == Operation.SESSION:
-                    self._meet(link, _read_resume(frame.meta))
+                if link in self._negotiating and frame.operation == Operation.SESSION:
+                    self._negotiate(link, _read_resume(frame.meta))
                 return
-            hearing = session.hearing
-            if hearing is not None and hearing.link is link:
-                hearing.take(frame)
+            inbound = session.inbound
+            if inbound is not None and inbound.link is link:
+                inbound.take(frame)
             elif session in self._next and self._next[session][0] is link:
                 self._next[session][1].append(frame)
         except OperationUnknown as error:
@@ -181,26 +181,26 @@ class SessionManager:
 
     def _refuse(self, link: Link, error: Exception) -> None:
         refused = self._refused[link] = self._refused.get(link, 0) + 1
-        _log.warning("%s sent what makes no sense: %s", link, error)
-        if refused >= REFUSALS:
+        _log.warning("Invalid frame on %s: %s", link, error)
+        if refused >= MAX_INVALID_FRAMES:
             link.cut(Why.VIOLATION)
 
-    def _meet(self, link: Link, theirs: Resume) -> None:
+    def _negotiate(self, link: Link, theirs: Resume) -> None:
         """The other side has said what it remembers."""
         assert link.peer is not None
-        mine, fresh = self._meeting.pop(link)
-        session = self._home.sessions.get(link.peer.node)
+        mine, fresh = self._negotiating.pop(link)
+        session = self._local.sessions.get(link.peer.node)
         if session is not None and (session is not mine or session.id != theirs.session):
-            self.lose(session, "it has given this node up")
+            self.lose(session, "the peer discarded the session")
             session = None
         if session is None:
             # Both sides make the same number of both, so that neither can take a session for an older one.
-            session = PeerSession(fresh ^ theirs.fresh, link.peer.node, self._home)
-            self._home.sessions[link.peer.node] = session
+            session = PeerSession(fresh ^ theirs.fresh, link.peer.node, self._local)
+            self._local.sessions[link.peer.node] = session
         self._by_link[link] = session
         if session.link is None:
             session.begin(link)
-            self.tell_change()
+            self.notify_change()
         else:
             self._next[session] = link, []  # nothing may overtake what is under way by the other one
 
@@ -209,14 +209,14 @@ class SessionManager:
         if session is not None and session.link is link:
             session.expired(frame)
 
-    def _roomy(self, link: Link) -> None:
+    def _on_capacity(self, link: Link) -> None:
         session = self._by_link.get(link)
         if session is not None and session.link is link:
             session.admit()
 
     def _closed(self, link: Link) -> None:
-        self._home.traffic.end(link)
-        self._meeting.pop(link, None)
+        self._local.link_counters.end(link)
+        self._negotiating.pop(link, None)
         self._refused.pop(link, None)
         session = self._by_link.pop(link, None)
         if session is None:
@@ -231,15 +231,16 @@ class SessionManager:
         session.interrupt(link, clean=link.heard_out and waiting is not None)
         if waiting is not None:
             del self._next[session]
-            session.begin(waiting[0])
-            for frame in waiting[1]:
+            successor, buffered = waiting
+            session.begin(successor)
+            for frame in buffered:
                 try:
-                    if session.hearing is not None:
-                        session.hearing.take(frame)
+                    if session.inbound is not None:
+                        session.inbound.take(frame)
                 except (Refused, msgspec.MsgspecError) as error:
-                    self._refuse(waiting[0], error)
+                    self._refuse(successor, error)
         elif why in (Why.PEER_CLOSED, Why.CLOSED):
-            self.lose(session, "it has left" if why is Why.PEER_CLOSED else "this node has left")
+            self.lose(session, "the peer disconnected" if why is Why.PEER_CLOSED else "the local node disconnected")
         else:
             if why is not Why.CANCELLED:
                 _log.warning("Disconnected from node %r (%s). Messages in flight may be lost.", session.node, why.value)

@@ -31,12 +31,12 @@ class SpawnSpec:
         self.body: Any = body
         what = repr(body)
         if not inspect.isfunction(body) and not (inspect.isclass(body) and issubclass(body, Actor)):
-            raise NotABody(what, "neither an Actor class nor a function, which another process could import")
+            raise NotABody(what, "not an importable Actor class or function")
         self.name: str = wire_name(body)
         if "<" in self.name:
-            raise NotABody(what, "made within a function, where another process cannot import it")
+            raise NotABody(what, "defined inside a function, so another process cannot import it")
         if self.name.startswith("__main__."):
-            raise NotABody(what, "made in a program without a file, where another process cannot import it")
+            raise NotABody(what, "defined in a program without a source file, so another process cannot import it")
         self._arguments = _arguments_of(body)
 
     def add_to(self, messages: Messages) -> None:

@@ -65,7 +65,7 @@ def resolve(name: str, path: str = "") -> Any:
     else:
         found = next((cls for cls in _candidates(name, path) if isinstance(cls, type) and wire_name(cls) == name), None)
     if found is None:
-        raise NotABody(name, "nothing that can be imported in this process")
+        raise NotABody(name, "not importable in this process")
     return found
 
 
@@ -74,6 +74,8 @@ def _candidates(name: str, path: str) -> Iterator[object]:
     package = importlib.import_module(_public_package(module))
     yield _import(path or name)
     yield getattr(package, cls, None)
+    # A class with `released_as` is in the module that was just imported, but under its new name.
+    yield from list(getattr(sys.modules.get(path.rpartition(".")[0]), "__dict__", {}).values())
     yield from _private_definitions(package)
 
 

@@ -289,7 +289,7 @@ async def test_it_listens_on_loopback_unless_it_is_told_otherwise(
         probe = ProbeServer(ServiceLifecycle(), HttpSettings(host="0.0.0.0"), admin_token_file=token)
         await probe.bind()
         probe.close()
-    assert "crosses the network in clear" in caplog.text
+    assert "is sent unencrypted" in caplog.text
 
 
 async def test_the_environment_says_where_the_probes_are(token: Path) -> None:

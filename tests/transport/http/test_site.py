@@ -256,4 +256,4 @@ async def test_a_browser_that_takes_nothing_is_let_go() -> None:
         with trio.fail_after(20), pytest.raises(trio.BrokenResourceError):
             while True:
                 await socket.say("x" * 60_000)
-        assert app.closed[0].reason == "the browser takes nothing"
+        assert app.closed[0].reason == "write timed out"

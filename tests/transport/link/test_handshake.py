@@ -8,8 +8,7 @@ import attrs
 import pytest
 import trio
 import trio.testing
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from tests.transport.link._link_pair import TOKEN, identity
 from transport.link import (

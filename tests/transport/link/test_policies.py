@@ -6,13 +6,12 @@ import itertools
 from collections import deque
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from transport.link import AlreadyLinked, Identity, LinkSettings, LinkSettingsInvalid, Peer, Redial, StaleIncarnation
-from transport.link._flow_control import Window
+from transport.link._flow_control import ReceiveWindow
 from transport.link._heartbeat import FailureDetector, RoundTrip
-from transport.link._outbox import COST, Outbox, item_of
+from transport.link._outbox import FRAME_OVERHEAD, Outbox, item_of
 from transport.link._peer_table import PeerTable
 from transport.wire import BundleRefused, Frame, FrameUnfit, Operation, read_bundle, read_frame
 from transport.wire._bundle import LAST, PIECE
@@ -26,7 +25,7 @@ def watchdog(now: float = 0.0) -> FailureDetector:
 
 def test_silence_makes_a_peer_suspect_then_dead() -> None:
     dog, now, suspect = watchdog(), 0.0, list[float]()
-    while wait := dog.look(now):
+    while wait := dog.poll(now):
         now += wait
         if dog.suspect:
             suspect.append(now)
@@ -39,28 +38,28 @@ def test_any_byte_is_life() -> None:
     dog = watchdog()
     for now in range(1, 100):
         dog.heard(now - 0.5)
-        dog.look(now)
+        dog.poll(now)
         assert dog.silence == 0.5
 
 
 def test_who_was_paused_does_not_declare_others_dead() -> None:
     dog = watchdog()
     for now in (1, 2, 3, 4):
-        dog.look(now)
-    dog.look(1000)  # stopped for a quarter of an hour
+        dog.poll(now)
+    dog.poll(1000)  # stopped for a quarter of an hour
     assert not dog.dead
     dog.heard(1000)  # what had come meanwhile is read now
-    dog.look(1001)
+    dog.poll(1001)
     assert dog.silence == 1
 
 
 def test_after_a_pause_a_dead_peer_is_found_by_the_silence_that_follows() -> None:
     dog = watchdog()
-    dog.look(60)
+    dog.poll(60)
     now = 60.0
     while not dog.dead:
         now += 1
-        dog.look(now)
+        dog.poll(now)
     assert now == 65
 
 
@@ -104,11 +103,11 @@ def test_waits_grow_at_random_and_begin_anew_after_a_stable_link() -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 1000), st.booleans())))
 def test_a_sender_never_starves_and_never_has_more_than_the_window(steps: list[tuple[int, bool]]) -> None:
-    window, credit, held = Window(1000), 1000, deque[int]()
+    window, credit, held = ReceiveWindow(1000), 1000, deque[int]()
     for size, holds in steps:
         sent = min(size, credit)
         credit -= sent
-        assert window.came(sent)
+        assert window.record(sent)
         if holds:
             window.hold(sent)
             held.append(sent)
@@ -124,9 +123,9 @@ def test_a_sender_never_starves_and_never_has_more_than_the_window(steps: list[t
 
 
 def test_bytes_beyond_the_window_are_noticed() -> None:
-    window = Window(1000)
-    assert window.came(1000)
-    assert not window.came(1)
+    window = ReceiveWindow(1000)
+    assert window.record(1000)
+    assert not window.record(1)
 
 
 # -- lanes
@@ -165,7 +164,7 @@ def test_control_frames_do_not_wait_for_credit_and_bulk_does() -> None:
 
 
 def test_a_lane_is_bounded_also_for_the_smallest_frames_and_says_what_has_left() -> None:
-    box = outbox(control=10 * COST)
+    box = outbox(control=10 * FRAME_OVERHEAD)
     numbers = list(itertools.takewhile(bool, (box.control.post(b"") for _ in range(100))))
     assert numbers == list(range(1, 12))
     assert box.control.left == 0
@@ -178,8 +177,8 @@ def test_a_lane_is_bounded_also_for_the_smallest_frames_and_says_what_has_left()
 def test_who_waits_for_room_comes_before_who_asks_later() -> None:
     box, admitted = outbox(bulk=200), list[str]()
     box.bulk.post(b"a" * 100)
-    large = box.bulk.stand(b"b" * 190, lambda: admitted.append("large"))
-    small = box.bulk.stand(b"c", lambda: admitted.append("small"))
+    large = box.bulk.add_blocked(b"b" * 190, lambda: admitted.append("large"))
+    small = box.bulk.add_blocked(b"c", lambda: admitted.append("small"))
     assert box.bulk.post(b"d") == 0  # there would be room, but others wait
     for _ in range(2):
         box.next(0)
@@ -246,13 +245,13 @@ def test_time_in_the_outbox_is_the_senders() -> None:
 
 
 def test_a_frame_whose_time_is_over_is_dropped_and_takes_no_room_from_others() -> None:
-    box = outbox(control=4 * COST, message=1)
+    box = outbox(control=4 * FRAME_OVERHEAD, message=1)
     late, timely = Frame(Operation.ASK, 1, deadline=110), Frame(Operation.ASK, 2, deadline=111)
     for lane in (box.control, box.bulk):
         admitted = list[int]()
         while lane.post(item_of(late, 100)):
             pass
-        place = lane.stand(item_of(timely, 100), lambda admitted=admitted: admitted.append(1))
+        place = lane.add_blocked(item_of(timely, 100), lambda admitted=admitted: admitted.append(1))
         posted = lane.posted
         assert asks(box.next(110)) == [(2, 1)]
         assert admitted == [1]

@@ -37,7 +37,7 @@ from transport.link import (
     Why,
 )
 from transport.link._address import connect
-from transport.link._websocket import LARGEST, PATH, REPLACED, SUBPROTOCOL
+from transport.link._websocket import MAX_MESSAGE_BYTES, PATH, REPLACED, SUBPROTOCOL
 from transport.wire._bundle import PIECE, item
 
 CLOSE = LinkSettings().close
@@ -202,7 +202,7 @@ async def test_7_a_message_that_is_too_large_ends_the_link(autojump_clock: trio.
     async def play(raw: Raw) -> None:
         await raw.greet()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(raw.send, BytesMessage(data=bytes(LARGEST + 1)))
+            nursery.start_soon(raw.send, BytesMessage(data=bytes(MAX_MESSAGE_BYTES + 1)))
             while not isinstance(event := await raw.next(), CloseConnection):
                 assert event is not None
             seen.append(event.code)

@@ -86,11 +86,11 @@ def test_a_peer_cannot_give_numbers_against_the_rules(frame: Frame, problem: str
 def test_a_table_takes_no_more_than_it_has_room_for() -> None:
     received = NamesReceived(most=1)
     received.learn(atom(1, b"a"))
-    with pytest.raises(NameRefused, match="room for 1"):
+    with pytest.raises(NameRefused, match="limited to 1"):
         received.learn(atom(2, b"b"))
 
 
 @pytest.mark.parametrize("number", [1, 2**32 - 1, -1])
 def test_a_number_that_was_never_given_is_refused(number: int) -> None:
-    with pytest.raises(NameRefused, match="never given"):
+    with pytest.raises(NameRefused, match="never assigned"):
         NamesReceived().name(number)

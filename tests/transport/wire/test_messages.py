@@ -143,7 +143,7 @@ def test_an_answer_is_of_the_type_that_its_message_names(kind: object, answer: o
     made = Messages()
     made.add(Deposit, answer=kind)
     assert made.read_answer(Deposit, *made.write_answer(Deposit, answer)) == answer
-    with pytest.raises(MessageRefused, match="its answer"):
+    with pytest.raises(MessageRefused, match="invalid reply"):
         made.read_answer(Deposit, pack("no"), b"")
 
 
@@ -240,13 +240,13 @@ def test_the_limit_of_packed_fields_holds_on_both_sides() -> None:
     small, large, most = with_limit(100), with_limit(200), with_limit((1 << 20) - 2048)
     message = Deposit(5, "x" * 120)
     assert Link(large).carry(message) == message
-    with pytest.raises(MessageUnfit, match="where 100 are allowed"):
+    with pytest.raises(MessageUnfit, match="limit is 100"):
         Link(small).carry(message)
-    with pytest.raises(MessageRefused, match="where 100 are allowed"):
+    with pytest.raises(MessageRefused, match="limit is 100"):
         Link(large, small).carry(message)
-    with pytest.raises(MessageUnfit, match="where 100 are allowed"):
+    with pytest.raises(MessageUnfit, match="limit is 100"):
         small.write_answer(Deposit, message.note)
-    with pytest.raises(MessageRefused, match="where 100 are allowed"):
+    with pytest.raises(MessageRefused, match="limit is 100"):
         small.read_answer(Deposit, *large.write_answer(Deposit, message.note))
     for room in (100, 0):  # the longest message fits into a frame, also beside the name of its class
         link = Link(most, most=room)

@@ -20,8 +20,7 @@ import attr
 import attrs
 import msgspec
 import pytest
-from hypothesis import HealthCheck, given, settings
-from hypothesis import strategies as st
+from hypothesis import HealthCheck, given, settings, strategies as st
 
 from transport.wire import ClassUnfit, MessageRefused, Messages, MessageUnfit, NamesReceived, NamesSent
 

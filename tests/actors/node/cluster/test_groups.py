@@ -192,7 +192,7 @@ async def test_only_what_fits_may_join(
         speakers.join(b.system.find("/speaker", Speaker))
         await trio.sleep(0.1)
         assert a.node.group("speakers", Worker).members == ()
-        assert "no Worker" in caplog.text
+        assert "not a Worker" in caplog.text
 
 
 async def test_any_group_takes_refs_to_other_nodes(place: Place, autojump_clock: MockClock) -> None:

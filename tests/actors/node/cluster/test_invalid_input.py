@@ -17,8 +17,8 @@ from actors import Child, one_for_one, open_system
 from actors.node import Node, NodeKeeper, NodeSettings, NotGranted
 from actors.node._remoting._control import Find, Found
 from actors.node._remoting._error_codec import pack, read_error
-from actors.node._remoting._session_manager import REFUSALS, Resume
-from actors.node._snapshot import look
+from actors.node._remoting._session_manager import MAX_INVALID_FRAMES, Resume
+from actors.node._snapshot import take_snapshot
 from actors.testing import eventually
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._tls import secured, tls
@@ -249,7 +249,7 @@ async def test_frames_without_sense_cost_themselves_and_many_of_them_the_link() 
         link.press(Frame(Operation.ASK, 20, speaker, meta=pack([name, {"text": "still here"}])))
         await rogue.answer(Operation.REPLY, 20)
         assert there.heard.count("still here") == 1
-        for _ in range(REFUSALS):
+        for _ in range(MAX_INVALID_FRAMES):
             link.press(Frame(Operation.FIND, 30, meta=b"\xc1"))
         await eventually(lambda: link.lost, WITHIN)
         nursery.cancel_scope.cancel()
@@ -289,7 +289,7 @@ async def test_a_flood_of_connections_that_prove_nothing() -> None:
         # Sixteen may come from one address, and one is a friend. Where the machine is slow, some have had their time
         # before the last ones come.
         await eventually(lambda: there.node.refused.total() == 100, WITHIN)
-        found = look(there.node).strangers
+        found = take_snapshot(there.node).strangers
         assert found.keys() == {"full", "late"}
         assert found["late"] >= 15
         for stream in strangers:

@@ -125,7 +125,7 @@ async def test_errors_are_those_of_an_actor_nearby(autojump_clock: trio.abc.Cloc
 async def test_an_answer_that_cannot_be_sent_is_an_error_for_the_asker_alone(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         ref = await recorder(pair, [])
-        with pytest.raises(NotPortable, match="answer"):
+        with pytest.raises(NotPortable, match="reply"):
             await ref.ask(WrongAnswer())
         assert await ref.ask(Ask(1)) == 1
 

@@ -10,11 +10,11 @@ from lifecycle._util._backoff import backoff_delay
 MAX_FAILURES = 64
 """Consecutive failures after which an unexpected error is fatal."""
 
-LEAST_PAUSE, MOST_PAUSE = 0.01, 1.0
+MIN_RETRY_DELAY, MAX_RETRY_DELAY = 0.01, 1.0
 """Seconds before the next try; doubled at each failure in a row."""
 
 # The connection that was to be accepted is broken, the listener is well (accept(2) on Linux passes them on).
-_OF_THE_CONNECTION = frozenset(
+_CONNECTION_ERRORS = frozenset(
     getattr(errno, name)
     for name in (
         "ECONNABORTED", "EPROTO", "ENETDOWN", "ENOPROTOOPT", "EHOSTDOWN", "ENONET", "EHOSTUNREACH", "EOPNOTSUPP",
@@ -25,7 +25,7 @@ _OF_THE_CONNECTION = frozenset(
 # These pass when connections close. Giving up would disconnect the existing clients too.
 _EXHAUSTED = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
 # No later try can succeed.
-_FINAL = frozenset((errno.EBADF, errno.EINVAL, errno.ENOTSOCK, errno.EFAULT))
+_FATAL = frozenset((errno.EBADF, errno.EINVAL, errno.ENOTSOCK, errno.EFAULT))
 
 
 @final
@@ -43,9 +43,9 @@ class AcceptPolicy:
 
     def failed(self, error: int | None) -> float | None:
         """An error came. Seconds to wait before the next try; None to give up."""
-        if error in _OF_THE_CONNECTION:
+        if error in _CONNECTION_ERRORS:
             return 0.0
         self.failures += 1
-        if error in _FINAL or (self.failures >= MAX_FAILURES and error not in _EXHAUSTED):
+        if error in _FATAL or (self.failures >= MAX_FAILURES and error not in _EXHAUSTED):
             return None
-        return backoff_delay(self.failures, LEAST_PAUSE, MOST_PAUSE)
+        return backoff_delay(self.failures, MIN_RETRY_DELAY, MAX_RETRY_DELAY)
