@@ -1,5 +1,8 @@
-"""Bytes on wires: the envelope codec, websocket links, the beanstalk protocol, the HTTP surface (probes, metrics, the
-live page)."""
+"""Network protocols, independent of actors and leases.
+
+This package exports the HTTP server for probes, metrics and the dashboard. `transport.link` connects nodes over
+WebSockets, `transport.wire` serializes their messages, and `transport.beanstalk` implements the beanstalkd protocol.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Accepting connections: which errors are the connection's, which pass, which are the end of the listener."""
+"""The retry policy for `accept` errors, shared by all listeners."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ MAX_FAILURES = 64
 """Consecutive failures after which an unexpected error is fatal."""
 
 MIN_RETRY_DELAY, MAX_RETRY_DELAY = 0.01, 1.0
-"""Seconds before the next try; doubled at each failure in a row."""
+"""Bounds of the exponential backoff, in seconds."""
 
-# The connection that was to be accepted is broken, the listener is well (accept(2) on Linux passes them on).
+# Linux reports errors of the pending connection through accept(2). The listener is unaffected.
 _CONNECTION_ERRORS = frozenset(
     getattr(errno, name)
     for name in (
@@ -24,13 +24,13 @@ _CONNECTION_ERRORS = frozenset(
 )  # fmt: skip
 # These pass when connections close. Giving up would disconnect the existing clients too.
 _EXHAUSTED = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
-# No later try can succeed.
+# Retrying cannot succeed.
 _FATAL = frozenset((errno.EBADF, errno.EINVAL, errno.ENOTSOCK, errno.EFAULT))
 
 
 @final
 class AcceptPolicy:
-    """Decides what follows an error of `accept`. Knows no clock and no socket."""
+    """A sans-I/O policy that decides whether and when to retry `accept`."""
 
     __slots__ = ("failures",)
 
@@ -38,11 +38,11 @@ class AcceptPolicy:
         self.failures = 0
 
     def accepted(self) -> None:
-        """A connection came."""
+        """Reset the failure count."""
         self.failures = 0
 
     def failed(self, error: int | None) -> float | None:
-        """An error came. Seconds to wait before the next try; None to give up."""
+        """Record an errno. Return the retry delay in seconds, or None if the error is fatal."""
         if error in _CONNECTION_ERRORS:
             return 0.0
         self.failures += 1

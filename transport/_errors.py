@@ -1,14 +1,14 @@
-"""The errors of this package. Texts say what happened, to which object, and what to do; never what a secret is."""
+"""Errors of the transport package. Their messages never contain secrets."""
 
 from __future__ import annotations
 
 
 class TransportError(Exception):
-    """Root of all errors that this package raises."""
+    """Base class of all transport errors."""
 
 
 class HttpSettingsInvalid(TransportError):
-    """Settings of an HTTP server were refused. `mistakes` holds every one of them, each a sentence naming its field."""
+    """HTTP server settings are invalid. `mistakes` has one message for each invalid field."""
 
     def __init__(self, mistakes: tuple[str, ...]) -> None:
         super().__init__(mistakes)
@@ -19,7 +19,7 @@ class HttpSettingsInvalid(TransportError):
 
 
 class ListenFailed(TransportError):
-    """An address cannot be listened on; the cause is the system's error. `host` and `port` are what was asked for."""
+    """The server cannot listen on `host` and `port`. `__cause__` is the `OSError`."""
 
     def __init__(self, host: str, port: int, problem: str) -> None:
         super().__init__(host, port, problem)
@@ -32,7 +32,7 @@ class ListenFailed(TransportError):
 
 
 class NotBound(TransportError):
-    """A server was to serve before it was bound, or after it was closed. `server` is its name."""
+    """`serve` was called without a preceding `bind`. `server` is the server's name."""
 
     def __init__(self, server: str) -> None:
         super().__init__(server)
@@ -43,7 +43,7 @@ class NotBound(TransportError):
 
 
 class AcceptFailed(TransportError):
-    """A listener takes no connections any more; the cause is the last error. `failures` is how many came in a row."""
+    """A listener stopped after `failures` consecutive errors of `accept`. `__cause__` is the last error."""
 
     def __init__(self, server: str, failures: int) -> None:
         super().__init__(server, failures)
@@ -55,7 +55,7 @@ class AcceptFailed(TransportError):
 
 
 class AdminTokenRefused(TransportError):
-    """The file of the admin token holds no usable token. `path` is the file, `problem` what is wrong with it."""
+    """The admin token file at `path` is unreadable or invalid, as described by `problem`."""
 
     def __init__(self, path: str, problem: str) -> None:
         super().__init__(path, problem)
@@ -70,8 +70,10 @@ class AdminTokenRefused(TransportError):
 
 
 class SocketClosed(TransportError):
-    """A websocket with a browser is over. `code` is that of the websocket protocol (1006: nobody has said why),
-    `reason` what the browser, or this side, gave as one."""
+    """A WebSocket connection has closed.
+
+    `code` is the close code (1006 if there was no close frame), and `reason` comes from the side that closed it.
+    """
 
     def __init__(self, code: int, reason: str) -> None:
         super().__init__(code, reason)

@@ -1,4 +1,10 @@
-"""Actors in other processes: refs to them, nodes that are linked, processes for single actors."""
+"""Remote actors, clusters, and actors in child processes.
+
+A `Node` connects an actor system to its peers over `transport.link`. `_remoting` makes a remote actor look like a local
+`Ref`, and `_cluster` connects the members listed in a coordination store. `_proxy` puts a remote actor under a local
+supervisor; `_process` builds `in_process` on it. Unlike a `ProcessLane`, which runs single function calls, `in_process`
+keeps a stateful actor in the child.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What can go wrong with actors in other processes."""
+"""Errors of nodes, remote actors and child processes."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from actors._errors import ActorError
 
 
 class NodeError(ActorError):
-    """Root of the errors that only actors in other processes have."""
+    """Base class of the errors that are specific to remote actors."""
 
 
 @attrs.define(eq=False)
 class NotDelivered(NodeError):
-    """A message has not left this process, and never will: sending it again is safe. `why` is for people."""
+    """The message was never sent and never will be, so it is safe to retry. `why` is a human-readable reason."""
 
     path: str
     why: str
@@ -26,7 +26,7 @@ class NotDelivered(NodeError):
 
 @attrs.define(eq=False)
 class DeliveryUnknown(NodeError):
-    """A request has left this process, and no answer will come. It may have been handled, in part, or not at all."""
+    """The request was sent, but no reply will arrive. It may have been handled fully, partly or not at all."""
 
     path: str
     why: str
@@ -37,7 +37,7 @@ class DeliveryUnknown(NodeError):
 
 @attrs.define(eq=False)
 class NodeLost(NodeError):
-    """A node can no longer be reached; all that was known of its actors is over. `why` is for people."""
+    """The session with a node ended, which invalidates all refs to its actors. `why` is a human-readable reason."""
 
     node: str
     why: str
@@ -48,7 +48,7 @@ class NodeLost(NodeError):
 
 @attrs.define(eq=False)
 class NotPortable(NodeError):
-    """A message was to leave the process, and cannot. The cause says more."""
+    """A message or its reply cannot be serialized or deserialized. See `problem` and `__cause__`."""
 
     path: str
     message_type: type[object]
@@ -60,7 +60,7 @@ class NotPortable(NodeError):
 
 @attrs.define(eq=False)
 class NotExported(NodeError):
-    """A node lets nobody find an actor by this name. `node` is its id."""
+    """The node named `node` exports no actor under `name`."""
 
     node: str
     name: str
@@ -71,7 +71,7 @@ class NotExported(NodeError):
 
 @attrs.define(eq=False)
 class NotGranted(NodeError):
-    """A node does not allow this one to do that. `what` is `stop` or `spawn`."""
+    """The remote node denied a permission. `what` is `stop` or `spawn`."""
 
     node: str
     what: str
@@ -82,7 +82,7 @@ class NotGranted(NodeError):
 
 @attrs.define(eq=False)
 class RemoteFailure(NodeError):
-    """Stands for an exception in another process: the name of its class, its text, and where it came up, if known."""
+    """An exception raised in another process: its class name, its message and, if available, its traceback."""
 
     kind: str
     text: str = ""
@@ -95,7 +95,7 @@ class RemoteFailure(NodeError):
 
 @attrs.define(eq=False)
 class NodeStopped(NodeError):
-    """The node does not run: it has not been started, or has ended."""
+    """The node has not been started, or has stopped."""
 
     node: str
 
@@ -105,7 +105,7 @@ class NodeStopped(NodeError):
 
 @attrs.define(eq=False)
 class NameExported(NodeError):
-    """Another living actor is exported by this name."""
+    """The export name is in use by another live actor."""
 
     name: str
     path: str
@@ -116,8 +116,7 @@ class NameExported(NodeError):
 
 @attrs.define(eq=False)
 class ProcessDied(NodeError):
-    """The process of an actor has ended without having been told to. `status` is its exit status, or the number of the
-    signal that ended it, below 0."""
+    """An actor's process exited unexpectedly. `status` is the exit status, or the negated signal number."""
 
     path: str
     pid: int
@@ -135,8 +134,7 @@ class ProcessDied(NodeError):
 
 @attrs.define(eq=False)
 class ProcessOverran(NodeError):
-    """The process of an actor was killed, since it was still busy with a request `seconds` after the asker had given
-    up."""
+    """An actor's process was killed because it was still handling a request `seconds` after its cancellation."""
 
     path: str
     message_type: type[object]

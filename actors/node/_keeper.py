@@ -25,16 +25,17 @@ if TYPE_CHECKING:
 
 @final
 class GetNode(Request[NodeSnapshot]):
-    """Answered with what the node holds."""
+    """A request for a `NodeSnapshot`."""
 
     shield: ClassVar[bool] = True
 
 
 class NodeKeeper(Actor[GetNode]):
-    """Runs a node: `Child(NodeKeeper, node, name="node")`. Ready when it listens.
+    """The actor that runs a node: `Child(NodeKeeper, node, name="node")`.
 
-    After a crash links are made anew; if that is quick, others notice no more than requests of unknown outcome. Told to
-    end, it goes on while other actors are ending and may need it, and then takes leave of the other nodes.
+    It is ready once the node is listening. After a crash it reconnects; if that happens within `NodeSettings.patience`,
+    only messages in flight are affected. At shutdown it keeps the links open while other actors are stopping, then
+    disconnects gracefully.
     """
 
     outlasts_: ClassVar[int] = 2
@@ -48,7 +49,7 @@ class NodeKeeper(Actor[GetNode]):
         self.node.spawn_by(self._spawn)
         ready = trio.Event()
         self.context.start_service(self._run, ready, name="links")
-        await ready.wait()  # cancelled, if the node cannot begin
+        await ready.wait()  # Canceled if the node fails to start.
 
     async def _run(self, ready: trio.Event) -> None:
         try:
@@ -57,7 +58,7 @@ class NodeKeeper(Actor[GetNode]):
             causes = leaves(group)
             if len(causes) > 1:
                 raise
-            raise causes[0] from None  # as a port that is taken
+            raise causes[0] from None  # Report a single error, such as a port in use, without its group.
 
     async def _links(self, ready: trio.Event) -> None:
         stopping = self.context.service.stopping
@@ -66,7 +67,7 @@ class NodeKeeper(Actor[GetNode]):
             ready.set()
             await stopping.wait()
             system = self.context.system
-            if self.context.stopping:  # and has not crashed, to be back at once
+            if self.context.stopping:  # After a crash, keep the sessions for the restarted keeper.
                 await wait_for_other_actors(system, lambda: bool(self.node.others), lambda: system.deadline.work)
                 await self.node.leave()
             nursery.cancel_scope.cancel()
@@ -76,5 +77,5 @@ class NodeKeeper(Actor[GetNode]):
 
     @handles(GetNode)
     def get(self, msg: GetNode) -> NodeSnapshot:
-        """See `GetNode`."""
+        """Return a snapshot of the node."""
         return take_snapshot(self.node)

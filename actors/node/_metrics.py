@@ -1,4 +1,4 @@
-"""Metrics for Prometheus about a node and its links. Needs the extra `metrics`."""
+"""Prometheus metrics for a node and its links. Requires the `metrics` extra."""
 
 from __future__ import annotations
 
@@ -22,36 +22,36 @@ _SENT: Final = {**_PEER, "direction": ("sent", "received")}
 
 METRICS: Final = (
     Metric("tenure_links_up", "gauge", "Links that are up.", _PEER),
-    Metric("tenure_links_opened", "counter", "Links that came up, again after each loss.", _PEER),
-    Metric("tenure_links_frames", "counter", "Frames that were carried.", _SENT),
-    Metric("tenure_links_expired_frames", "counter", "Frames that were too late to be sent.", _PEER),
+    Metric("tenure_links_opened", "counter", "Links established, including reconnects.", _PEER),
+    Metric("tenure_links_frames", "counter", "Frames transferred.", _SENT),
+    Metric("tenure_links_expired_frames", "counter", "Frames that expired in the send queue.", _PEER),
     Metric("tenure_links_bytes", "counter", "Bytes on the wire.", _SENT),
-    Metric("tenure_links_queued_bytes", "gauge", "Bytes that wait to be sent.", {**_PEER, "lane": ("control", "bulk")}),
-    Metric("tenure_links_round_trip_seconds", "gauge", "The time to the other node and back.", _PEER),
-    Metric("tenure_nodes_running", "gauge", "1 while the node listens and dials.", _NODE),
-    Metric("tenure_nodes_refs", "gauge", "Actors of other nodes that are known here.", _PEER),
-    Metric("tenure_nodes_requests", "gauge", "Requests without an answer, to and from other nodes.", _SENT),
-    Metric("tenure_nodes_refused_messages", "counter", "Messages that could not be taken.", _NODE),
+    Metric("tenure_links_queued_bytes", "gauge", "Bytes in the send queue.", {**_PEER, "lane": ("control", "bulk")}),
+    Metric("tenure_links_round_trip_seconds", "gauge", "Round-trip time to the peer.", _PEER),
+    Metric("tenure_nodes_running", "gauge", "1 while the node is running.", _NODE),
+    Metric("tenure_nodes_refs", "gauge", "Refs held to remote actors.", _PEER),
+    Metric("tenure_nodes_requests", "gauge", "Remote requests in flight.", _SENT),
+    Metric("tenure_nodes_refused_messages", "counter", "Incoming tells that were rejected.", _NODE),
     Metric(
         "tenure_nodes_refused_connections",
         "counter",
-        "Connections that never became links.",
+        "Incoming connections that were rejected.",
         {**_NODE, "reason": NAMES},
     ),
 )
-"""Every metric there is. `node` is this one, `peer` the one at the other end."""
+"""The metric definitions. The `node` label is the local node, and `peer` is the remote one."""
 
 
 @final
 class NodeMetrics(Collector):
-    """The numbers of a node and its links as metrics. No more than 200 other nodes have labels of their own, the first
-    that were linked; all others are *other*.
+    """A Prometheus collector for a node and its links.
 
-    Make it in the node's own thread; to be read in any: a registry of another thread waits for that one to answer, and
-    gets nothing once it is over. Counters never go down, however often a link is renewed.
+    The first 200 peers get their own label, and the rest share `other`. Counters do not reset on reconnect.
 
-    Registers itself nowhere: `page` is its own, `registry.register(metrics)` gives it to a registry. Raises
-    `MetricsUnavailable` where prometheus-client is not installed.
+    Create it in the node's thread. A scrape from another thread waits for the node's thread, and is empty once that has
+    finished. Serve `page`, or call `registry.register(metrics)`; the collector does not register itself.
+
+    Raises `MetricsUnavailable` if prometheus-client is not installed.
     """
 
     def __init__(self, node: Node) -> None:

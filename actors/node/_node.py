@@ -1,4 +1,4 @@
-"""A node: this process among others, whose actors it finds and whose messages it lets in."""
+"""The public `Node` class: exports, remote lookup, remote spawning and connections."""
 
 from __future__ import annotations
 
@@ -42,31 +42,34 @@ Ts = TypeVarTuple("Ts")
 _log = logging.getLogger("tenure.actors.node")
 
 REDIAL_DELAY: Final = 1.0
-"""Seconds before an address that was not safe is tried again."""
+"""Seconds before retrying an address that was rejected as insecure."""
 
 
 @final
 class Node:
-    """This process among others.
+    """The network endpoint of an actor system.
 
-    Made once, and run by a `NodeKeeper` in the system whose actors are to be reached; what is exported, and refs to
-    actors elsewhere, outlive a restart of that. Methods are for the thread of the system.
+    Create it once, and run it with a `NodeKeeper` in the system whose actors it exposes. Exports and remote refs
+    survive a restart of the keeper. Call its methods only from the system's thread.
     """
 
     def __init__(self, settings: NodeSettings, *, messages: Messages | None = None) -> None:
         self.settings = settings
         self.messages: Messages = Messages() if messages is None else messages
-        """The classes that may cross the links. Those of actors that are exported or looked up are added by themselves;
-        add others, or give them names of their own, before that."""
+        """The registry of serializable message classes.
+
+        The messages of an actor are registered when it is exported or looked up. Add other classes and custom wire
+        names before that.
+        """
         self._types = MessageTypeRegistry(self.messages)
         self._local = LocalNode(settings.name, self._types, settings.grants, imports=settings.imports)
         self._sessions = SessionManager(settings, self._local)
         self._acceptors: list[Acceptor] = []
         self.starts: int = 0
-        """How often it has begun to run."""
+        """The number of times the node has started."""
         self._nursery: trio.Nursery | None = None
         self.addresses: tuple[Address, ...] = ()
-        """Where it listens, with the ports that it got."""
+        """The listening addresses, with the ports that were actually bound."""
 
     def __repr__(self) -> str:
         state = "running" if self._nursery is not None else "not running"
@@ -74,28 +77,30 @@ class Node:
 
     @property
     def name(self) -> str:
-        """The node's id, alone in its cluster."""
+        """The node's name, unique within its cluster."""
         return self.settings.name
 
     @property
     def others(self) -> tuple[str, ...]:
-        """The nodes that it is in touch with, in the order of their ids."""
+        """The sorted names of the connected peers."""
         return tuple(sorted(name for name, session in self._local.sessions.items() if session.is_up))
 
     @property
     def is_running(self) -> bool:
-        """Whether it listens and dials."""
+        """Whether the node is accepting and opening connections."""
         return self._nursery is not None
 
     @property
     def change(self) -> trio.Event:
-        """Set when it has got in touch with another node, or lost one, or has begun or ended to run. Take it before you
-        look, then wait for it."""
+        """An event that is set when a peer connects or is lost, or when the node starts or stops.
+
+        To avoid missing a change, get the event first, then check the state, then wait.
+        """
         return self._sessions.change
 
     @property
     def gate(self) -> AdmissionPolicy | None:
-        """Who else may be linked. A `Cluster` sets it. Processes linked by `carry` are not its business."""
+        """The admission policy for peers, set by a `Cluster`. Links created by `carry` bypass it."""
         return self._sessions.gate
 
     @gate.setter
@@ -104,24 +109,25 @@ class Node:
 
     @property
     def refused(self) -> Counter[str]:
-        """How many connections to this node never became links, by the code of the error, or `full`."""
+        """Counts of rejected incoming connections by error code. `full` means a connection limit was reached."""
         return sum((acceptor.refused for acceptor in self._acceptors), Counter[str]())
 
     @property
     def exports(self) -> dict[str, str]:
-        """The path of each actor that others may find, by its name."""
+        """The paths of the exported actors, by export name."""
         return self._local.export_table.names()
 
     @property
     def home_(self) -> LocalNode:
         return self._local
 
-    # -- actors of this process
+    # -- local actors
 
     def export(self, ref: AnyRef, name: str, *, takes: Iterable[type[object]] | None = None) -> None:
-        """Let other nodes find the actor by this name, as long as it lives. Sync.
+        """Let peers find the actor under `name` until it stops.
 
-        They may send it any message that it takes, or only those of the classes in `takes`. Raises `NameExported`.
+        `takes` restricts the message classes that peers may send. By default, they may send any that the actor accepts.
+        Raises `NameExported` if the name is in use.
         """
         self._types.learn(ref.box_.cell.body.factory)
         if takes is not None:
@@ -130,9 +136,9 @@ class Node:
         self._local.export_table.export(ref, name, takes)
 
     def let_in(self, ref: AnyRef, takes: Iterable[type[object]]) -> None:
-        """Let actors elsewhere that have heard from this one send it messages of the classes in `takes`. Sync.
+        """Let remote actors send the classes in `takes` to `ref` once they have received a message from it.
 
-        Otherwise they can only answer what it asks. To be called before it first sends anything there.
+        By default, they can only reply to its requests. Call this before the actor sends its first remote message.
         """
         takes = frozenset(takes)
         self._types.add(takes)
@@ -140,25 +146,25 @@ class Node:
             self._local.export_table.open(ref.box_.cell, takes)
 
     def allow(self, body: Callable[..., object]) -> None:
-        """Let other nodes that are granted `spawn` start actors from this body. Sync.
+        """Let peers with the `spawn` grant start actors of the type `body`.
 
-        Raises `NotABody`, and `ClassUnfit` for a parameter that cannot be sent.
+        Raises `NotABody` unless `body` is an importable actor class or function, and `ClassUnfit` if a parameter is not
+        serializable.
         """
         self._local.allow(body)
 
     def group(
         self, name: str, specimen: type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]], /
     ) -> Group[M]:
-        """The group with this name that all linked nodes have in common, of actors made from `specimen`. Sync.
+        """Return the distributed group `name`, whose members have the actor type `specimen`.
 
-        An actor joins it on its own node: `node.group("workers", Worker).join(ref)`, and with that lets other nodes
-        send to it. It is the same object each time. Raises `WrongSpecimen` if it was asked for with another
-        body before.
+        An actor joins on its own node with `node.group("workers", Worker).join(ref)`, which also lets peers send to it.
+        Each call returns the same object. Raises `WrongSpecimen` if an earlier call named another actor type.
         """
         self._types.learn(specimen)
         return self._local.groups.group(name, type_name(specimen))
 
-    # -- actors elsewhere
+    # -- remote actors
 
     async def find(
         self,
@@ -168,10 +174,15 @@ class Node:
         *,
         at: str,
     ) -> Ref[M]:
-        """The actor that the node `at` exports by this name, made from `specimen`.
+        """Return a ref to the actor that node `at` exports under `name`.
 
-        Waits until that node is there: set a deadline by a cancel scope. Raises `NotExported`, `WrongSpecimen`,
-        `NodeStopped`. A checkpoint.
+        Waits for that node to connect, and retries after a disconnect. Use a cancel scope to set a timeout. This is a
+        checkpoint.
+
+        Raises:
+            NotExported: The name is not exported.
+            WrongSpecimen: The actor is not of the type `specimen`.
+            NodeStopped: The local node is not running.
         """
         self._types.learn(specimen)
         wanted = Find(name, type_name(specimen))
@@ -180,14 +191,21 @@ class Node:
             try:
                 return await session.control.ask(Operation.FIND, wanted, f"//{at}/{name}")
             except (NotDelivered, DeliveryUnknown, NodeLost):
-                continue  # asking twice is harmless
+                continue  # A lookup is idempotent.
 
     async def spawn_on(self, at: str, body: Callable[[*Ts], Actor[M]], /, *args: *Ts, name: str = "") -> Ref[M]:
-        """Start an actor on the node `at`, which must allow the body and grant this node `spawn`. Its ref, once ready.
+        """Start an actor on node `at`, and return its ref once it is ready.
 
-        It ends with the session: when this node has ended or is lost there, and when it is told to. Its failure is told
-        to those who watch it. Raises `StartFailed`, `NotGranted`, `NotABody`, `NotPortable`; `DeliveryUnknown` if the
-        link breaks meanwhile: it may have been started then. Otherwise like `find`.
+        The actor stops when its node loses the session with this one. It is not restarted; watch it to detect a
+        failure. Like `find`, this waits for the node to connect. If the call is canceled, the actor may still start.
+
+        Raises:
+            StartFailed: The actor failed to start.
+            NotGranted: This node lacks the `spawn` grant.
+            NotABody: The remote node has not called `allow` for `body`.
+            NotPortable: An argument cannot be serialized.
+            DeliveryUnknown: The link broke, and the actor may have started.
+            NodeStopped: The local node is not running.
         """
         spec = self._local.allow(body)
         session = await self._session(at)
@@ -201,13 +219,19 @@ class Node:
         self, body: Callable[Concatenate[Inbox[M], P], Awaitable[None]], /, *, at: str, ahead: int = 1
     ) -> Callable[P, Actor[M]]: ...
     def remote(self, body: Callable[..., object], /, *, at: str, ahead: int = 1) -> Callable[..., Actor[Any]]:
-        """The same body, but each actor that is made from it runs on the node `at`, as by `spawn_on`, and is supervised
-        here: `Child(node.remote(Encoder, at="b"), name="encoder")`. Lost with its node, it fails; started again, it
-        waits until that is back. `ahead` is that of `in_process`. Sync. Raises `NotABody`."""
+        """Wrap `body` so that its actors run on node `at` under a local supervisor.
+
+        Example: `Child(node.remote(Encoder, at="b"), name="encoder")`. The requirements of `spawn_on` apply. The actor
+        fails if its node is lost, and a restart waits for the node to reconnect. `ahead` limits the messages in flight,
+        as in `in_process`. Raises `NotABody` if `body` is not importable.
+        """
         return RemoteFactory(self, at, body, ahead)
 
     async def wait_for(self, node: str) -> None:
-        """Wait until this node is in touch with that one. A checkpoint. Raises `NodeStopped`."""
+        """Wait until `node` is connected.
+
+        This is a checkpoint. Raises `NodeStopped` if the local node is not running.
+        """
         await self._session(node)
 
     async def _session(self, node: str) -> PeerSession:
@@ -222,10 +246,10 @@ class Node:
                 return session
             await self._sessions.change.wait()
 
-    # -- its life
+    # -- lifecycle
 
     def bind(self, system: System) -> None:
-        """Mean the actors of this system, from now on. `NodeKeeper` does it."""
+        """Attach the node to `system`. Called by `NodeKeeper`."""
         self._check_not_running()
         self._local.bind(system)
 
@@ -234,11 +258,11 @@ class Node:
             raise InvalidSetting(f"Node {self.name!r} is already running. Start only one NodeKeeper for each node.")
 
     def spawn_by(self, spawner: Callable[..., Awaitable[Ref[Any]]]) -> None:
-        """Start actors for other nodes by this function. `NodeKeeper` does it."""
+        """Set the function that starts actors on behalf of peers. Called by `NodeKeeper`."""
         self._local.spawner = spawner
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Listen, dial, and carry messages until cancelled, or until `leave` is over. `NodeKeeper` runs it."""
+        """Listen, connect to the seeds, and transfer messages until canceled. Called by `NodeKeeper`."""
         self._check_not_running()
         settings = self.settings
         try:
@@ -266,9 +290,11 @@ class Node:
             self._sessions.notify_change()
 
     def dial(self, address: Address | str, node: str | None = None, *, yields: float = 0.0) -> Dialer:
-        """Keep a link to the node at this address, as long as this one runs, or until the dialer is told to `stop`.
-        Sync. For `node`, its id where that is known, and `yields` see `Dialer`. Raises `NodeStopped`,
-        `InsecureRefused`."""
+        """Keep a connection to `address` in the background, until the node or the returned dialer stops.
+
+        See `Dialer` for `node` and `yields`. Raises `NodeStopped` if the node is not running, and `InsecureRefused` if
+        the address needs TLS or a token.
+        """
         if self._nursery is None:
             raise NodeStopped(self.name)
         settings = self.settings
@@ -284,34 +310,35 @@ class Node:
             try:
                 await dialer.run()
                 return
-            except InsecureRefused as error:  # a unix socket that is being opened may look so for a moment
+            except InsecureRefused as error:  # A new Unix socket briefly has the wrong mode.
                 _log.warning("%s. Retrying.", error)
             await trio.sleep(REDIAL_DELAY)
 
     async def carry(self, stream: trio.abc.Stream, *, dials: bool) -> None:
-        """Be linked by a stream that is there already, until it ends. One side dials. Raises `HandshakeFailed`."""
+        """Run a link over an existing stream until it closes.
+
+        Exactly one side must pass `dials=True`. Canceling aborts the link. Raises `HandshakeFailed`.
+        """
         links = self._sessions.links
         await links.carry(links.make(stream, dials=dials, address="stream", mask=False, trusted=True))
 
     async def leave(self) -> None:
-        """Take leave of all others, so that they need not miss this node first. Waits until they know."""
+        """Disconnect gracefully from all peers, so they need not wait for a timeout. Returns once the links close."""
         await self._sessions.leave()
 
     async def part(self, nodes: Iterable[str]) -> None:
-        """Take leave of these nodes: what was told them before still leaves. Waits until they know."""
+        """Disconnect gracefully from `nodes`, sending queued messages first. Returns once the links close."""
         await self._sessions.part(list(nodes))
 
     def give_up(self, node: str, why: str) -> None:
-        """Cut the link to that node, if there is one: its actors are lost here at once, and what it may still send is
-        not taken. Sync."""
+        """Abort the link to `node`, discard its further input, and mark its actors as lost immediately."""
         self._sessions.give_up(node, why)
 
     def begin_anew(self) -> int:
-        """From the next link on be another run of this node: for the others, it has lost all that it knew. Sync. The
-        number of the run."""
+        """Choose and return a new incarnation number. On later links, peers see this node as restarted."""
         return self._sessions.begin_anew()
 
     def lose_all(self, why: str) -> None:
-        """The actors of all others are lost. Sync."""
+        """End all sessions, marking every remote actor as lost."""
         for session in list(self._local.sessions.values()):
             self._sessions.lose(session, why)

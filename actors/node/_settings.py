@@ -1,4 +1,4 @@
-"""Who a node is, where it listens, whom it dials, and what others may do."""
+"""A node's identity, addresses, security and permissions."""
 
 from __future__ import annotations
 
@@ -39,52 +39,59 @@ def _grants(given: Mapping[str, Rights]) -> dict[str, frozenset[Grant]]:
 
 @attrs.frozen(kw_only=True)
 class NodeSettings:
-    """Settings of a `Node`. Addresses are `tcp://host:port` or `unix:/path`, as text or as objects of `transport.link`.
+    """Settings of a `Node`.
 
-    Raises `InvalidSetting`, and `LinkSettingsInvalid` for an address that is none.
+    Addresses are `tcp://host:port` or `unix:/path` strings, or address objects from `transport.link`. Raises
+    `LinkSettingsInvalid` for an invalid address, and `InvalidSetting` for other invalid values.
     """
 
     name: str = attrs.field(kw_only=False)
-    """The node's id, alone in its cluster, and the same after a restart."""
+    """The node's name, unique within its cluster and stable across restarts."""
 
     listen: tuple[Address, ...] = attrs.field(default=(), converter=_addresses)
-    """Where others reach this node. Port 0 takes a free one."""
+    """Addresses to listen on. Port 0 selects a free port."""
 
     seeds: tuple[Address, ...] = attrs.field(default=(), converter=_addresses)
-    """Nodes to keep a link to. Between two nodes there is one, whoever dials."""
+    """Addresses of peers to stay connected to. Two nodes share one link, even if both dial."""
 
     token: bytes = attrs.field(default=b"", repr=False, converter=_token)
-    """The secret of the cluster, at least 16 bytes. It is proven, never sent. May be empty on unix sockets, and
-    where TLS proves who is there. Text is encoded as UTF-8."""
+    """The cluster's shared secret, at least 16 bytes.
+
+    It is never transmitted. It may be empty with Unix sockets or mutual TLS. A string is encoded as UTF-8.
+    """
 
     cluster: str = "tenure"
-    """Nodes of different clusters do not talk."""
+    """The cluster name. Peers with a different one are rejected."""
 
     fingerprint: str = ""
-    """Of whatever all nodes must have in common. Others are refused."""
+    """A string that identifies configuration all nodes must share. Peers with a different one are rejected."""
 
     tls_server: ssl.SSLContext | None = attrs.field(default=None, repr=False)
-    """For those that come. Off loopback TLS is required, unless `insecure`."""
+    """The TLS context for incoming connections. Required on non-loopback addresses unless `insecure` is set."""
 
     tls_client: ssl.SSLContext | None = attrs.field(default=None, repr=False)
-    """For those that are dialed."""
+    """The TLS context for outgoing connections."""
 
     insecure: bool = False
-    """Allow links off loopback that anybody on the way can read and change."""
+    """Whether to allow unencrypted non-loopback links, which anyone on the network path can read and modify."""
 
     grants: Mapping[str, frozenset[Grant]] = attrs.field(factory=dict[str, frozenset[Grant]], converter=_grants)
-    """What other nodes may do, by their id; `*` stands for all. `stop` ends exported actors, `spawn` starts allowed
-    ones."""
+    """Permissions by peer name, or `*` for all peers.
+
+    `stop` permits stopping exported actors. `spawn` permits starting the types passed to `Node.allow`.
+    """
 
     patience: float = 1.0
-    """Seconds that a node may be without a link until its actors are lost here. A link that breaks is renewed within
-    some tenths of a second if the other process lives."""
+    """The reconnect timeout: seconds without a link before a peer's actors are marked as lost.
+
+    A live peer normally reconnects within a few tenths of a second.
+    """
 
     links: LinkSettings = attrs.field(factory=LinkSettings)
-    """Times and limits of the links."""
+    """Timeouts and size limits for links."""
 
     imports: bool = False
-    """Import what others want to spawn. For a process that its parent has started for that."""
+    """Whether to import any actor type that a peer asks to spawn. Intended for dedicated child processes."""
 
     def __attrs_post_init__(self) -> None:
         if not (isfinite(self.patience) and self.patience >= 0):

@@ -1,4 +1,4 @@
-"""What a node holds, for people and for tests."""
+"""Snapshots of a node's state, for diagnostics and tests."""
 
 from __future__ import annotations
 
@@ -14,37 +14,37 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class PeerSnapshot:
-    """Another node, as this one sees it."""
+    """The state of the session with one peer."""
 
     node: str
     up: bool
-    """Whether there is a link now."""
+    """Whether the peer is connected."""
     refs: int
-    """Actors there that somebody here knows."""
+    """The number of the peer's actors that are referenced locally."""
     waiting: int
-    """Requests that have left, and have no answer yet."""
+    """The number of outgoing requests in flight."""
     in_hand: int
-    """Requests from there that have no answer yet."""
+    """The number of incoming requests that have no reply yet."""
     link: LinkStats | None
 
 
 @attrs.frozen
 class NodeSnapshot:
-    """A node at one moment."""
+    """The state of a node at one point in time."""
 
     name: str
     addresses: tuple[str, ...]
     exports: dict[str, str]
-    """The paths of the actors that others may find, by name."""
+    """The paths of the exported actors, by export name."""
     refused: int
-    """Messages that were told by other nodes and could not be taken."""
+    """The number of incoming tells that were rejected."""
     strangers: dict[str, int]
-    """How many connections never became links, by the code of the error, or `full`."""
+    """Counts of rejected incoming connections by error code. `full` means a connection limit was reached."""
     peers: tuple[PeerSnapshot, ...]
 
 
 def take_snapshot(node: Node) -> NodeSnapshot:
-    """The node as it stands. Sync."""
+    """Return the current state of `node`."""
     local = node.home_
     peers = (
         PeerSnapshot(

@@ -14,14 +14,14 @@ import trio
 from transport._errors import AdminTokenRefused
 
 MIN_LENGTH, MAX_LENGTH = 16, 4096
-"""Characters of a token."""
+"""Bounds of a token's length, in characters."""
 
 _log = logging.getLogger("tenure.transport")
 
 
 @final
 class AdminToken:
-    """What a caller must know to change something over HTTP. Holds no more than a digest of it."""
+    """The bearer token that authorizes POST requests. Only its digest is stored."""
 
     __slots__ = ("_digest",)
 
@@ -33,19 +33,21 @@ class AdminToken:
 
     @classmethod
     async def read(cls, path: str | os.PathLike[str]) -> AdminToken:
-        """Read the token from a file, without the white space around it. Raises `AdminTokenRefused`. Cancelling it
-        leaves the read to its thread."""
+        """Read the token from a file, stripping whitespace.
+
+        Raises `AdminTokenRefused`. Canceling abandons the worker thread.
+        """
         return cls(await trio.to_thread.run_sync(_read, os.fspath(path), abandon_on_cancel=True))
 
     def admits(self, authorization: bytes | None) -> bool:
-        """Whether the value of an `Authorization` header is `Bearer` and this token."""
+        """Return whether an `Authorization` header carries this bearer token."""
         scheme, _, token = (authorization or b"").partition(b" ")
         return scheme.lower() == b"bearer" and hmac.compare_digest(hashlib.sha256(token.strip()).digest(), self._digest)
 
 
 def _read(path: str) -> bytes:
     try:
-        # Not blocked by a pipe that nobody writes to: such a thing is refused below.
+        # O_NONBLOCK avoids hanging on a FIFO, which is rejected below.
         number = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
         with open(number, "rb") as file:
             about = os.fstat(number)

@@ -1,4 +1,4 @@
-"""The probes of a service: whether it is live, whether it is ready, and the request to drain."""
+"""Liveness, readiness and drain endpoints."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ if TYPE_CHECKING:
 
 @final
 class Probes:
-    """What any server answers to the probes of a service."""
+    """The probe handlers of one service, for use with any `HttpSurface`."""
 
     def __init__(self, lifecycle: ServiceLifecycle) -> None:
         self._lifecycle = lifecycle
 
     @property
     def pages(self) -> dict[str, HttpPage]:
-        """Those that are read."""
+        """The GET handlers, by path."""
         return {"/livez": self._livez, "/readyz": self._readyz}
 
     @property
     def actions(self) -> dict[str, HttpPage]:
-        """The one that needs the admin token."""
+        """The POST handlers, by path. They require the admin token."""
         return {"/drainz": self._drainz}
 
     def _livez(self) -> tuple[int, str, bytes]:
@@ -49,11 +49,11 @@ class Probes:
 
 @final
 class ProbeServer(HttpSurface):
-    """An HTTP server with the probes of one service, to be given to its `start`.
+    """An HTTP server for a service's health checks. Pass it to `ServiceLifecycle.start`.
 
-    `GET /livez` and `GET /readyz` answer 200 or 503; `POST /drainz` needs the admin token and requests the shutdown
-    with reason "pre_stop". The body of each is JSON: `{"status": ..., "state": ...}`. `pages` adds others, such as
-    metrics. It goes on answering while the service drains.
+    `GET /livez` and `GET /readyz` return 200 or 503. `POST /drainz` requires the admin token and requests a shutdown
+    with reason "pre_stop". Each body is JSON: `{"status": ..., "state": ...}`. `pages` adds GET handlers, such as
+    metrics. The server keeps responding while the service drains.
     """
 
     def __init__(
@@ -78,8 +78,11 @@ class ProbeServer(HttpSurface):
     def from_environment(
         cls, lifecycle: ServiceLifecycle, environ: Mapping[str, str], *, pages: Mapping[str, HttpPage] | None = None
     ) -> ProbeServer | None:
-        """A server at TENURE_HEALTH_BIND, like `127.0.0.1:8080`, with the token in the file that
-        TENURE_ADMIN_TOKEN_FILE names; None if the first is absent or blank. Raises `HttpSettingsInvalid`."""
+        """Create a server from environment variables, or return None if `TENURE_HEALTH_BIND` is unset or blank.
+
+        `TENURE_HEALTH_BIND` is an address such as `127.0.0.1:8080`, and `TENURE_ADMIN_TOKEN_FILE` is the token's path.
+        Raises `HttpSettingsInvalid` for an invalid address.
+        """
         address = environ.get("TENURE_HEALTH_BIND", "").strip()
         if not address:
             return None

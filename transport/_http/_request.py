@@ -1,4 +1,4 @@
-"""One request and its answer as bytes. Sans-I/O, on h11: bytes in, request or refusal out; answer in, bytes out."""
+"""Parse one HTTP request and encode its response with h11, without I/O."""
 
 from __future__ import annotations
 
@@ -11,25 +11,25 @@ import h11
 
 @attrs.frozen
 class HttpRequest:
-    """A request that has arrived whole."""
+    """A completely received HTTP request."""
 
     method: str
     path: str
-    """Without the query, as it was sent."""
+    """The path without the query string, not percent-decoded."""
     headers: tuple[tuple[bytes, bytes], ...]
-    """Names are in lower case."""
+    """Header names and values. Names are lowercase."""
     body: bytes
     query: str = ""
-    """What follows the question mark, as it was sent."""
+    """The query string, not percent-decoded."""
 
     def header(self, name: bytes) -> bytes | None:
-        """The first value of a header; `name` in lower case."""
+        """Return the first value of the header with the lowercase `name`, or None."""
         return next((value for key, value in self.headers if key == name), None)
 
 
 @attrs.frozen
 class HttpAnswer:
-    """What is sent back. The headers that frame it are added by the server."""
+    """An HTTP response. The server adds the framing headers."""
 
     status: int
     content_type: str
@@ -38,7 +38,7 @@ class HttpAnswer:
 
 
 class HttpRefused(Exception):
-    """The bytes of a client are no request that is served. `status` says why."""
+    """The request is invalid or exceeds a limit. `status` is the HTTP status to return."""
 
     def __init__(self, status: int) -> None:
         super().__init__(status)
@@ -46,7 +46,7 @@ class HttpRefused(Exception):
 
 
 class HttpGone(Exception):
-    """The client closed before it asked anything."""
+    """The connection closed before a request arrived."""
 
 
 REASONS = {
@@ -58,18 +58,18 @@ REASONS = {
 
 
 def json_body(**fields: str) -> bytes:
-    """`fields` as one JSON object on a line."""
+    """Encode `fields` as one line of JSON."""
     return json.dumps(fields).encode() + b"\n"
 
 
 def error_response(status: int, headers: tuple[tuple[str, str], ...] = ()) -> HttpAnswer:
-    """The answer that says no more than its status."""
+    """Return an error response that reveals only its status."""
     return HttpAnswer(status, "application/json", json_body(status=REASONS.get(status, "Error").lower()), headers)
 
 
 @final
 class HttpExchange:
-    """The bytes of one connection, which carries one request."""
+    """The protocol state of a connection that carries one request."""
 
     def __init__(self, request_bytes: int) -> None:
         self._limit = request_bytes
@@ -80,15 +80,15 @@ class HttpExchange:
 
     @property
     def room(self) -> int:
-        """How many bytes to read next at most: one more than may come."""
+        """The size of the next read: the remaining limit plus one byte, to detect an oversized request."""
         return self._limit - self._received + 1
 
     def feed(self, data: bytes) -> HttpRequest | None:
-        """Take bytes, none at the end of the stream; the request once it is whole. Raises `HttpRefused`, `HttpGone`."""
+        """Consume `data` (empty at EOF), and return the request once complete. Raises `HttpRefused` or `HttpGone`."""
         left = self._limit - self._received
         self._received += len(data)
         try:
-            if left or not data:  # no bytes would be the end of the stream
+            if left or not data:  # h11 treats empty data as EOF.
                 self._connection.receive_data(data[:left])
             request = self._next()
         except h11.RemoteProtocolError as exc:
@@ -120,13 +120,13 @@ class HttpExchange:
         return HttpRequest(head.method.decode("ascii"), path, tuple(head.headers), bytes(self._body), query)
 
     def proceed(self) -> bytes:
-        """What to send to a client that waits to be told to go on with its body; mostly nothing."""
+        """Return a `100 Continue` response if the client is waiting for one, or empty bytes."""
         if not self._connection.they_are_waiting_for_100_continue:
             return b""
         return self._connection.send(h11.InformationalResponse(status_code=100, headers=[])) or b""
 
     def render(self, answer: HttpAnswer) -> bytes:
-        """The whole answer. Raises `h11.LocalProtocolError` for one that HTTP cannot carry, with nothing sent."""
+        """Encode a response. Raises `h11.LocalProtocolError` if it is invalid."""
         headers = [("Connection", "close"), *answer.headers]
         if answer.status != 304:
             headers += [("Content-Type", answer.content_type), ("Content-Length", str(len(answer.body)))]
@@ -141,7 +141,7 @@ class HttpExchange:
         return b"".join(part for part in parts if part)
 
     def switch(self, headers: list[tuple[str, str]]) -> tuple[bytes, bytes]:
-        """The answer after which the connection speaks another protocol, and what has come of that already."""
+        """Return a `101 Switching Protocols` response, and the bytes already received in the new protocol."""
         reason = b"Switching Protocols"
         answer = self._connection.send(h11.InformationalResponse(status_code=101, headers=headers, reason=reason))
         return answer or b"", self._connection.trailing_data[0]

@@ -1,4 +1,4 @@
-"""Which answer a request gets: the table of paths, the methods of each, and the admin token before every POST."""
+"""Route requests by path and method, and authenticate POST requests."""
 
 from __future__ import annotations
 
@@ -12,22 +12,24 @@ if TYPE_CHECKING:
     from ._admin_token import AdminToken
 
 HttpPage = Callable[[], tuple[int, str, bytes]]
-"""Makes the answer of one path: status, content type, body. Sync and quick; what it raises is logged and answered
-500."""
+"""A synchronous HTTP handler that returns the status, content type and body.
+
+It must not block. An exception is logged and produces status 500.
+"""
 
 _log = logging.getLogger("tenure.transport")
 
 
 @final
 class HttpRoutes:
-    """Pages are read by GET and HEAD, actions are done by POST."""
+    """A routing table of pages (GET and HEAD) and actions (POST)."""
 
     def __init__(self, pages: Mapping[str, HttpPage], actions: Mapping[str, HttpPage]) -> None:
         self._pages = dict(pages)
         self._actions = dict(actions)
 
     async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer:
-        """The answer. Raises only `Cancelled`. Without a token nothing can be done by POST."""
+        """Return the response. Raises only `Cancelled`. Without a token, every POST is rejected."""
         page, action = self._pages.get(request.path), self._actions.get(request.path)
         if page is None and action is None:
             return error_response(404)

@@ -1,4 +1,4 @@
-"""A small HTTP/1.1 server for probes, metrics and pages: one request for each connection, everything bounded."""
+"""A small HTTP/1.1 server with bounded resource use and one request per connection."""
 
 from __future__ import annotations
 
@@ -27,8 +27,10 @@ if TYPE_CHECKING:
 
 LINGER_SECONDS = 1.0
 LINGER_BYTES = 65536
-"""How long, and over how much, the rest of a request is read after the answer. Closing over unread bytes would reset
-the connection, and take the answer from the client."""
+"""Limits on discarding input after the response.
+
+Closing with unread input resets the connection, and the client could lose the response.
+"""
 
 _log = logging.getLogger("tenure.transport")
 
@@ -38,11 +40,18 @@ class _Listener(Protocol):
 
 
 class HttpSurface:
-    """An HTTP server. `run` it, or give it to `ServiceLifecycle.start`, which calls `bind`, `serve` and `close`.
+    """An HTTP server.
 
-    `pages` are read by GET and HEAD, `actions` are done by POST, with `Authorization: Bearer` and the admin token,
-    which is in a file; without the file every POST is refused. A `site` has more than that, see there. Bad input is
-    answered and ends its own connection only.
+    Call `run`, or pass it to `ServiceLifecycle.start`, which calls `bind`, `serve` and `close`. An invalid request gets
+    an error response and affects only its own connection.
+
+    Args:
+        settings: The address and limits.
+        pages: GET and HEAD handlers, by path.
+        actions: POST handlers, by path. Requests need `Authorization: Bearer` with the admin token.
+        site: A web application with files, async handlers and WebSockets.
+        admin_token_file: The file that holds the admin token. Without it, every POST is rejected.
+        name: The name used for the task and in logs.
     """
 
     def __init__(
@@ -78,19 +87,22 @@ class HttpSurface:
 
     @property
     def address(self) -> tuple[str, int] | None:
-        """Host and port that it listens on; None while it does not."""
+        """The bound host and port, or None while not listening."""
         return self._address
 
     @property
     def connections(self) -> int:
-        """How many connections are open now; never more than `HttpSettings.connections`."""
+        """The number of open connections, at most `HttpSettings.connections`."""
         return self._connections
 
-    # -- the three steps
+    # -- lifecycle
 
     async def bind(self) -> None:
-        """Read the token and listen. Raises `AdminTokenRefused` or `ListenFailed`, with nothing left open; may be
-        called again, except while serving (`ContractViolation`). A checkpoint; cancelling it leaves nothing open."""
+        """Read the admin token and start listening.
+
+        Raises `AdminTokenRefused` or `ListenFailed`. It may be called again, but raises `ContractViolation` while
+        serving. This is a checkpoint; failure and cancellation leave nothing open.
+        """
         if self._listener is not None and not self._bound:  # serve() has taken the listener
             raise ContractViolation(f"HTTP server {self._name!r} is already running")
         self.close()
@@ -110,9 +122,10 @@ class HttpSurface:
             )
 
     async def serve(self) -> None:
-        """Answer until `close`, then finish the answers in hand and return; at once if `close` came first.
+        """Serve until `close` is called, then finish the responses in flight.
 
-        Raises `NotBound`, and `AcceptFailed` when the listener is beyond help. Cancelling it ends every connection.
+        Returns immediately if already closed. Raises `NotBound` without a preceding `bind`, and `AcceptFailed` if the
+        listener fails permanently. Canceling closes all connections.
         """
         bound, self._bound = self._bound, False
         if not bound:
@@ -132,7 +145,7 @@ class HttpSurface:
             raise failure
 
     def close(self) -> None:
-        """Stop listening and end every connection that has not sent its request. Sync; may be called at any time."""
+        """Stop listening, and close WebSockets and connections without a complete request. Safe at any time."""
         self._closed = True
         listener, self._listener, self._address = self._listener, None, None
         if listener is not None:
@@ -141,7 +154,7 @@ class HttpSurface:
             scope.cancel()
 
     async def run(self) -> None:
-        """`bind`, then `serve`."""
+        """Call `bind`, then `serve`."""
         await self.bind()
         await self.serve()
 
@@ -181,12 +194,12 @@ class HttpSurface:
             slots.release()
 
     async def handle(self, stream: HalfCloseableStream) -> None:
-        """Answer one request on `stream` and close it. Raises nothing but `Cancelled`."""
+        """Serve one request on `stream` and close it. Raises only `Cancelled`."""
         try:
             async with stream:
                 await self._exchange(stream)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass  # the client has gone
+            pass  # The client disconnected.
         except Exception:
             _log.exception("HTTP server %r: unexpected error on a connection", self._name)
 
@@ -263,7 +276,7 @@ class HttpSurface:
 
     @contextmanager
     def _until_close(self, within: float) -> Generator[trio.CancelScope, None, None]:
-        """A scope that ends after `within` seconds, and at once when the server is closed."""
+        """Open a scope that is canceled after `within` seconds or when the server closes."""
         with trio.move_on_after(within) as scope:
             if self._closed:
                 scope.cancel()

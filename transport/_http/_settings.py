@@ -1,4 +1,4 @@
-"""What an HTTP server is told."""
+"""HTTP server settings and their validation."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ from transport._errors import HttpSettingsInvalid
 
 @attrs.frozen
 class HttpSettings:
-    """Address and limits of an HTTP server. Raises `HttpSettingsInvalid` with every mistake at once."""
+    """The address and limits of an HTTP server. Raises `HttpSettingsInvalid`, listing every invalid field."""
 
     host: str = "127.0.0.1"
-    """An IP address to listen on. Anything off loopback shows the surface, and the admin token, to the network."""
+    """The IP address to listen on. A non-loopback address exposes the server and its admin token to the network."""
 
     port: int = 0
-    """0 to 65535; 0 takes a free one, see `HttpSurface.address`."""
+    """The TCP port. 0 selects a free one; see `HttpSurface.address`."""
 
     connections: int = 64
-    """Connections at a time, 1 to 4096. Further ones wait in the system's backlog."""
+    """Maximum concurrent connections, 1 to 4096. Further ones wait in the listen backlog."""
 
     request_bytes: int = 2048
-    """Bytes of a request, head and body, 256 to 1048576; a larger one is answered 431 or 413."""
+    """Maximum request size including headers, 256 to 1048576 bytes. A larger request gets status 431 or 413."""
 
     read_timeout: float = 2.0
-    """Seconds from the connection to the end of its request; a slower client is answered 408."""
+    """Seconds allowed to receive the request. A slower client gets status 408."""
 
     write_timeout: float = 2.0
-    """Seconds that a client has to take its answer."""
+    """Seconds allowed to send the response."""
 
     def __attrs_post_init__(self) -> None:
         mistakes = tuple(_validate(self))
@@ -46,7 +46,7 @@ class HttpSettings:
 
     @classmethod
     def at(cls, address: str) -> HttpSettings:
-        """Settings for an address like `127.0.0.1:8080` or `[::1]:8080`. Raises `HttpSettingsInvalid`."""
+        """Return settings for an address such as `127.0.0.1:8080` or `[::1]:8080`. Raises `HttpSettingsInvalid`."""
         parts = split_host_port(address.strip())
         if parts is None or not is_ip_address(parts[0]):
             raise HttpSettingsInvalid(("address must be IP:PORT, such as 127.0.0.1:8080 or [::1]:8080",))
@@ -69,5 +69,5 @@ def _validate(settings: HttpSettings) -> Iterator[str]:
 
 
 def without_brackets(host: str) -> str:
-    """The address of `[::1]`, and any other host as it is."""
+    """Remove the brackets from an IPv6 literal, if present."""
     return host[1:-1] if host.startswith("[") and host.endswith("]") else host

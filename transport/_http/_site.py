@@ -1,7 +1,6 @@
-"""What a web application adds to the HTTP server: files, views, actions with a body, and a websocket.
+"""Static files, async handlers and WebSockets for a web application.
 
-Browsers read these paths with a user's rights, so every request is looked at first: a page of another origin gets
-nothing, whatever its DNS server says about our address.
+The `Host` and `Origin` headers of every request are checked, to block DNS rebinding and cross-origin access.
 """
 
 from __future__ import annotations
@@ -24,10 +23,10 @@ if TYPE_CHECKING:
     from ._admin_token import AdminToken
 
 HttpView = Callable[[HttpRequest], Awaitable[HttpAnswer]]
-"""Answers the requests of one path. What it raises is logged and answered 500; it has 10 seconds."""
+"""An async HTTP handler with a 10-second timeout. An exception is logged and produces status 500."""
 
 HttpConversation = Callable[[HttpSocket], Awaitable[None]]
-"""Talks over one websocket until it returns. May let `SocketClosed` through."""
+"""A WebSocket handler. The connection closes when it returns or raises `SocketClosed`."""
 
 VIEW_TIMEOUT: Final = 10.0
 
@@ -38,7 +37,7 @@ CONTENT_SECURITY_POLICY: Final = "; ".join(
         "trusted-types 'none'",
     )
 )  # fmt: skip
-"""What a page may load: its own files, and nothing inline. No text ever becomes markup."""
+"""Allows only same-origin resources, and forbids inline code and assigning strings as HTML."""
 
 SECURITY_HEADERS: Final = (
     ("Content-Security-Policy", CONTENT_SECURITY_POLICY),
@@ -56,7 +55,7 @@ _log = logging.getLogger("tenure.transport")
 @final
 @attrs.frozen
 class HttpFile:
-    """A file that browsers may keep, and ask about again."""
+    """A static file that browsers cache and revalidate by ETag."""
 
     content_type: str
     body: bytes = attrs.field(repr=False)
@@ -66,7 +65,7 @@ class HttpFile:
         object.__setattr__(self, "etag", f'"{hashlib.sha256(self.body).hexdigest()[:20]}"')
 
     def answer(self, request: HttpRequest) -> HttpAnswer:
-        """The file, or 304 if the browser has it."""
+        """Return the file, or status 304 if the client's copy is current."""
         headers = (("ETag", self.etag), ("Cache-Control", "no-cache"))
         known = (request.header(b"if-none-match") or b"").decode("latin-1")
         if self.etag in (tag.strip().removeprefix("W/") for tag in known.split(",")):
@@ -77,26 +76,27 @@ class HttpFile:
 @final
 @attrs.frozen
 class WebSocketUpgrade:
-    """A websocket that is accepted: with which headers, and who is to talk."""
+    """An accepted WebSocket upgrade: the response headers and the handler."""
 
     headers: list[tuple[str, str]]
     run: HttpConversation
 
 
 def _names(hosts: Collection[str]) -> Collection[str]:
-    """In lower case. A text alone is one name: whether others are part of it says nothing."""
+    """Lowercase host names. A single string is one name, so that `in` never matches a substring."""
     return frozenset(name.lower() for name in ((hosts,) if isinstance(hosts, str) else hosts))
 
 
 @final
 @attrs.frozen(kw_only=True)
 class HttpSite:
-    """A web application, by its paths. `files` and `views` are read by GET and HEAD; `actions` are done by POST with
-    the admin token and a body of type application/json; `talks` are websockets that speak `subprotocol`.
+    """The routes of a web application.
 
-    Its paths answer to clients that call the server by an IP address, by `localhost`, or by one of the names in
-    `hosts`: others get 421, since a stranger's page could come by its own name (DNS rebinding). Browsers on a page of
-    another origin get 403.
+    `files` and `views` serve GET and HEAD. `actions` serve POST and require the admin token and an `application/json`
+    body. `talks` are WebSocket handlers for `subprotocol`.
+
+    To prevent DNS rebinding, the `Host` header must be an IP address, `localhost` or a name in `hosts`; other requests
+    get status 421. Cross-origin requests get status 403.
     """
 
     files: Mapping[str, HttpFile] = attrs.field(factory=dict[str, HttpFile])
@@ -107,11 +107,11 @@ class HttpSite:
     hosts: Collection[str] = attrs.field(default=(), converter=_names)
 
     def has(self, path: str) -> bool:
-        """Whether the path is one of its own."""
+        """Return whether the site has a route for `path`."""
         return any(path in paths for paths in (self.files, self.views, self.actions, self.talks))
 
     async def answer(self, request: HttpRequest, token: AdminToken | None) -> HttpAnswer | WebSocketUpgrade:
-        """The answer, or who is to talk over a websocket. Raises nothing but `Cancelled`."""
+        """Return the response or the accepted WebSocket upgrade. Raises only `Cancelled`."""
         status = self._refused(request)
         if status == 421:
             return HttpAnswer(status, "text/plain; charset=utf-8", UNKNOWN_HOST_BODY)
@@ -148,7 +148,7 @@ class HttpSite:
             return error_response(403)
         if not token.admits(request.header(b"authorization")):
             return error_response(401, (("WWW-Authenticate", "Bearer"),))
-        # No form of another page can send this type.
+        # CSRF protection: an HTML form cannot send this content type.
         if (request.header(b"content-type") or b"").partition(b";")[0].strip().lower() != b"application/json":
             return error_response(415)
         return await _call_handler(self.actions[path], request)
@@ -165,6 +165,6 @@ async def _call_handler(view: HttpView, request: HttpRequest) -> HttpAnswer:
 
 
 def _name_of(host: str) -> str:
-    """The host without its port."""
+    """Return `host` without its port."""
     name, colon, port = host.rpartition(":")
     return name if colon and port.isdigit() else host

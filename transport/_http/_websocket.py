@@ -1,6 +1,6 @@
-"""A websocket with a page in a browser: text both ways, on the port of the HTTP server.
+"""Text WebSockets for browsers, on the HTTP server's port.
 
-One task reads and one writes, and the reader never writes: what it would answer (pongs) leaves with the next message.
+The reading task never writes, so it cannot block on the writer. Pongs are sent with the next message.
 """
 
 from __future__ import annotations
@@ -22,26 +22,26 @@ if TYPE_CHECKING:
     from ._request import HttpRequest
 
 MAX_MESSAGE_LENGTH: Final = 65536
-"""Bytes of a message that a browser may send."""
+"""Maximum characters in a received message."""
 
 MAX_FRAGMENTS: Final = 64
-"""Parts in which such a message may come."""
+"""Maximum fragments in a received message."""
 
 MAX_PENDING_PONGS: Final = 16
-"""Pings that may wait for their answers; who sends more is closed."""
+"""Maximum unanswered pings before the connection is closed."""
 
 CLOSE_TIMEOUT: Final = 1.0
 MAX_DRAIN_BYTES: Final = 262144
-"""Seconds, and bytes, until the browser's close frame."""
+"""Limits, in seconds and bytes, on waiting for the client's close frame."""
 
 VERSION: Final = b"13"
 
 ABNORMAL: Final = 1006
-"""The code of an end that nobody has announced. It is never sent."""
+"""The close code for a connection that ended without a close frame. It is never sent."""
 
 
 def accept_headers(request: HttpRequest, subprotocol: str) -> list[tuple[str, str]] | None:
-    """The headers that accept the websocket; None if it is none that is spoken here."""
+    """Return the headers that accept an upgrade request, or None if it is invalid or unsupported."""
     key = request.header(b"sec-websocket-key")
     offered = (request.header(b"sec-websocket-protocol") or b"").decode("latin-1").split(",")
     if key is None or (request.header(b"upgrade") or b"").lower() != b"websocket":
@@ -60,7 +60,7 @@ def accept_headers(request: HttpRequest, subprotocol: str) -> list[tuple[str, st
 
 @final
 class HttpSocket:
-    """A websocket. One task may `receive` while another one sends."""
+    """A server-side WebSocket. One task may receive while another sends."""
 
     def __init__(self, stream: Stream, trailing: bytes, write_timeout: float) -> None:
         self._stream = stream
@@ -76,8 +76,11 @@ class HttpSocket:
         return f"<HttpSocket {'open' if self._end is None else self._end}>"
 
     async def receive(self) -> str:
-        """The next message. Raises `SocketClosed` at the end, also when the browser breaks the protocol: that is told
-        to it by `close`. Cancelling it loses nothing."""
+        """Return the next text message.
+
+        Raises `SocketClosed` if the connection closes or the client violates the protocol; `close` reports the
+        violation to the client. Canceling loses no data.
+        """
         while self._end is None:
             while self._events:
                 message = self._take(self._events.popleft())
@@ -115,16 +118,21 @@ class HttpSocket:
         return None
 
     async def send(self, text: str) -> None:
-        """Send a message. Raises `SocketClosed` at the end, and when the browser does not take it within the
-        `write_timeout` of the server. A checkpoint; cancelled, it sends all or nothing, within that time."""
+        """Send a text message.
+
+        Raises `SocketClosed` if the connection is closed or the server's `write_timeout` expires. This is a checkpoint.
+        Once started, the write is shielded from cancellation until that timeout.
+        """
         if self._end is not None:
             raise self._end
         pongs, self._pongs = self._pongs, []
         await self._write([*pongs, self._encoded(TextMessage(data=text))])
 
     async def close(self, code: int, reason: str) -> None:
-        """Say why it ends, if that can still be said, and wait a second for the browser to say so too. Its own word, or
-        a mistake of it, comes first. A checkpoint."""
+        """Send a close frame if possible, and wait up to one second for the client's.
+
+        An earlier close or protocol violation by the client overrides `code` and `reason`. The wait can be canceled.
+        """
         if self._end is not None:
             code, reason = self._end.code, self._end.reason
         if code == ABNORMAL:
@@ -132,12 +140,12 @@ class HttpSocket:
         try:
             await self._write([self._encoded(CloseConnection(code=code, reason=reason[:100]))])
         except SocketClosed:
-            return  # nobody hears it
+            return  # The connection is already broken.
         with trio.move_on_after(CLOSE_TIMEOUT):
             await self._await_close_frame()
 
     async def _await_close_frame(self) -> None:
-        """Read to the browser's close frame. To close over unread bytes could take ours from it."""
+        """Read until the client's close frame. Closing with unread input could make the client lose ours."""
         left = MAX_DRAIN_BYTES
         while self._frames.state is not ConnectionState.CLOSED and left > 0:
             try:
@@ -152,12 +160,12 @@ class HttpSocket:
     def _encoded(self, event: Event) -> bytes:
         try:
             return self._frames.send(event)
-        except LocalProtocolError as exc:  # the browser's close frame is there, and not yet read
+        except LocalProtocolError as exc:  # The client's close frame has arrived but is not processed yet.
             raise SocketClosed(ABNORMAL, "closed by the client") from exc
 
     async def _write(self, frames: list[bytes]) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()
-        # Shielded: half a frame would spoil all that follows, the close frame too.
+        # Shielded because a partial frame would corrupt the rest of the stream.
         with trio.CancelScope(shield=True, deadline=trio.current_time() + self._timeout):
             try:
                 await self._stream.send_all(b"".join(frames))

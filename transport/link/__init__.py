@@ -1,7 +1,8 @@
-"""Links between processes: frames of bytes over one websocket, in two lanes, with credits, heartbeats and a handshake.
+"""Authenticated connections between nodes, with heartbeats and flow control.
 
-`Links` holds the links of a node, a `Dialer` keeps one to an address, an `Acceptor` takes those that come. A `Link` by
-itself runs over any Trio stream.
+A `Link` carries frames over one WebSocket on any Trio stream. It has a control lane and a bulk lane, so large payloads
+do not block small messages. `Links` keeps one link per peer, a `Dialer` connects and reconnects, and an `Acceptor`
+listens. The handshake, queues, flow control and failure detector are sans-I/O; `_driver` runs them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Takes the connections of other nodes."""
+"""Accept incoming connections from peers."""
 
 from __future__ import annotations
 
@@ -27,17 +27,18 @@ _log = logging.getLogger("tenure.transport")
 
 @final
 class Acceptor:
-    """Listens at one address and makes links of the connections that come.
+    """A listener that turns incoming connections into links.
 
-    What a stranger does harms its own connection only: it has seconds and bytes to prove itself (`LinkSettings`), and
-    beyond the limits here it is closed at once.
+    `LinkSettings` limits the time and bytes available to an unauthenticated client. Connections beyond the limits below
+    are closed immediately.
 
     Args:
-        tls: a server's context, for TLS. Off loopback it is required, unless `insecure`.
-        connections: how many may be open at a time.
-        per_address: how many of these from one IP address. Does not count for unix sockets.
+        tls: A server context. Required on a non-loopback address unless `insecure` is set.
+        connections: The maximum number of open connections.
+        per_address: The maximum from one IP address. Ignored for Unix sockets.
+        timeout: The TLS handshake timeout in seconds.
 
-    Raises `InsecureRefused`.
+    Raises `InsecureRefused` if required encryption or authentication is missing.
     """
 
     def __init__(
@@ -53,9 +54,9 @@ class Acceptor:
     ) -> None:
         check_protection(address, links.me, tls, listens=True, insecure=insecure)
         self.address = address
-        """Where it listens: with the port that it got, once it runs."""
+        """The listening address. Once running, it has the port that was actually bound."""
         self.refused: Counter[str] = Counter()
-        """How many connections never became links, by the code of the error, or `full`."""
+        """Counts of rejected connections by error code. `full` means a connection limit was reached."""
         self._links = links
         self._tls = None if isinstance(address, UnixAddress) else tls
         self._connections = connections
@@ -68,13 +69,14 @@ class Acceptor:
 
     @property
     def connections(self) -> int:
-        """How many connections are open."""
+        """The number of open connections."""
         return self._open.total()
 
     async def run(self, *, task_status: trio.TaskStatus[Address] = trio.TASK_STATUS_IGNORED) -> None:
-        """Accept until cancelled; that cuts its links. Started by `nursery.start`, it listens when that returns.
+        """Accept connections until canceled, which aborts their links.
 
-        Raises `ListenFailed`, and `AcceptFailed` when the listener is beyond help.
+        `nursery.start` returns the bound address. Raises `ListenFailed` if binding fails, and `AcceptFailed` if the
+        listener fails permanently.
         """
         try:
             listener = await listen(self.address)

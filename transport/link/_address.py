@@ -1,4 +1,4 @@
-"""Where links lead, and what protects them there."""
+"""Link addresses, socket and TLS setup, and transport security checks."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _log = logging.getLogger("tenure.transport")
 
 @attrs.frozen
 class TcpAddress:
-    """A host, by name or IP address, and a port. To listen at port 0 takes a free one."""
+    """A host name or IP address, and a port. Listening on port 0 selects a free port."""
 
     host: str
     port: int
@@ -35,7 +35,7 @@ class TcpAddress:
 
     @property
     def loopback(self) -> bool:
-        """Whether only this machine is there."""
+        """Whether the host is a loopback address or `localhost`."""
         try:
             return ipaddress.ip_address(self.host).is_loopback
         except ValueError:
@@ -44,7 +44,7 @@ class TcpAddress:
 
 @attrs.frozen
 class UnixAddress:
-    """A unix socket. A listener makes it with mode 0600: only processes of the same user can connect."""
+    """A Unix socket path. Listeners create it with mode 0600, so only the same user can connect."""
 
     path: str
 
@@ -53,14 +53,11 @@ class UnixAddress:
 
 
 Address = TcpAddress | UnixAddress
-"""Where a node listens."""
+"""A TCP or Unix socket address."""
 
 
 def address_of(text: str) -> Address:
-    """The address that is written as `tcp://host:port`, `host:port`, `[::1]:port` or `unix:/path`.
-
-    Raises `LinkSettingsInvalid`.
-    """
+    """Parse `tcp://host:port`, `host:port`, `[::1]:port` or `unix:/path`. Raises `LinkSettingsInvalid`."""
     if text.startswith("unix:"):
         return UnixAddress(text.removeprefix("unix:").removeprefix("//"))
     parts = split_host_port(text.removeprefix("tcp://"))
@@ -73,14 +70,14 @@ def address_of(text: str) -> Address:
 def check_protection(
     address: Address, me: Identity, tls: ssl.SSLContext | None, *, listens: bool, insecure: bool
 ) -> None:
-    """Raise `InsecureRefused` if a link there would be open to others. With `insecure` log it in place of that."""
+    """Raise `InsecureRefused` if a link lacks required security. `insecure` reduces missing TLS to a warning."""
     if isinstance(address, UnixAddress):
         return
     if tls is None and not address.loopback:
         if not insecure:
             raise InsecureRefused(str(address), "a non-loopback address requires an SSL context or insecure=True")
         _log.warning("Links at %s are not encrypted. Anyone on the network path can read and modify them.", address)
-    # A listener's context that demands certificates knows who is there; a dialer's always does.
+    # A verified certificate authenticates the peer without a token.
     proven = tls is not None and tls.verify_mode == ssl.CERT_REQUIRED
     if not (me.token or proven):
         what = "client" if listens else "server"
@@ -88,14 +85,14 @@ def check_protection(
 
 
 def is_open(address: Address, tls: ssl.SSLContext | None) -> bool:
-    """Whether somebody can be between this node and that address who takes what is said for something else."""
+    """Return whether an intermediary could see the plaintext, in which case WebSocket masking is required."""
     return tls is None and isinstance(address, TcpAddress) and not address.loopback
 
 
 async def connect(address: Address, me: Identity, tls: ssl.SSLContext | None, name: str | None) -> trio.abc.Stream:
-    """A connection to that address, with TLS if a context is given; `name` is the one that its certificate must have.
+    """Connect to `address`. With `tls`, the peer's certificate must match `name`.
 
-    Raises `ConnectFailed`, `TlsFailed` or `InsecureRefused`, with nothing left open, as when it is cancelled.
+    Raises `ConnectFailed`, `TlsFailed` or `InsecureRefused`. Failure and cancellation leave nothing open.
     """
     try:
         if isinstance(address, UnixAddress):
@@ -117,7 +114,10 @@ async def connect(address: Address, me: Identity, tls: ssl.SSLContext | None, na
 async def encrypted(
     stream: trio.abc.Stream, tls: ssl.SSLContext, address: str, name: str | None = None
 ) -> trio.SSLStream[trio.abc.Stream]:
-    """Shake hands by TLS; as the server if there is no `name`. Raises `TlsFailed`, and closes the stream then."""
+    """Perform the TLS handshake, as the server if `name` is None.
+
+    On failure, closes the stream and raises `TlsFailed`.
+    """
     try:
         secured = trio.SSLStream(stream, tls, server_hostname=name, server_side=name is None, https_compatible=True)
     except ValueError as exc:
@@ -136,7 +136,7 @@ async def encrypted(
 
 
 def names_of(stream: trio.abc.Stream) -> tuple[str, ...] | None:
-    """The DNS names in the certificate that the peer has shown; None if it has shown none."""
+    """Return the DNS names in the peer's certificate, or None if it presented none."""
     certificate: dict[str, Any] | None = stream.getpeercert() if isinstance(stream, trio.SSLStream) else None
     if not certificate:
         return None
@@ -144,7 +144,7 @@ def names_of(stream: trio.abc.Stream) -> tuple[str, ...] | None:
 
 
 async def listen(address: Address) -> trio.SocketListener:
-    """Listen there. Raises OSError."""
+    """Open a listener. Raises `OSError`."""
     if isinstance(address, TcpAddress):
         return (await trio.open_tcp_listeners(address.port, host=address.host))[0]
     await _remove_dead(address.path)
@@ -160,13 +160,13 @@ async def listen(address: Address) -> trio.SocketListener:
 
 
 async def _remove_dead(path: str) -> None:
-    """Remove the socket that a process left there when it was killed."""
+    """Remove a stale socket file left by a killed process."""
     try:
         (await trio.open_unix_socket(path)).socket.close()
     except ConnectionRefusedError:
         os.unlink(path)
     except OSError:
-        pass  # nothing there, or nothing that may be removed: bind says so
+        pass  # The path is absent or not ours to remove. bind() reports any problem.
 
 
 def _check_owner(address: UnixAddress) -> None:

@@ -1,4 +1,4 @@
-"""How long to wait before a peer is dialed again. Plain: time and chance are told."""
+"""The sans-I/O reconnect backoff policy."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from lifecycle._util._backoff import backoff_delay
 
 @final
 class Redial:
-    """Full jitter: each wait is drawn between `least` and a bound that doubles from there up to `most` seconds. A link
-    that held for `stable` seconds begins anew."""
+    """Exponential reconnect backoff with full jitter.
+
+    Each delay is drawn between `least` seconds and a bound that doubles up to `most`. A link that lasts `stable`
+    seconds resets the bound. `chance` returns a random number from 0 to 1.
+    """
 
     __slots__ = ("_failures", "_maximum", "_minimum", "_random", "_stable")
 
@@ -31,7 +34,7 @@ class Redial:
         self._failures = 0
 
     def failed(self, held: float = 0.0) -> float:
-        """A dial failed, or a link ended that had held for `held` seconds. Seconds to wait."""
+        """Record a failed attempt, or a link that closed after `held` seconds. Return the delay in seconds."""
         if held >= self._stable:
             self._failures = 0
         self._failures += 1

@@ -1,4 +1,4 @@
-"""Keeps a link to one address."""
+"""Connect to one address, and reconnect with backoff."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ _log = logging.getLogger("tenure.transport")
 
 @final
 class Dialer:
-    """Dials one address, again and again: a link that ends is followed by another.
+    """A client that keeps a link to one address by reconnecting whenever it closes.
 
-    It waits longer after each failure, at random, from 0.1 to 5 seconds. While the node there is linked otherwise, as
-    when it has dialed this one, it does not dial.
+    It does not dial while another link to the same peer exists.
 
     Args:
-        node: the id of the node that is there, where it is known. Its certificate must have that name, and it is not
-            dialed while it is linked otherwise.
-        yields: seconds that such a node has to dial first.
-        tls: a client's context, for TLS. Off loopback it is required, unless `insecure`.
-        name: the name that must be in the certificate; the node's id by default, or else the address's host.
+        node: The peer's name, if known.
+        yields: Seconds to wait for `node` to dial first.
+        tls: A client context. Required for a non-loopback address unless `insecure` is set.
+        name: The name that the certificate must match. Defaults to `node`, then to the address's host.
+        timeout: The connect timeout in seconds, including TLS.
+        redial: The backoff policy. Defaults to 0.1 to 5 seconds with jitter.
 
-    Raises `InsecureRefused`.
+    Raises `InsecureRefused` if required encryption or authentication is missing.
     """
 
     def __init__(
@@ -54,9 +54,9 @@ class Dialer:
         check_protection(address, links.me, tls, listens=False, insecure=insecure)
         self.address = address
         self.failure: HandshakeFailed | None = None
-        """Why the last dial failed; None after one that did not."""
+        """The error of the last attempt. Reset to None when an established link closes."""
         self.dials: int = 0
-        """How often it has dialed."""
+        """The number of connection attempts."""
         self._links = links
         self._tls = None if isinstance(address, UnixAddress) else tls
         self._node = node
@@ -71,8 +71,10 @@ class Dialer:
         return f"<Dialer to {self.address}, {self.dials} dials>"
 
     async def run(self) -> None:
-        """Dial until cancelled, which cuts the link, or told to `stop`. Raises `InsecureRefused` for an address that
-        turns out to be so."""
+        """Connect and reconnect until `stop` is called.
+
+        Canceling aborts the link. Raises `InsecureRefused` if the address proves insecure when connecting.
+        """
         pause = 0.0
         while not self._is_stopped:
             link: Link | None = None
@@ -92,12 +94,12 @@ class Dialer:
             pause = self._redial.failed(held)
 
     def stop(self) -> None:
-        """Dial no more. Sync; a link that is up stays, and `run` returns when it has ended."""
+        """Stop reconnecting. An established link stays open, and `run` returns when it closes."""
         self._is_stopped = True
         self._waits.cancel()
 
     async def _wait_turn(self, node: str) -> None:
-        """Wait until that node is not linked, and has not dialed in its time."""
+        """Wait until `node` has no link and has not dialed within `yields` seconds."""
         await self._links.gone(node)
         while self._yields:
             await trio.sleep(self._yields)
@@ -113,7 +115,7 @@ class Dialer:
         raise HandshakeTimedOut(str(self.address), f"the connection attempt timed out after {self._timeout:g} s")
 
     async def _run_link(self, link: Link) -> float:
-        """Run the link. Seconds that it was up. Returns when the node there is not linked otherwise."""
+        """Run the link and return its uptime in seconds. If another link replaced it, wait for that to close too."""
         try:
             await self._links.carry(link)
         except AlreadyLinked:
@@ -128,7 +130,7 @@ class Dialer:
         return link.held
 
     def _log_failure(self, failure: HandshakeFailed) -> None:
-        if type(failure) is not type(self.failure):  # else the log would be full of it
+        if type(failure) is not type(self.failure):  # Log a repeated failure only once.
             log = _log.info if isinstance(failure, (ConnectFailed, NotAMember)) else _log.warning
             log("%s Retrying.", failure)
         self.failure = failure

@@ -1,4 +1,4 @@
-"""The tasks of a link: one reads the websocket, one writes it, one minds the time."""
+"""The reader, writer and heartbeat tasks of a link."""
 
 from __future__ import annotations
 
@@ -29,13 +29,15 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.transport")
 
 BATCH_DELAY: Final = 1e-3
-"""Seconds that frames may wait for others that are about to be posted."""
+"""Maximum seconds that a write is delayed to batch more frames."""
 
 
 @final
 class LinkDriver:
-    """Runs one websocket from its first byte to its last. Only the writer touches the stream to write, and the reader
-    waits for nothing but bytes. `fate` says when to end; its methods without an underscore are what `Websocket` calls.
+    """The I/O driver of one WebSocket, which implements `WebsocketCallbacks`.
+
+    Only the writer task writes to the stream, and the reader waits only for input. Two peers with full send buffers
+    therefore cannot deadlock. `state` determines when the link closes.
     """
 
     def __init__(
@@ -68,29 +70,29 @@ class LinkDriver:
         self._meter = MeteredStream(stream, settings.handshake_bytes)
         self._websocket = Websocket(self._meter, self, dials=dials, mask=mask, host="node")
         self._input_closed = trio.Event()
-        """Nothing more comes."""
+        """Set when no more input will arrive."""
         self._output_closed = False
         """Whether no more frames may be written."""
         self.heard_out = False
-        """Whether the peer has said that it sends nothing more."""
+        """Whether the peer's close frame has arrived."""
         self._aborted = False
-        """Whether the peer can neither be heard nor told anything."""
+        """Whether the connection is unusable in both directions."""
         self._writer_idle = trio.Event()
         self.parked: trio.Event | None = None
-        """What the writer waits for; None while it writes."""
+        """The event that the idle writer waits on, or None while it is writing."""
         self.suspect = False
         self.sent = 0
-        """Bytes that were written."""
+        """The number of bytes written."""
         self._posted = 0
-        """Control frames that had been posted when the writer last looked."""
+        """The control lane's frame count at the writer's last check."""
 
     @property
     def received(self) -> int:
-        """Bytes that came."""
+        """The number of bytes read."""
         return self._meter.received
 
     async def run(self, started: Callable[[], None]) -> None:
-        """Until the link has ended. `started` is called when it is up."""
+        """Run until the link closes, calling `started` after the handshake."""
         state, settings = self._link_state, self._settings
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._read)
@@ -109,20 +111,20 @@ class LinkDriver:
             nursery.cancel_scope.cancel()
 
     def wake(self) -> None:
-        """There is something to write."""
+        """Wake the writer."""
         parked = self.parked
         if parked is not None:
             self.parked = None
             parked.set()
 
     def cut(self, why: Why, detail: str = "") -> None:
-        """Neither side can say anything more."""
+        """Abort the link without a closing handshake."""
         self._end(why, detail)
         self._aborted = True
         self._input_closed.set()
         self._writer_idle.set()
 
-    # -- the end
+    # -- closing
 
     def _end(self, why: Why, detail: str = "", *, code: int = 1000) -> None:
         self._output_closed = True
@@ -137,9 +139,9 @@ class LinkDriver:
         self._link_state.refuse(error)
 
     async def _close_gracefully(self) -> None:
-        """Say what is left to say, then hear the peer out."""
+        """Flush the queues, send a close frame, and wait for the peer's."""
         await self._wait_writer_idle(lambda: self._output_closed or self._outbox.empty)
-        if self._aborted:  # else the peer would hear a goodbye, and give up what another link could go on with
+        if self._aborted:  # A close frame would make the peer discard a session that a reconnect could resume.
             return
         self._output_closed = True
         self._websocket.queue_close(self._link_state.code, self._link_state.reason)
@@ -147,12 +149,12 @@ class LinkDriver:
         await self._input_closed.wait()
 
     async def _wait_writer_idle(self, done: Callable[[], bool]) -> None:
-        """Wait until the writer has nothing to write and `done` says so, or nobody is there to write to."""
+        """Wait until the writer is idle and `done()` is true, or the link is aborted."""
         while not self._aborted and (self.parked is None or not done()):
             self._writer_idle = trio.Event()
             await self._writer_idle.wait()
 
-    # -- the tasks
+    # -- tasks
 
     async def _read(self) -> None:
         meter, websocket = self._meter, self._websocket
@@ -166,7 +168,7 @@ class LinkDriver:
             self._refuse(PeerGarbled(self._address, "the peer exceeded the handshake size limit"))
         elif (
             isinstance(cause, ssl.SSLError) and not self._link_state.is_up
-        ):  # with TLS 1.3 a certificate is refused this late
+        ):  # TLS 1.3 rejects a client certificate after the handshake.
             self._refuse(TlsFailed(self._address, f"TLS failed ({cause.reason})"))
         self.cut(Why.BROKEN, "the peer closed the connection unexpectedly" if cause is None else repr(cause))
 
@@ -179,7 +181,7 @@ class LinkDriver:
                 data = self._next()
                 self.parked = parked = None if data else trio.Event()
                 if self._outbox.overdue:
-                    self._run_callback(self._report_expired)  # who is told may post, which wakes this task
+                    self._run_callback(self._report_expired)  # The callback may post, so `parked` is set first.
                 if self._outbox.capacity_recovered():
                     self._run_callback(self._notify_capacity)
                 if parked is None:
@@ -192,8 +194,10 @@ class LinkDriver:
             self.cut(Why.BROKEN, repr(exc.__cause__ or exc))
 
     async def _wait_for_batch(self) -> None:
-        """Several frames have come since the last write: let others post theirs, which costs no write of its own then.
-        Until two turns of Trio's loop have brought nothing, since the tasks of a turn run in any order."""
+        """Yield to other tasks during a burst, so that their frames share one write.
+
+        It takes two scheduler passes without a new frame to end the wait, because tasks within a pass run in any order.
+        """
         box, still, until = self._outbox, 0, trio.current_time() + BATCH_DELAY
         while still < 2 and not box.has_full_batch and trio.current_time() < until:
             self._posted = box.control.posted
@@ -201,7 +205,7 @@ class LinkDriver:
             still = 0 if box.control.posted > self._posted else still + 1
 
     def _next(self) -> bytes:
-        """What to write now."""
+        """Return the next bytes to write."""
         websocket = self._websocket
         if websocket.unsent:
             data = b"".join(websocket.unsent)
@@ -240,15 +244,15 @@ class LinkDriver:
             self.suspect = detector.suspect
         self.cut(Why.SILENT, f"{detector.silence:.1f} s")
 
-    # -- what the websocket tells
+    # -- WebSocket callbacks
 
     def opened(self) -> None:
-        """The websocket is there: the dialer begins."""
+        """Start the node handshake, if this side dialed."""
         if self._dials:
             self._send_handshake(self._handshaker.begin())
 
     def message(self, data: bytes) -> None:
-        """A message came: of the handshake, or a bundle."""
+        """Process a handshake message or a bundle."""
         if self._aborted:
             return
         try:
@@ -265,17 +269,17 @@ class LinkDriver:
             self._failed(exc)
 
     def refused(self, status: int) -> None:
-        """A server is there that wants no websocket."""
+        """Fail the handshake after the server rejected the upgrade."""
         self._refuse(PeerGarbled(self._address, f"the peer responded with HTTP status {status}"))
         self._input_closed.set()
 
     def violated(self, code: int, problem: str) -> None:
-        """The peer broke the protocol. What else it sends is thrown away."""
+        """Close the link after a protocol violation, and discard further input."""
         self._meter.discarding = True
         self._end(Why.VIOLATION, problem, code=code)
 
     def on_close_frame(self, code: int, reason: str) -> None:
-        """The peer has said that it sends nothing more, and why."""
+        """Record the peer's close code and reason."""
         self.heard_out = True
         if not self._link_state.is_up:
             self._refuse(refusal_error(self._address, reason if code == REFUSED else ""))

@@ -1,4 +1,4 @@
-"""The errors of links. Texts say what happened, to which peer, and what to do; never what a secret is."""
+"""Link errors. Their messages never contain secrets."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .._errors import TransportError
 
 
 class Why(enum.Enum):
-    """Why a link that was up has ended."""
+    """The reason that an established link closed."""
 
     CLOSED = "closed here"
     REPLACED = "replaced by another connection to the same node"
@@ -23,11 +23,11 @@ class Why(enum.Enum):
 
 
 class LinkError(TransportError):
-    """Root of the errors of links."""
+    """Base class of link errors."""
 
 
 class LinkSettingsInvalid(LinkError):
-    """Settings, an identity or an address were refused. `mistakes` holds every one of them, each a sentence."""
+    """Link settings, an identity or an address are invalid. `mistakes` has one message for each problem."""
 
     def __init__(self, mistakes: tuple[str, ...]) -> None:
         super().__init__(mistakes)
@@ -38,7 +38,7 @@ class LinkSettingsInvalid(LinkError):
 
 
 class InsecureRefused(LinkError):
-    """An address would carry frames, or admit peers, without protection. `problem` says what is missing."""
+    """An address lacks required encryption or authentication, as described by `problem`."""
 
     def __init__(self, address: str, problem: str) -> None:
         super().__init__(address, problem)
@@ -50,7 +50,7 @@ class InsecureRefused(LinkError):
 
 
 class OutboxFull(LinkError):
-    """A frame was not taken: `queued` bytes wait for `peer` in its lane already. `post_wait` waits for room."""
+    """The lane's send queue to `peer` is full, with `queued` bytes. Use `post_wait` for backpressure."""
 
     def __init__(self, peer: str, queued: int) -> None:
         super().__init__(peer, queued)
@@ -62,7 +62,7 @@ class OutboxFull(LinkError):
 
 
 class FrameTooLarge(LinkError):
-    """A frame of `size` bytes was not taken, since its lane carries frames of `limit` bytes at most."""
+    """A frame of `size` bytes exceeds its lane's `limit`."""
 
     def __init__(self, size: int, limit: int) -> None:
         super().__init__(size, limit)
@@ -74,7 +74,7 @@ class FrameTooLarge(LinkError):
 
 
 class LinkLost(LinkError):
-    """The link has ended, so a frame was not taken. `peer` is the node, `why` the reason, `detail` for people."""
+    """The link to `peer` is closed. `why` is the reason, and `detail` is human-readable."""
 
     def __init__(self, peer: str, why: Why, detail: str = "") -> None:
         super().__init__(peer, why, detail)
@@ -88,8 +88,10 @@ class LinkLost(LinkError):
 
 
 class HandshakeFailed(LinkError):
-    """A connection never became a link. `peer` is where it led, `problem` what was wrong, `told` whether the peer said
-    so rather than this side."""
+    """A link to the address `peer` could not be established.
+
+    `problem` describes the failure, and `told` is true if the peer reported it.
+    """
 
     code: ClassVar[str] = "failed"
     advice: ClassVar[str] = "checkthe peer's log"
@@ -105,14 +107,14 @@ class HandshakeFailed(LinkError):
 
 
 class ConnectFailed(HandshakeFailed):
-    """There is no connection, or it broke before the handshake was over. The cause, if any, is the system's error."""
+    """The connection failed, or broke during the handshake. `__cause__` is the `OSError`, if any."""
 
     code = "connect"
     advice = "check that the peer is running and listening on that address"
 
 
 class TlsFailed(HandshakeFailed):
-    """TLS did not come about: a wrong certificate, an unknown authority, no TLS there. The cause is the SSL error."""
+    """The TLS handshake failed, for example on an untrusted certificate. `__cause__` is the SSL error."""
 
     code = "tls"
     advice = "checkboth certificates, their names and their authority"
@@ -126,7 +128,7 @@ class HandshakeTimedOut(HandshakeFailed):
 
 
 class PeerGarbled(HandshakeFailed):
-    """What the peer said is no handshake of a link."""
+    """The peer sent an invalid handshake."""
 
     code = "garbled"
     advice = "checkthat the address belongs to a Tenure node"
@@ -147,49 +149,49 @@ class WrongCluster(HandshakeFailed):
 
 
 class WrongFingerprint(HandshakeFailed):
-    """The peer has another topology."""
+    """The peer has a different configuration fingerprint."""
 
     code = "fingerprint"
     advice = "give both nodes the same fingerprint"
 
 
 class WrongToken(HandshakeFailed):
-    """The peer's token is another, or one of the two has none."""
+    """Authentication failed because the tokens differ or only one node has one."""
 
     code = "token"
     advice = "give both nodes the same token"
 
 
 class OwnNode(HandshakeFailed):
-    """The connection led to a node with the id of this one."""
+    """The peer has the same name as this node."""
 
     code = "own"
     advice = "give each node a unique name"
 
 
 class WrongCertificate(HandshakeFailed):
-    """The peer's certificate is good, and another node's: the id that it gives is not among the names in it."""
+    """The peer's certificate is valid, but does not list the peer's node name."""
 
     code = "certificate"
     advice = "issue a certificate that lists the node's name as a DNS name"
 
 
 class NotAMember(HandshakeFailed):
-    """One of the two nodes is no member of the cluster, or no longer, or has not been seen to join yet."""
+    """One of the two nodes is not a cluster member, or the other has not yet seen it join."""
 
     code = "member"
     advice = "checkthat both nodes have joined the cluster and hold valid leases"
 
 
 class AlreadyLinked(HandshakeFailed):
-    """There is another connection between the two nodes, and that one is kept."""
+    """Another connection between the two nodes takes precedence."""
 
     code = "linked"
     advice = "use the existing link"
 
 
 class StaleIncarnation(HandshakeFailed):
-    """The peer is an earlier run of a node that has been seen to start anew since."""
+    """The peer is an earlier incarnation of a node that has since restarted."""
 
     code = "stale"
     advice = "stop the outdated process"
@@ -200,4 +202,4 @@ REFUSALS: dict[str, type[HandshakeFailed]] = {
     for kind in (PeerGarbled, WrongVersion, WrongCluster, WrongFingerprint, WrongToken, WrongCertificate, NotAMember,
                  OwnNode, AlreadyLinked, StaleIncarnation, HandshakeTimedOut)
 }  # fmt: skip
-"""What a peer can say why it refuses."""
+"""The errors that a peer can report in a close frame, by code."""

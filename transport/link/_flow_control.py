@@ -1,4 +1,4 @@
-"""What a peer may send in the bulk lane. Plain."""
+"""Sans-I/O, credit-based flow control for the bulk lane."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from typing import final
 
 @final
 class ReceiveWindow:
-    """Counts the bytes that came in the bulk lane, and says when to grant as many again.
+    """The receive window of the bulk lane.
 
-    Bytes that are held back (`hold`) are not granted until they are let go of: so a slow consumer slows the sender, and
-    nothing else on the link.
+    Credit for held bytes is withheld until they are released, so a slow consumer applies backpressure to the bulk lane
+    without blocking the control lane.
     """
 
     __slots__ = ("_held", "_received", "_size")
@@ -18,11 +18,11 @@ class ReceiveWindow:
     def __init__(self, size: int) -> None:
         self._size = size
         self._received = 0
-        """Bytes that came and have not been granted again."""
+        """Bytes received for which no credit has been returned."""
         self._held = 0
 
     def record(self, size: int) -> bool:
-        """So many bytes came. False if the peer had no right to send them."""
+        """Record received bytes. Return False if the peer exceeded its credit."""
         self._received += size
         return self._received <= self._size
 
@@ -34,12 +34,12 @@ class ReceiveWindow:
 
     @property
     def due(self) -> int:
-        """Bytes to grant now; 0 while it is not worth a word."""
+        """The credit to return, or 0 until it reaches half of the window that is not held."""
         free = self._received - self._held
         return free if free > 0 and free >= (self._size - self._held) // 2 else 0
 
     def grant(self) -> int:
-        """Grant what is due."""
+        """Return the credit that is due, and mark it as granted."""
         due = self.due
         self._received -= due
         return due

@@ -1,7 +1,7 @@
-"""Websocket frames, quickly: `wsproto` with a short way for the one shape that links send, a whole binary message.
+"""A `wsproto` connection with a fast path for unfragmented binary messages.
 
-Whatever else comes (the HTTP handshake, pings, closes, and all that a node never sends) goes the library's own way,
-through its public methods, so that it alone judges it and keeps the state of the connection.
+Everything else goes through the library's public methods, so it still validates that input and owns the connection
+state.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ if TYPE_CHECKING:
     from wsproto.events import Event
 
 BINARY: Final = 0x82
-"""The first byte of a whole binary message."""
+"""The first byte of an unfragmented binary message."""
 
 CONTROL: Final = range(0x88, 0x8B)
-"""The first byte of a close, a ping, a pong."""
+"""The first bytes of close, ping and pong frames."""
 
 NO_KEY: Final = bytes(4)
 
@@ -32,7 +32,7 @@ _TABLES: Final = tuple(bytes(byte ^ key for byte in range(256)) for key in range
 
 
 def masked(data: bytes, key: bytes) -> bytes:
-    """`data` with each byte xor the one of the key, in turn. Undone by the same."""
+    """Apply or remove a WebSocket XOR mask."""
     if key == NO_KEY:
         return data
     size = len(data)
@@ -47,11 +47,11 @@ def masked(data: bytes, key: bytes) -> bytes:
 
 @final
 class Frames(WSConnection):
-    """One end of a websocket, without I/O.
+    """One end of a WebSocket, without I/O.
 
     Args:
-        mask: whether a client masks by a key drawn for each message, as a network wants it. Otherwise by zeros.
-        largest: bytes of a message that goes the short way.
+        mask: Whether a client uses a random masking key for each message, instead of zeros.
+        largest: The maximum message size for the fast path, in bytes.
     """
 
     def __init__(self, connection_type: ConnectionType, *, mask: bool, largest: int) -> None:
@@ -59,14 +59,14 @@ class Frames(WSConnection):
         self._mask = mask
         self._max_bytes = largest
         self._fast_path = False
-        """Whether the library has read whole frames only, so that the next one can be read here."""
+        """Whether the library is at a frame boundary, so that the next frame can be parsed here."""
         self._parts: list[bytes] = []
         self._received = 0
         self._missing = 0
-        """Bytes at which the first frame in the parts is complete, or longer than known yet."""
+        """The buffer size needed to complete the first frame, if known."""
 
     def message(self, data: bytes) -> bytes:
-        """A whole binary message as it is written. Raises as `send` does when the websocket is not open."""
+        """Encode a binary message. Raises like `send` if the WebSocket is not open."""
         if self.state is not ConnectionState.OPEN:
             return self.send(BytesMessage(data=data))
         size, bit = len(data), 0x80 if self.client else 0
@@ -82,18 +82,18 @@ class Frames(WSConnection):
         return b"".join((head, key, masked(data, key)))
 
     def receive_data(self, data: bytes | bytearray | None) -> None:
-        """Take what came."""
+        """Buffer received bytes. None means EOF."""
         if self._fast_path and data:
             self._parts.append(bytes(data))
             self._received += len(data)
             return
         handshake = self.connection is None
         super().receive_data(None if data is None else bytes(data))
-        # What follows the handshake in the same bytes is in the library, perhaps in part: then all goes by it.
+        # If data followed the HTTP handshake, the library may hold a partial frame and must parse all the rest.
         self._fast_path = handshake and data is not None and data.endswith(b"\r\n\r\n")
 
     def events(self) -> Generator[Event, None, None]:
-        """What it was."""
+        """Yield the events in the buffered bytes."""
         yield from super().events()
         if self._received < self._missing or not self._parts:
             return
@@ -117,7 +117,10 @@ class Frames(WSConnection):
             yield from super().events()
 
     def _end(self, data: bytes, at: int) -> int:
-        """Where the frame ends that begins there; 0 if that has not come. What is not for the short way ends it."""
+        """Return the end offset of the frame at `at`, or 0 if it is incomplete.
+
+        An unsupported frame also returns 0, and disables the fast path permanently.
+        """
         left = len(data) - at
         if left < 2:
             return 0

@@ -1,10 +1,8 @@
-"""The handshake of two nodes, over an open websocket. Plain: messages in, messages out.
+"""The sans-I/O mutual authentication of two nodes over an open WebSocket.
 
-    dialer    hello                     proof
-    acceptor           hello                    proof
-
-A proof is an HMAC, by the token, over both hellos as they were sent, thus over both nonces, the node ids and all else,
-and over the role of who proves. The acceptor proves itself last: nobody without the token gets anything made with it.
+The order is: dialer's hello, acceptor's hello, dialer's proof, acceptor's proof. A proof is an HMAC, keyed by the
+token, of the prover's role and both hellos, including their nonces. The acceptor proves itself last, so an
+unauthenticated client never receives anything derived from the token.
 """
 
 from __future__ import annotations
@@ -55,14 +53,14 @@ _encode = msgspec.msgpack.encode
 
 
 def refusal_error(address: str, code: str) -> HandshakeFailed:
-    """The error of a peer that ended the handshake with this code."""
+    """Return the error for a peer that rejected the handshake with `code`."""
     kind = REFUSALS.get(code, HandshakeFailed)
     return kind(address, f"the peer rejected the handshake ({code or 'no reason given'})", told=True)
 
 
 @final
 class Handshake:
-    """One side of the handshake. `admit` sees the peer once it has proven itself, and may raise `HandshakeFailed`."""
+    """One side of the handshake. `admit` receives the authenticated peer and may raise `HandshakeFailed`."""
 
     __slots__ = ("_address", "_admit", "_dials", "_hello", "_me", "_names", "_theirs", "peer")
 
@@ -85,19 +83,22 @@ class Handshake:
         self._hello = _encode(_Hello(me.node, me.incarnation, me.cluster, me.fingerprint, me.versions, window, nonce))
         self._theirs: tuple[_Hello, bytes] | None = None
         self.peer: Peer | None = None
-        """Who is there; None until the handshake is over."""
+        """The authenticated peer, or None until the handshake completes."""
 
     @property
     def claimed(self) -> str | None:
-        """Who the peer says it is, proven or not."""
+        """The name that the peer presented, possibly not yet authenticated."""
         return None if self._theirs is None else self._theirs[0].node
 
     def begin(self) -> bytes:
-        """What the dialer says first."""
+        """Return the dialer's first message."""
         return self._hello
 
     def receive(self, message: bytes) -> bytes:
-        """What to answer; empty for nothing. Raises `HandshakeFailed`; the peer is to be told its code."""
+        """Process a message and return the response, possibly empty.
+
+        Raises `HandshakeFailed`, whose code the caller sends to the peer.
+        """
         try:
             said = _decode(message)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as exc:

@@ -1,4 +1,4 @@
-"""Whether the peer lives, and how far away it is. Plain: the time is told."""
+"""Sans-I/O failure detection and round-trip time measurement."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final, final
 from ..wire import BundleRefused
 
 PAUSE_THRESHOLD: Final = 1.0
-"""Seconds by which a look may be late before this process is held to have been paused."""
+"""Seconds by which a poll may be late before this process is assumed to have been paused."""
 
 _BEAT: Final = struct.Struct("<QQI")
 _MICRO: Final = 1_000_000
@@ -16,10 +16,10 @@ _MICRO: Final = 1_000_000
 
 @final
 class FailureDetector:
-    """Counts the silence of a peer, while this process is awake.
+    """A timeout on a peer's silence that excludes pauses of the local process.
 
-    Whoever was paused has heard nothing, and must not blame others: the time before a look that comes too late does not
-    count. What had arrived meanwhile is read before the next look.
+    The interval before a late poll is not counted, because a paused process could not have received anything. Buffered
+    input is read before the next poll.
     """
 
     __slots__ = ("_checked", "_dead", "_due", "_heard", "_silence", "_step", "_suspect")
@@ -34,12 +34,12 @@ class FailureDetector:
         self._due = now + step
 
     def heard(self, now: float) -> None:
-        """Any byte came."""
+        """Record that data arrived."""
         self._heard = now
         self._silence = 0.0
 
     def poll(self, now: float) -> float:
-        """Count the time since the last look. Seconds until the next one."""
+        """Account for the time since the last poll, and return the seconds until the next."""
         if now <= self._due + PAUSE_THRESHOLD:
             self._silence += now - max(self._checked, self._heard)
         self._checked = now
@@ -49,7 +49,7 @@ class FailureDetector:
 
     @property
     def silence(self) -> float:
-        """Seconds of silence at the last look."""
+        """Seconds of silence as of the last poll."""
         return self._silence
 
     @property
@@ -63,23 +63,23 @@ class FailureDetector:
 
 @final
 class RoundTrip:
-    """Makes heartbeats and measures by them. Each says when it left, and returns the time in the peer's last one."""
+    """A round-trip time estimator. Each heartbeat carries its send time and echoes the peer's latest one."""
 
     __slots__ = ("_received", "_theirs", "seconds")
 
     def __init__(self) -> None:
         self.seconds: float | None = None
-        """Smoothed over about eight beats. None until there was an answer."""
+        """A moving average over about eight heartbeats, or None before the first echo."""
         self._theirs = 0
         self._received = 0.0
 
     def beat(self, now: float) -> bytes:
-        """A heartbeat that leaves now."""
+        """Encode a heartbeat."""
         held = min(int((now - self._received) * _MICRO), 2**32 - 1) if self._theirs else 0
         return _BEAT.pack(self._stamp(now), self._theirs, held)
 
     def received(self, content: bytes, now: float) -> None:
-        """A heartbeat came. Raises `BundleRefused` for one that is none; an answer that cannot be is not counted."""
+        """Process a heartbeat, ignoring an implausible sample. Raises `BundleRefused` if it is truncated."""
         if len(content) < _BEAT.size:
             raise BundleRefused("truncated heartbeat")
         self._theirs, returned, held = _BEAT.unpack_from(content)

@@ -1,4 +1,4 @@
-"""What comes by a link that is up. Plain: messages in, frames out."""
+"""Split received bundles into frames and reassemble bulk frames, without I/O."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @final
 class Inbound:
-    """Gives on the frames of each message, and keeps what the link must say about them: heartbeats and credits."""
+    """The receiving side of a link. It delivers frames and tracks the heartbeats and credit owed to the peer."""
 
     __slots__ = (
         "_max_bytes",
@@ -35,19 +35,19 @@ class Inbound:
         self._receive = receive
         self._max_bytes = largest
         self._parts: list[bytes] = []
-        """Of the bulk frame that is coming."""
+        """The chunks of the incomplete bulk frame."""
         self._size = 0
         self.window = ReceiveWindow(window)
         self.trip = RoundTrip()
         self.beat_due = False
         self.left = 0.0
-        """When the message that is being given on was sent, by the clock here."""
+        """The estimated send time of the current bundle, on the local clock."""
         self.frames = 0
-        """How many have come."""
+        """The number of frames received."""
         self.messages = 0
 
     def take(self, message: bytes, now: float) -> int:
-        """Give on what is in a message. The bytes that the peer grants. Raises `BundleRefused`."""
+        """Deliver a bundle's frames, and return the credit that it grants in bytes. Raises `BundleRefused`."""
         frames, others = read_bundle(message)
         self.messages += 1
         trip = self.trip.seconds
@@ -69,7 +69,7 @@ class Inbound:
         return granted
 
     def answer(self, now: float) -> bytes:
-        """What the next bundle begins with."""
+        """Return the heartbeat and credit records for the next outgoing bundle."""
         said = b""
         if self.beat_due:
             self.beat_due = False

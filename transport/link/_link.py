@@ -1,4 +1,4 @@
-"""A link: one websocket between two nodes, that carries frames."""
+"""The public `Link` class: one WebSocket connection between two nodes."""
 
 from __future__ import annotations
 
@@ -25,57 +25,56 @@ if TYPE_CHECKING:
     from ._settings import Identity, Peer
 
 
-_CONTROL: Final = Lane.CONTROL  # members of an enum are looked up slowly
+_CONTROL: Final = Lane.CONTROL  # Enum member lookup is too slow for the hot path.
 
 
 @attrs.frozen
 class LinkStats:
-    """What a link has done so far, and what it holds."""
+    """A snapshot of a link's traffic counters and queue sizes."""
 
     frames_sent: int
-    """Frames of both lanes of which anything was written."""
+    """Frames written fully or partly, in both lanes."""
 
     frames_expired: int
-    """Frames that were dropped here, since their deadline had passed when it was their turn."""
+    """Frames dropped because their deadline passed in the send queue."""
 
     frames_received: int
     bytes_sent: int
-    """Bytes on the driver."""
+    """Bytes written to the stream."""
 
     bytes_received: int
     control_queued: int
-    """Bytes that wait in the control lane."""
+    """Bytes queued in the control lane."""
 
     bulk_queued: int
     credit: int
-    """Bytes that may leave by the bulk lane before the peer grants more."""
+    """Bytes that may be sent in the bulk lane before the peer grants more."""
 
     round_trip: float | None
-    """Seconds to the peer and back, smoothed; None until measured."""
+    """The smoothed round-trip time in seconds, or None until measured."""
 
 
 @final
 class Link:
-    """One connection to another node. `run` it in a task; post from any other.
+    """A connection to one peer. Call `run` in one task, and post frames from any task.
 
-    `receive(link, frame, lane)` gets every frame, in the order of its lane. It is sync, called by the task that reads:
-    whatever it does, the link waits for, so it puts the frame somewhere and returns. If it raises, the link ends.
-
-    A frame is delivered at most once. After the link has ended, `has_left` says of which frames the peer may know.
+    Delivery is at most once. After the link closes, `has_left` shows which frames may have arrived. All callbacks are
+    synchronous.
 
     Args:
-        stream: any Trio stream, already encrypted where that is wanted. The link closes it.
-        dials: whether this side made the connection. The other one must say the opposite.
-        mask: whether the side that dials masks what it sends by a random key, as websockets must on a network. Where
-            nobody is between the two ends (a unix socket, loopback, TLS) it may do without, which costs nothing.
-        address: for `Peer`.
-        names: those in the peer's certificate, if it has shown one: the id that it gives must be among them.
-        admit: sees who is there, once that is proven, and may raise `HandshakeFailed`.
-        opened: is called once, before the first frame comes.
-        expired: `expired(link, frame)` gets each `Frame` that was dropped since its deadline had passed when it was its
-            turn to leave. Sync, as `receive`, and it may post.
-        roomy: `roomy(link)` is called when `post` has raised `OutboxFull` and there is plenty of room again. As
-            `expired`.
+        stream: Any Trio stream, already encrypted if required. The link closes it.
+        me: The local node's identity.
+        receive: Called as `receive(link, frame, lane)` by the reader task, in lane order. It must return quickly. An
+            exception closes the link.
+        dials: Whether this side opened the connection. The peer must pass the opposite.
+        mask: Whether the dialer uses random WebSocket masks. Disable it to save CPU time if no intermediary can see the
+            plaintext (Unix sockets, loopback, TLS).
+        address: The value of `Peer.address`.
+        names: The DNS names in the peer's certificate, if any. They must include its node name.
+        admit: Called with the authenticated peer. It may raise `HandshakeFailed`.
+        opened: Called once, before the first frame is delivered.
+        expired: Called as `expired(link, frame)` for each frame whose deadline passed in the queue. It may post.
+        roomy: Called as `roomy(link)` when a queue has drained to half its limit after `OutboxFull`. It may post.
     """
 
     def __init__(
@@ -121,26 +120,26 @@ class Link:
     def _name(self) -> str:
         return self._address if self.peer is None else self.peer.node
 
-    # -- what it is
+    # -- state
 
     @property
     def peer(self) -> Peer | None:
-        """Who is there. None until the handshake is over."""
+        """The authenticated peer, or None until the handshake completes."""
         return self._handshaker.peer
 
     @property
     def claimed(self) -> str | None:
-        """The node id that the peer gave, which may not be proven yet."""
+        """The name that the peer presented, possibly not yet authenticated."""
         return self._handshaker.claimed
 
     @property
     def held(self) -> float:
-        """Seconds that the link has been up, or was."""
+        """The link's uptime in seconds. It stops increasing when the link closes."""
         return max(0.0, (trio.current_time() if self._until is None else self._until) - self._since)
 
     @property
     def is_up(self) -> bool:
-        """Whether frames are taken and the peer is there."""
+        """Whether the handshake has completed and the link is not closing."""
         return self._link_state.is_up and not self._link_state.closing.is_set()
 
     @property
@@ -150,31 +149,34 @@ class Link:
 
     @property
     def lost(self) -> LinkLost | None:
-        """Why the link has ended or is ending; None before."""
+        """The reason that the link is closing or closed, or None."""
         return self._link_state.lost(self._name)
 
     @property
     def round_trip(self) -> float | None:
-        """Seconds to the peer and back, smoothed; None until measured."""
+        """The smoothed round-trip time in seconds, or None until measured."""
         return self._inbound.trip.seconds
 
     @property
     def sent_at(self) -> float:
-        """For `receive`: when the peer sent the frame, by Trio's clock here; half a round trip ago."""
+        """The estimated Trio time at which the frame passed to `receive` was sent: arrival minus half a round trip."""
         return self._inbound.left
 
     @property
     def messages(self) -> int:
-        """How many websocket messages have come: the frames of one are given on without a pause."""
+        """The number of WebSocket messages received. The frames of one are delivered without yielding."""
         return self._inbound.messages
 
     @property
     def heard_out(self) -> bool:
-        """Whether the peer has said goodbye: it has read all that had left before this side did."""
+        """Whether the peer's close frame has arrived.
+
+        If this side closed first, the peer has then read everything sent before the close.
+        """
         return self._link_driver is not None and self._link_driver.heard_out
 
     def stats(self) -> LinkStats:
-        """Counters of this moment."""
+        """Return the current statistics."""
         box, driver = self._outbox, self._link_driver
         return LinkStats(
             frames_sent=box.control.left + box.bulk.left - box.expired,
@@ -188,15 +190,15 @@ class Link:
             round_trip=self.round_trip,
         )
 
-    # -- what it is told
+    # -- sending and closing
 
     def post(self, frame: bytes | Frame, lane: Lane = Lane.CONTROL) -> int:
-        """Take a frame to be sent, and give its number for `has_left`. Sync.
+        """Queue a frame without blocking, and return its number for `has_left`.
 
-        A `Frame` with a deadline, by Trio's clock, is written when it leaves, and dropped if that has passed: see
-        `expired`. Bytes leave as they are. Before the handshake is over frames wait.
+        A `Frame` whose deadline (in Trio time) passes in the queue is dropped and passed to `expired`. Bytes are sent
+        unchanged. Frames posted early wait for the handshake.
 
-        Raises `OutboxFull`, `FrameTooLarge`, `LinkLost` or `FrameUnfit`, and has then not taken the frame.
+        Raises `OutboxFull`, `FrameTooLarge`, `LinkLost` or `FrameUnfit` without queuing the frame.
         """
         item = _item(frame)
         queue = self._queue(item, lane)
@@ -223,10 +225,10 @@ class Link:
         return [item for item in (*self._outbox.control.frames, *self._outbox.bulk.frames) if isinstance(item, bytes)]
 
     def press(self, frame: bytes | Frame, lane: Lane = Lane.CONTROL) -> None:
-        """Take a frame whatever waits in its lane: an answer, a word that others rest on. Sync.
+        """Queue `frame` even if the lane is over its normal limit. Use this for replies and control frames.
 
-        A peer that lets 4 times `LinkSettings.control_queue` pile up, or 64 times `bulk_queue`, does not read: the link
-        is cut. Raises `FrameTooLarge` and `FrameUnfit`; does nothing when the link has ended.
+        The link is aborted if the backlog exceeds 4 times `LinkSettings.control_queue` or 64 times `bulk_queue`. Raises
+        `FrameTooLarge` or `FrameUnfit`. Does nothing if the link is closed.
         """
         if self._link_state.closing.is_set():
             return
@@ -239,9 +241,9 @@ class Link:
         self._wake()
 
     async def post_wait(self, frame: bytes | Frame, lane: Lane = Lane.CONTROL) -> int:
-        """As `post`, but wait for room, in the order of coming. Cancelled, it has not taken the frame.
+        """Queue a frame like `post`, but wait for capacity in FIFO order. If canceled, the frame is not queued.
 
-        A cancel point always, a schedule point only when it waits: so what is posted in a row leaves together.
+        This always checks for cancellation but yields only when it blocks, so consecutive frames share a write.
         """
         item = _item(frame)
         queue = self._queue(item, lane)
@@ -254,7 +256,7 @@ class Link:
         blocked = queue.add_blocked(item, lambda: trio.lowlevel.reschedule(task))
 
         def abort(_: object) -> trio.lowlevel.Abort:
-            queue.leave(blocked)  # now, not when this task runs again: the frame could be taken before
+            queue.leave(blocked)  # Remove it now, or it could be admitted before this task resumes.
             return trio.lowlevel.Abort.SUCCEEDED
 
         await trio.lowlevel.wait_task_rescheduled(abort)
@@ -263,35 +265,40 @@ class Link:
         return blocked.number
 
     def has_left(self, number: int, lane: Lane = Lane.CONTROL) -> bool:
-        """Whether any of that frame was written, so that the peer may have got it. If not, it never will once the link
-        has ended. One that was dropped counts as written: `expired` has told of it."""
+        """Return whether any part of frame `number` was written, so that the peer may have received it.
+
+        False is final once the link has closed. A frame that was passed to `expired` counts as written.
+        """
         return number <= (self._outbox.control if lane is Lane.CONTROL else self._outbox.bulk).left
 
     def is_through(self, number: int) -> bool:
-        """Whether all of that frame of the bulk lane was written: what is posted now comes after it."""
+        """Return whether bulk frame `number` was fully written, so that no new frame can overtake it."""
         return self._outbox.is_through(number)
 
     @property
     def is_quiet(self) -> bool:
-        """Whether no frame of the bulk lane waits, or is being written: nothing can overtake one."""
+        """Whether every queued bulk frame has been fully written."""
         return self._outbox.is_through(self._outbox.bulk.posted)
 
     def hold(self, size: int) -> None:
-        """So many bytes of bulk frames are still in use here: the peer may send that much less. For `receive`."""
+        """Withhold `size` bytes of bulk credit from the peer, to apply backpressure. Call it from `receive`."""
         self._inbound.window.hold(size)
 
     def let_go(self, size: int) -> None:
-        """So many bytes that were held are free again."""
+        """Release `size` bytes of credit withheld by `hold`."""
         self._inbound.window.let_go(size)
         self._wake()
 
     def close(self, why: Why = Why.CLOSED) -> None:
-        """End the link: what is queued may still leave, within `LinkSettings.close` seconds. Sync; `run` returns when
-        it is done. Frames that come until the peer has answered are still given on."""
+        """Start a graceful close, which is complete when `run` returns.
+
+        Queued frames have `LinkSettings.close` seconds to be sent. Incoming frames are delivered until the peer
+        acknowledges the close.
+        """
         self._link_state.end(why)
 
     def cut(self, why: Why = Why.CLOSED) -> None:
-        """End the link at once: nothing more leaves, and nothing more is given on. Sync."""
+        """Abort the link. No more frames are sent or delivered."""
         if self._link_driver is None:
             self._link_state.end(why)
         else:
@@ -315,13 +322,13 @@ class Link:
             raise FrameTooLarge(len(item), limit)
         return queue
 
-    # -- its life
+    # -- lifecycle
 
     async def run(self, *, task_status: trio.TaskStatus[Link] = trio.TASK_STATUS_IGNORED) -> None:
-        """Shake hands, then carry frames until the link ends, for whatever reason: `lost` says which.
+        """Perform the handshake, then transfer frames until the link closes. `lost` gives the reason.
 
-        Raises `HandshakeFailed` if it never came up. Started by `nursery.start`, it is up when that returns. Cancelling
-        it cuts the connection at once. The stream is closed in every case. May be called once.
+        `nursery.start` returns once the link is up. Raises `HandshakeFailed` if it never comes up. Canceling aborts the
+        connection. The stream is always closed. Call this only once.
         """
         self._link_driver = driver = LinkDriver(
             self._stream,
@@ -364,7 +371,7 @@ class Link:
 
 
 def _item(frame: bytes | Frame) -> Item:
-    """What a lane takes. Most frames have no deadline, and need no time."""
+    """Encode a frame for a queue, reading the clock only if it has a deadline."""
     if isinstance(frame, bytes):
         return frame
     return frame.write(0.0) if frame.deadline == math.inf else item_of(frame, trio.current_time())

@@ -1,4 +1,4 @@
-"""All links of a node: one for each other node."""
+"""The registry of a node's links, with one per peer."""
 
 from __future__ import annotations
 
@@ -25,16 +25,13 @@ def _ignore(*_: object) -> None:
 
 @final
 class Links:
-    """The links of this node, by the node that they lead to. Dialers and acceptors make them and run them.
+    """The links of a node, by peer name. Dialers and acceptors create and run them.
 
     Args:
-        receive: gets every frame, see `Link`.
-        admit: sees who is there, once that is proven, and may raise `HandshakeFailed`.
-        opened: `opened(link, restarted)` is called when a link is up, before its first frame. `restarted` says that the
-            node was known, and that this is another run of it, which remembers nothing of the earlier one.
-        expired: `expired(link, frame)` gets each frame that was dropped since its deadline had passed, see `Link`.
-        roomy: `roomy(link)` is called when a link that had no room for a frame has plenty, see `Link`.
-        closed: `closed(link)` is called once for each of these, when it has ended and nothing more comes from it.
+        receive, admit, expired, roomy: See `Link`.
+        opened: Called as `opened(link, restarted)` before a link's first frame. `restarted` is true if the peer is a
+            new incarnation of a known node, and so has lost its state.
+        closed: Called as `closed(link)` once for each opened link, after its last frame.
     """
 
     def __init__(
@@ -71,25 +68,24 @@ class Links:
         return len(self._links)
 
     def to(self, node: str) -> Link | None:
-        """The link to that node; None while there is none."""
+        """Return the link to `node`, or None."""
         return self._links.get(node)
 
     async def gone(self, node: str) -> None:
-        """Wait until there is no link to that node. A checkpoint."""
+        """Wait until there is no link to `node`. This is a checkpoint."""
         await trio.lowlevel.checkpoint()
         while node in self._links:
             await self._change.wait()
 
     def close(self) -> None:
-        """Close every link; see `Link.close`. Dialers dial again unless they have been cancelled."""
+        """Close every link gracefully. Running dialers will reconnect."""
         for link in self:
             link.close()
 
     def make(
         self, stream: trio.abc.Stream, *, dials: bool, address: str, mask: bool = True, trusted: bool = False
     ) -> Link:
-        """A link over this stream. It takes its place here when it is up; give it to `carry`. About one that is
-        `trusted` nobody asks `admit`."""
+        """Create a link to pass to `carry`. It is registered after its handshake. A `trusted` link skips `admit`."""
         return Link(
             stream,
             self.me,
@@ -106,7 +102,7 @@ class Links:
         )
 
     async def carry(self, link: Link) -> None:
-        """Run the link, then let go of its place. Raises as `Link.run`."""
+        """Run the link, then unregister it. Errors and cancellation are as for `Link.run`."""
         try:
             await link.run()
         finally:
@@ -131,7 +127,7 @@ class Links:
         self._links[peer.node] = link
         if earlier is not None:
             if restarted:
-                earlier.cut(Why.REPLACED)  # what its process said last must not come after what the new one says
+                earlier.cut(Why.REPLACED)  # Frames of the old process must not follow those of the new one.
             else:
                 earlier.close(Why.REPLACED)
         self._on_opened(link, restarted)

@@ -1,4 +1,4 @@
-"""The stream under a websocket: knows when bytes last came, and how many may."""
+"""Measure and limit the input of a link's stream."""
 
 from __future__ import annotations
 
@@ -7,23 +7,23 @@ from typing import Final, final
 import trio
 
 MAX_DISCARD_BYTES: Final = 1 << 20
-"""Bytes that are read and thrown away of a peer that has broken the protocol, so that it can hear why."""
+"""Bytes to read and discard after a protocol violation, so that the peer can still receive the close frame."""
 
 
 @final
 class MeteredStream(trio.abc.Stream):
-    """Reads for the websocket."""
+    """A stream wrapper that counts received bytes, records when they arrive, and enforces a read limit."""
 
     def __init__(self, stream: trio.abc.Stream, allowance: int) -> None:
         self.stream = stream
         self.allowance: int | None = allowance
-        """Bytes that may still come; None for any number."""
+        """The remaining read limit in bytes, or None for no limit."""
         self.heard = trio.current_time()
         self.received = 0
         self.discarding = False
-        """Whether what comes is thrown away."""
+        """Whether input is discarded."""
         self.problem: Exception | None = None
-        """Why reading has ended."""
+        """The error that ended reading."""
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
         if self.allowance is not None:

@@ -1,4 +1,4 @@
-"""What waits to be written on a link: two lanes, bounded, control before bulk. Plain: no I/O."""
+"""The bounded, sans-I/O send queues of a link. The control lane has priority over the bulk lane."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ if TYPE_CHECKING:
     from ..wire import Frame
 
 FRAME_OVERHEAD: Final = 64
-"""Bytes that a frame counts beside its own: the smallest ones are bounded too."""
+"""Bytes charged per frame in addition to its size, which bounds the number of tiny frames."""
 
 
 class Lane(enum.Enum):
-    """The two ways over a link. Order holds within one, and no bulk frame overtakes a control frame."""
+    """A link's priority class. Each lane is FIFO, and a bulk frame never overtakes a control frame."""
 
     CONTROL = "control"
-    """For small frames: all that wait leave together, before anything of the bulk lane."""
+    """Small frames, sent in batches ahead of the bulk lane."""
 
     BULK = "bulk"
-    """For payloads: cut into chunks, and only as many bytes as the peer has granted."""
+    """Large frames, split into chunks and subject to flow control."""
 
 
 HARD_LIMIT_FACTOR: Final = {Lane.CONTROL: 4, Lane.BULK: 64}
-"""How many times over its limit a lane may be by frames that cannot wait."""
+"""The multiple of its normal limit that a lane may reach through `press`."""
 
 
 @final
 class DeadlineFrame:
-    """A frame with a deadline. The time left is written when it leaves, so that what it spends here is the sender's."""
+    """A frame whose remaining time is computed when it is sent, so that queuing counts against its deadline."""
 
     __slots__ = ("_data", "frame")
 
@@ -46,7 +46,7 @@ class DeadlineFrame:
         return len(self._data)
 
     def leave(self, now: float) -> bytes:
-        """The bytes to write now."""
+        """Return the encoded frame with the time remaining at `now`."""
         return stamp(self._data, self.frame.deadline - now)
 
 
@@ -54,21 +54,21 @@ Item: TypeAlias = bytes | DeadlineFrame
 
 
 def item_of(frame: Frame, now: float) -> Item:
-    """What a lane takes for a frame. Raises `FrameUnfit` now, since nobody could be told when it leaves."""
+    """Encode a frame when it is queued, so that `FrameUnfit` reaches the sender."""
     data = frame.write(now)
     return data if frame.deadline == math.inf else DeadlineFrame(frame, data)
 
 
 @final
 class BlockedFrame:
-    """A frame that waits for room in a lane."""
+    """A frame that is waiting for capacity."""
 
     __slots__ = ("_admitted", "frame", "number")
 
     def __init__(self, frame: Item, admitted: Callable[[], None]) -> None:
         self.frame = frame
         self.number = 0
-        """The number that its lane gave it; 0 while it waits."""
+        """The frame's number once admitted, or 0."""
         self._admitted = admitted
 
     def give(self, number: int) -> None:
@@ -78,31 +78,33 @@ class BlockedFrame:
 
 @final
 class LaneQueue:
-    """One lane. Frames are numbered from 1."""
+    """The send queue of one lane. Frames are numbered from 1."""
 
     __slots__ = ("_first", "_limit", "_maximum", "barriers", "frames", "left", "posted", "refused", "size", "waiting")
 
     def __init__(self, limit: int, most: int, first: LaneQueue | None = None) -> None:
         self._limit = limit
         self._maximum = most
-        """Bytes that frames which cannot wait may bring it to."""
+        """The hard limit for `press`, in bytes."""
         self._first = first
-        """The lane that goes first."""
+        """The lane that has priority over this one."""
         self.barriers: deque[int] = deque()
-        """For each frame, the last one of that lane that must leave before it: it may explain a name in this one."""
+        """For each frame, the last priority frame that must precede it, because it may define an interned name."""
         self.frames: deque[Item] = deque()
         self.size = 0
-        """Bytes that wait, with the cost of each frame."""
+        """Queued bytes, including the per-frame overhead."""
         self.posted = 0
         self.left = 0
-        """The number of the last frame that was dropped, or of which anything was written."""
+        """The number of the last frame that expired or was at least partly written."""
         self.refused = False
-        """Whether a frame found no room since there was plenty."""
+        """Whether a frame was rejected since capacity last recovered."""
         self.waiting: deque[BlockedFrame] = deque()
 
     def post(self, frame: Item, preamble: Item | None = None) -> int:
-        """Take the frame and give its number; 0 if there is no room, or others wait for it. A lane that is empty has
-        room for any frame. `preamble` is queued directly before the frame, and only with it."""
+        """Queue a frame and return its number, or 0 if the lane is full or has blocked frames.
+
+        An empty lane accepts a frame of any size. `preamble` is queued directly before the frame, and only with it.
+        """
         if self.waiting or (self.size + len(frame) > self._limit and self.frames):
             self.refused = True
             return 0
@@ -111,36 +113,36 @@ class LaneQueue:
         return self._take(frame)
 
     def press(self, frame: Item) -> bool:
-        """Take the frame whatever the room is. False if there is far too much already: nobody reads it."""
+        """Queue a frame unconditionally. Return False if the hard limit is exceeded."""
         self._take(frame)
         return self.size <= self._maximum
 
     def capacity_recovered(self) -> bool:
-        """Whether there is plenty of room again, after a frame found none. Once."""
+        """Return True once when the queue has drained to half its limit after a rejection."""
         if not self.refused or 2 * self.size > self._limit:
             return False
         self.refused = False
         return True
 
     def add_blocked(self, frame: Item, admitted: Callable[[], None]) -> BlockedFrame:
-        """Let the frame wait for room, behind those that do. `admitted` is called once it has been taken."""
+        """Add a frame to the wait list. `admitted` is called when it is queued or the lane closes."""
         blocked = BlockedFrame(frame, admitted)
         self.waiting.append(blocked)
         return blocked
 
     def leave(self, blocked: BlockedFrame) -> None:
-        """A frame that waits is not to be sent any more."""
+        """Remove a frame from the wait list."""
         self.waiting.remove(blocked)
         self.admit()
 
     def admit(self) -> None:
-        """Take what waits, as far as there is room."""
+        """Queue blocked frames in order while they fit."""
         while self.waiting and (self.size + len(self.waiting[0].frame) <= self._limit or not self.frames):
             blocked = self.waiting.popleft()
             blocked.give(self._take(blocked.frame))
 
     def close(self) -> None:
-        """Nobody waits any more."""
+        """Wake all blocked senders without queuing their frames."""
         while self.waiting:
             self.waiting.popleft().give(0)
 
@@ -155,7 +157,7 @@ class LaneQueue:
 
 @final
 class Outbox:
-    """Both lanes, and what leaves next."""
+    """The two lanes of a link, and the assembly of outgoing bundles."""
 
     __slots__ = ("_chunk", "_message", "_offset", "bulk", "control", "credit", "expired", "overdue")
 
@@ -165,13 +167,13 @@ class Outbox:
         self._message = message
         self._chunk = chunk
         self._offset = 0
-        """Bytes of the first bulk frame that have left."""
+        """Bytes of the first bulk frame that were already sent."""
         self.credit = 0
-        """Bytes that may leave by the bulk lane."""
+        """The remaining bulk credit, in bytes."""
         self.overdue: list[Frame] = []
-        """Frames that were dropped, since their time was over, and of which nobody has been told."""
+        """Expired frames that have not been reported yet."""
         self.expired = 0
-        """Frames that were dropped."""
+        """The total number of expired frames."""
 
     @property
     def empty(self) -> bool:
@@ -179,20 +181,20 @@ class Outbox:
 
     @property
     def has_full_batch(self) -> bool:
-        """Whether the control frames that wait fill a message."""
+        """Whether the queued control frames fill a bundle."""
         return self.control.size >= self._message
 
     def is_through(self, number: int) -> bool:
-        """Whether all of that bulk frame was written."""
+        """Return whether bulk frame `number` was fully written."""
         return number < self.bulk.left or (number == self.bulk.left and not self._offset)
 
     def capacity_recovered(self) -> bool:
-        """Whether a lane that had no room has plenty again. Once."""
+        """Return True once when either lane has recovered capacity after a rejection."""
         control, bulk = self.control.capacity_recovered(), self.bulk.capacity_recovered()
         return control or bulk
 
     def next(self, now: float, ahead: bytes = b"") -> bytes:
-        """The bundle to write now: `ahead`, the control frames that wait, one chunk of bulk. Empty for nothing."""
+        """Return the next bundle (`ahead`, control frames, one bulk chunk), or empty bytes if there is none."""
         parts: list[bytes | memoryview] = [BEGIN]
         if ahead:
             parts.append(ahead)

@@ -1,4 +1,4 @@
-"""Which connection to a node is kept, where there could be several. Plain: no I/O."""
+"""Resolve duplicate connections to a peer, without I/O."""
 
 from __future__ import annotations
 
@@ -9,20 +9,19 @@ from ._errors import AlreadyLinked, StaleIncarnation
 from ._settings import Peer
 
 MAX_NODES: Final = 4096
-"""Nodes whose runs are remembered, and those who came last are kept."""
+"""Maximum nodes with a recorded history. The least recently connected is evicted."""
 
 MAX_INCARNATIONS: Final = 16
-"""Runs of a node that are remembered."""
+"""Maximum incarnations recorded per node."""
 
 
 @final
 class PeerTable:
-    """One seat for each other node.
+    """The current connection and the known incarnations of each peer.
 
-    Two nodes that dial each other have two connections for a moment. Both sides keep the one that was dialed by the
-    node with the lower id, so both keep the same. Of two by the same dialer the newer one is kept: it would not have
-    dialed if it still had the other. A node that started anew takes its seat from its earlier run, which never gets it
-    back.
+    If two nodes dial each other, both keep the connection opened by the node with the lower name. If one node dials
+    twice, the newer connection wins, because the dialer must have lost the older one. A new incarnation permanently
+    displaces earlier ones.
     """
 
     __slots__ = ("_connected", "_incarnations", "_me")
@@ -50,7 +49,7 @@ class PeerTable:
             )
 
     def take(self, peer: Peer) -> bool:
-        """Seat the peer. Whether it is another run of a node that was known."""
+        """Record the connection, and return whether the peer has restarted."""
         runs = self._incarnations.setdefault(peer.node, [])
         self._incarnations.move_to_end(peer.node)
         restarted = bool(runs) and runs[-1] != peer.incarnation
@@ -63,7 +62,7 @@ class PeerTable:
         return restarted
 
     def leave(self, peer: Peer) -> None:
-        """The connection has ended. Another one to the same node keeps its seat."""
+        """Remove a closed connection, unless it was already replaced."""
         if self._connected.get(peer.node) is peer:
             del self._connected[peer.node]
 

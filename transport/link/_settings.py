@@ -1,4 +1,4 @@
-"""Who a node is, and the limits of its links."""
+"""Node identities, and the timeouts and limits of links."""
 
 from __future__ import annotations
 
@@ -11,10 +11,9 @@ import attrs
 from ._errors import LinkSettingsInvalid
 
 MIN_TOKEN_BYTES = 16
-"""Bytes of a token."""
 
 MAX_NAME_BYTES = 200
-"""Bytes of a node id, a cluster name and a fingerprint."""
+"""The size limit for node names, cluster names and fingerprints."""
 
 
 def _new_incarnation() -> int:
@@ -27,25 +26,25 @@ def _token_bytes(token: bytes | str) -> bytes:
 
 @attrs.frozen
 class Identity:
-    """What a node says of itself. Raises `LinkSettingsInvalid` with every mistake at once."""
+    """The identity that a node presents in handshakes. Raises `LinkSettingsInvalid`, listing every invalid field."""
 
     node: str
-    """The node's id, alone in its cluster. Printable, 1 to 200 bytes."""
+    """The node's name, unique within its cluster. Printable, 1 to 200 bytes."""
 
     cluster: str = "tenure"
-    """Nodes of different clusters do not talk. At most 200 bytes."""
+    """The cluster name, which must match the peer's. At most 200 bytes."""
 
     fingerprint: str = ""
-    """Of the topology: nodes with different ones do not talk. At most 200 bytes."""
+    """A configuration fingerprint, which must match the peer's. At most 200 bytes."""
 
     incarnation: int = attrs.field(factory=_new_incarnation)
-    """This run of the node: drawn by lot, 0 to 2**63 - 1."""
+    """A random number from 0 to 2**63 - 1 that changes when the node restarts."""
 
     versions: tuple[int, int] = (1, 1)
-    """The oldest and the newest protocol that this node speaks."""
+    """The oldest and newest supported protocol versions."""
 
     token: bytes = attrs.field(default=b"", repr=False, converter=_token_bytes)
-    """The secret of the cluster, at least 16 bytes; empty for none. Never sent. Text is encoded as UTF-8."""
+    """The shared secret: at least 16 bytes, or empty for none. Never transmitted. A string is encoded as UTF-8."""
 
     def __attrs_post_init__(self) -> None:
         mistakes = tuple(self._validate())
@@ -68,23 +67,23 @@ class Identity:
 
 @attrs.frozen
 class Peer:
-    """The node at the other end of a link, as the handshake proved it."""
+    """The authenticated node at the other end of a link."""
 
     node: str
     incarnation: int
-    """Another number than before: the node has started anew, and remembers nothing."""
+    """The peer's incarnation number. A change means that it restarted and lost its state."""
 
     version: int
-    """The protocol that both ends speak on this link."""
+    """The negotiated protocol version."""
 
     window: int
-    """Bytes that may be under way to it in the bulk lane before it grants more."""
+    """The peer's receive window for the bulk lane, in bytes."""
 
     dialed: bool
     """Whether this side made the connection."""
 
     address: str = ""
-    """Where the connection leads, for people."""
+    """The remote address, for display."""
 
     names: tuple[str, ...] = ()
     """The DNS names in its certificate; empty without mutual TLS."""
@@ -92,7 +91,7 @@ class Peer:
 
 @attrs.frozen
 class LinkSettings:
-    """Limits and times of a link; seconds and bytes. Raises `LinkSettingsInvalid` with every mistake at once."""
+    """Timeouts and size limits of a link. Raises `LinkSettingsInvalid`, listing every invalid field."""
 
     beat: float = 1.0
     """Seconds between heartbeats."""
@@ -101,35 +100,38 @@ class LinkSettings:
     """Seconds of silence after which `Link.suspect` is true."""
 
     dead: float = 5.0
-    """Seconds of silence after which the link ends."""
+    """Seconds of silence after which the link is aborted."""
 
     handshake: float = 5.0
-    """Seconds from the connection to the end of the handshake."""
+    """The handshake timeout in seconds."""
 
     handshake_bytes: int = 4096
-    """Bytes that a peer may send before it has proven itself."""
+    """Maximum bytes accepted from a peer before authentication."""
 
     close: float = 2.0
-    """Seconds in which what is queued may still leave when the link is closed, and the peer may answer."""
+    """The timeout in seconds for a graceful close, which flushes the queues and waits for the peer."""
 
     control_queue: int = 4 << 20
-    """Bytes that may wait in the control lane."""
+    """Maximum bytes queued in the control lane."""
 
     control_frame: int = 65536
-    """The largest frame of the control lane."""
+    """Maximum bytes in a control frame."""
 
     bulk_queue: int = 4 << 20
-    """Bytes that may wait in the bulk lane; one larger frame may when it is alone."""
+    """Maximum bytes queued in the bulk lane. An empty queue accepts one larger frame."""
 
     bulk_frame: int = 64 << 20
-    """The largest frame of the bulk lane, in both directions."""
+    """Maximum bytes in a bulk frame, sent or received."""
 
     window: int = 1 << 19
-    """Bytes that the peer may send in the bulk lane before they have been taken. What comes in the control lane may
-    have to wait for them; and no more than these come in a round trip, which counts over a long distance."""
+    """The receive window of the bulk lane, in bytes.
+
+    Throughput is limited to one window per round trip, and a control frame may be delayed by up to one window of bulk
+    data.
+    """
 
     chunk: int = 65536
-    """Bytes of a bulk frame that are sent at a time. Control frames go between two chunks."""
+    """Bytes of a bulk frame sent at a time. Control frames are interleaved between chunks."""
 
     def __attrs_post_init__(self) -> None:
         mistakes = tuple(self._validate())

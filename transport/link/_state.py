@@ -1,4 +1,4 @@
-"""How a link ends, or why it never came up: the first reason counts."""
+"""The state of a link: handshaking, up or closing."""
 
 from __future__ import annotations
 
@@ -9,36 +9,36 @@ import trio
 from ._errors import AlreadyLinked, ConnectFailed, HandshakeFailed, LinkLost, PeerGarbled, Why
 
 REFUSED: Final = 4000
-"""The websocket's code for a connection that is not wanted; its reason is the code of an error."""
+"""The WebSocket close code for a rejected connection. The close reason is a `HandshakeFailed.code`."""
 
 
 @final
 class LinkState:
-    """What is known about the end of one link."""
+    """The handshake result and close reason of a link. The first reason recorded wins."""
 
     __slots__ = ("_address", "closing", "code", "detail", "failure", "handshake_done", "is_up", "reason", "why")
 
     def __init__(self, address: str) -> None:
         self._address = address
         self.is_up = False
-        """Whether the handshake was over before the end."""
+        """Whether the handshake succeeded. It stays true after the link closes."""
         self.handshake_done = trio.Event()
-        """The handshake is over, well or badly."""
+        """Set when the handshake succeeds or fails."""
         self.closing = trio.Event()
         self.failure: HandshakeFailed | None = None
         self.why: Why | None = None
         self.detail = ""
         self.code = 1000
         self.reason = ""
-        """With the code, what the peer is told."""
+        """The reason sent with `code` in the close frame."""
 
     def mark_up(self) -> None:
-        """The handshake is over: the link is up."""
+        """Record a successful handshake."""
         self.is_up = True
         self.handshake_done.set()
 
     def refuse(self, error: HandshakeFailed) -> None:
-        """The connection never becomes a link."""
+        """Record a failed handshake."""
         if not self.closing.is_set():
             self.failure = error
             self.code, self.reason = REFUSED, error.code
@@ -46,7 +46,7 @@ class LinkState:
             self.closing.set()
 
     def end(self, why: Why, detail: str = "", *, code: int = 1000) -> None:
-        """The link ends; if it is not up, this is why it never will be."""
+        """Start closing the link, or fail the handshake if it is incomplete."""
         if self.closing.is_set():
             return
         if not self.is_up:
@@ -61,7 +61,7 @@ class LinkState:
         self.closing.set()
 
     def lost(self, peer: str) -> LinkLost | None:
-        """What who uses the link is told; None while it has not ended."""
+        """Return the error for users of a closed link, or None if it is still open."""
         if self.why is not None:
             return LinkLost(peer, self.why, self.detail)
         return None if self.failure is None else LinkLost(peer, Why.BROKEN, str(self.failure))

@@ -1,9 +1,8 @@
-"""The websocket: `trio-websocket`, without its writing.
+"""A `trio-websocket` connection whose reader never writes.
 
-Stock, its reader writes too (pongs, answers to a close), and waits for the writer to do so: two busy peers wait for
-each other for ever. Here whatever it would write is put where the link's one writer takes it, messages are given on at
-once, and the connection's end is the link's to bring about. This is the only module that knows the library from inside;
-the methods that it replaces are named in `REPLACED`, and a test holds them against the library that is installed.
+The stock reader sends pongs and close replies itself, which can deadlock two busy peers. This subclass queues them for
+the link's writer, delivers messages synchronously, and leaves closing the stream to the link. No other module uses the
+library's internals. `REPLACED` lists the overridden methods, and a test checks it against the installed version.
 """
 
 from __future__ import annotations
@@ -38,10 +37,10 @@ RECEIVE_BYTES: Final = 1 << 17
 """Bytes read at a time."""
 
 MAX_MESSAGE_BYTES: Final = 4 << 20
-"""Bytes of a message. A bundle is smaller, whatever the settings."""
+"""The message size limit. Bundles are smaller under all valid settings."""
 
 MAX_UNSENT_BYTES: Final = 1 << 16
-"""Bytes of pongs that may wait: who pings without reading ends its link."""
+"""The limit on queued pongs. A peer that pings without reading is disconnected."""
 
 REPLACED: Final = (
     "_send", "_close_stream", "_handle_request_event", "_handle_accept_connection_event",
@@ -51,30 +50,30 @@ REPLACED: Final = (
 
 
 class WebsocketCallbacks(Protocol):
-    """What a websocket tells. Every method is sync, and called by the task that reads."""
+    """The synchronous callbacks that the WebSocket's reader task invokes."""
 
     def opened(self) -> None:
-        """The websocket is there."""
+        """Handle a completed upgrade."""
 
     def message(self, data: bytes) -> None:
-        """A message came."""
+        """Handle a binary message."""
 
     def refused(self, status: int) -> None:
-        """The server answered with an HTTP status in place of a websocket."""
+        """Handle the server's rejection of the upgrade."""
 
     def violated(self, code: int, problem: str) -> None:
-        """The peer broke the protocol. The close frame that says so waits in `unsent`."""
+        """Handle a protocol violation. The close frame is already in `unsent`."""
 
     def on_close_frame(self, code: int, reason: str) -> None:
-        """The peer's close frame came."""
+        """Handle the peer's close frame."""
 
     def wake(self) -> None:
-        """Something is in `unsent`."""
+        """Schedule a write of `unsent`."""
 
 
 @final
 class Websocket(WebSocketConnection):
-    """One websocket. `read` it in a task; write what is in `unsent`, and what `message_bytes` makes."""
+    """A WebSocket connection. The owner runs `read`, and writes `unsent` and the results of `message_bytes`."""
 
     def __init__(
         self, stream: trio.abc.Stream, listener: WebsocketCallbacks, *, dials: bool, mask: bool = True, host: str = ""
@@ -91,7 +90,7 @@ class Websocket(WebSocketConnection):
             receive_buffer_size=RECEIVE_BYTES,
         )
         self.unsent: list[bytes] = []
-        """Bytes that are to be written before any other message, and in this order."""
+        """Data that must be written, in order, before any other message."""
         self._listener = listener
         self._parts: list[bytes] = []
         self._size = 0
@@ -103,18 +102,18 @@ class Websocket(WebSocketConnection):
 
     @property
     def is_open(self) -> bool:
-        """Whether messages can be said. The library may know of the end before its reader has returned."""
+        """Whether messages can be sent. This may become false before `read` returns."""
         return self._frames.state is ConnectionState.OPEN
 
     def message_bytes(self, message: bytes) -> bytes:
-        """The message as it is written."""
+        """Encode a binary message."""
         return self._frames.message(message)
 
     def queue_close(self, code: int, reason: str) -> None:
-        """Put a close frame into `unsent`, if that can still be said."""
+        """Append a close frame to `unsent`, if the connection state allows one."""
         self._put(CloseConnection(code=code, reason=reason))
 
-    # -- what the library calls
+    # -- overrides of library internals
 
     async def _send(self, event: Event) -> None:
         self._put(event)
@@ -123,14 +122,14 @@ class Websocket(WebSocketConnection):
         try:
             data = self._wsproto.send(event)
         except (LocalProtocolError, h11.LocalProtocolError):
-            return  # a pong, or a close, while the websocket is closing or was never there: nobody wants it
+            return  # A pong or close frame is not needed unless the WebSocket is open.
         self.unsent.append(data)
         if len(self.unsent) > 64 and sum(map(len, self.unsent)) > MAX_UNSENT_BYTES:
             self._violated(1008, "too many pings with unread pongs")
         self._listener.wake()
 
     async def _close_stream(self) -> None:
-        """The library gives up, for one reason only while it reads: it cannot read what came."""
+        """Report a violation. While reading, the library calls this only for input that it cannot parse."""
         self._reader_running = False
         error = sys.exception()
         if not self._ended:
@@ -139,7 +138,7 @@ class Websocket(WebSocketConnection):
 
     async def _handle_request_event(self, event: Request) -> None:
         if any(name.lower() == b"origin" for name, _ in event.extra_headers):
-            status = 403  # a page in a browser
+            status = 403  # Only browsers send Origin.
         elif event.target != PATH:
             status = 404
         elif SUBPROTOCOL not in event.subprotocols:
@@ -195,7 +194,7 @@ class Websocket(WebSocketConnection):
             self._ended = True
             reason = event.reason or ""
             self._listener.on_close_frame(event.code, reason if reason.isprintable() else repr(reason))
-        else:  # not the peer's: this is how the library says that a frame cannot be read
+        else:  # wsproto reports a parse error as a synthetic close event.
             self._violated(int(event.code), event.reason or "invalid WebSocket frame")
 
     def _violated(self, code: int, problem: str) -> None:

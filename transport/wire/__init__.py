@@ -1,7 +1,8 @@
-"""What crosses a link between two processes, without I/O: objects in, bytes out, and back.
+"""The sans-I/O serialization and framing of messages between nodes.
 
-`Messages` makes meta and body of an object, a `Frame` says where it belongs, a bundle is what crosses in one message of
-a websocket. The format is in docs/reference/wire.md.
+`Messages` serializes an object into a MessagePack `meta` and a raw `body`. A `Frame` adds the routing header, and a
+bundle packs frames into one WebSocket message. Types are checked at registration and values at the sender, so a message
+never arrives silently changed. The format is specified in docs/reference/wire.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Names cross a link once: an *atom* frame gives each a number, which stands for it from then on.
+"""Name interning: an atom frame assigns a number to a name, and later frames use the number.
 
-Both ends of a link have a table for each direction; a new link begins with empty ones. A number is never given anew,
-since frames of the bulk lane may be older than what the control lane says.
+Each link starts with one empty table per direction. Numbers are never reused, because a bulk frame may arrive after
+newer control frames.
 """
 
 from __future__ import annotations
@@ -17,33 +17,38 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 MOST_NAMES: Final = 65536
-"""Names that have a number, in one direction of a link."""
+"""Maximum interned names in one direction of a link."""
 
 HEAD: Final = 6
-"""Bytes before the fields of a message whose class has a number."""
+"""The size in bytes of the meta prefix for a class with an interned name."""
 
 
 @final
 class NamesSent:
-    """The numbers that this side has given. Plain: no I/O."""
+    """The sender's table of interned names for one link."""
 
     __slots__ = ("_announce", "_limit", "_numbers", "heads")
 
     def __init__(self, announce: Callable[[Frame], object], *, most: int = MOST_NAMES) -> None:
-        """`announce` puts a frame into the control lane, at once; what it raises is raised by `number`. `most` must not
-        be more than what the other side takes."""
+        """Create an empty table.
+
+        `announce` must queue its frame in the control lane immediately; its errors propagate from `number`. `most` is
+        the table's size limit, and must not exceed the receiver's.
+        """
         self._announce = announce
         self._limit = most
         self._numbers: dict[str, int] = {}
         self.heads: dict[str, bytes] = {}
-        """By the name of a class: what the meta of its messages begins with."""
+        """Cached meta prefixes, by class name."""
 
     def __len__(self) -> int:
         return len(self._numbers)
 
     def number(self, name: str) -> int | str:
-        """What stands for the name in a frame: its number, which the other side is told first; the name itself when the
-        table is full. Raises `FrameUnfit` for a name that is empty or longer than `LONGEST_NAME`."""
+        """Return the number for `name`, announcing it on first use, or `name` itself if the table is full.
+
+        Raises `FrameUnfit` if the name is empty or longer than `LONGEST_NAME`.
+        """
         number = self._numbers.get(name)
         if number is not None:
             return number
@@ -68,11 +73,11 @@ class NamesSent:
         return mirror
 
     def known(self, name: str) -> int | str:
-        """What has stood for the name, without giving it a number now."""
+        """Return the number for `name` if it has one, or else `name`."""
         return self._numbers.get(name, name)
 
     def head(self, name: str) -> bytes:
-        """What the meta of a message of this class begins with: an array of two, and in it the class."""
+        """Return the meta prefix for the class `name`: a two-item array header and the class's number or name."""
         number = self.number(name)
         if isinstance(number, str):
             return b"\x92" + msgspec.msgpack.encode(number)
@@ -82,7 +87,7 @@ class NamesSent:
 
 @final
 class NamesReceived:
-    """The numbers that the other side has given. Plain: no I/O."""
+    """The receiver's table of interned names for one link, limited to `most` entries."""
 
     __slots__ = ("_limit", "_names", "heads")
 
@@ -90,13 +95,13 @@ class NamesReceived:
         self._limit = most
         self._names: list[str] = [""]
         self.heads: dict[bytes, str] = {}
-        """The name of a class, by what the meta of its messages begins with."""
+        """Cached class names, by meta prefix."""
 
     def __len__(self) -> int:
         return len(self._names) - 1
 
     def learn(self, atom: Frame) -> None:
-        """Take what an atom frame says. Raises `NameRefused`."""
+        """Add the name in an atom frame. Raises `NameRefused` if the frame is invalid or the table is full."""
         number, text = atom.target, bytes(atom.body[: LONGEST_NAME + 1])
         if not isinstance(number, int) or number != len(self._names):
             raise NameRefused(number if isinstance(number, int) else 0, "numbers must be consecutive, starting at 1")
@@ -111,7 +116,7 @@ class NamesReceived:
         self._names.append(name)
 
     def name(self, number: int | str) -> str:
-        """The name that a frame means; "" for 0, which is nobody. Raises `NameRefused` for a number never given."""
+        """Resolve a number to its name, or 0 to "". Raises `NameRefused` for an unassigned number."""
         if isinstance(number, str):
             return number
         if not 0 <= number < len(self._names):
@@ -120,5 +125,5 @@ class NamesReceived:
 
 
 def head_of(number: int) -> bytes:
-    """An array of two, of which the first is this number, always of 32 bits."""
+    """Encode a two-item array header and `number` as a fixed-width uint32."""
     return b"\x92\xce" + number.to_bytes(4, "big")

@@ -1,6 +1,6 @@
-"""What a link puts into one websocket message: `u8 version | repeat (u32 length, content)`, little-endian.
+"""The content of one WebSocket message: `u8 version | repeat (u32 length, content)`, little-endian.
 
-The upper four bits of a length say what follows: 0 is a frame of the control lane. The others belong to the link.
+The upper four bits of a length are the record type. Type 0 is a control frame; the link handles the others.
 """
 
 from __future__ import annotations
@@ -11,37 +11,37 @@ from typing import Final
 from ._errors import BundleRefused
 
 BUNDLE_VERSION: Final = 1
-"""The first byte of each message."""
+"""The format version, which is the first byte of each bundle."""
 
 BEGIN: Final = bytes((BUNDLE_VERSION,))
 
 PIECE: Final = 1
-"""A part of a frame of the bulk lane that goes on."""
+"""A chunk of a bulk frame, with more to follow."""
 LAST: Final = 2
-"""The last part of a frame of the bulk lane, or all of it."""
+"""The last or only chunk of a bulk frame."""
 BEAT: Final = 3
 """A heartbeat."""
 CREDIT: Final = 4
-"""Bytes that may be sent beyond those granted before."""
+"""Additional bulk credit, in bytes."""
 OPTIONAL: Final = 8
-"""What is from here on, and unknown, is skipped."""
+"""Unknown record types from this value up are skipped."""
 
 MAX_RECORD_BYTES: Final = (1 << 28) - 1
 
 _LENGTH: Final = struct.Struct("<I")
 length_of = _LENGTH.pack
-"""The four bytes before a frame."""
+"""Encodes a record's length prefix."""
 
 
 def item(kind: int, content: bytes) -> bytes:
-    """Something of the link itself."""
+    """Encode a record of type `kind`."""
     return _LENGTH.pack(kind << 28 | len(content)) + content
 
 
 def read_bundle(message: bytes) -> tuple[list[bytes], list[tuple[int, bytes]]]:
-    """The frames of the control lane, and what belongs to the link with its kind, each in their order.
+    """Return a bundle's control frames and its other `(type, content)` records, each in order.
 
-    Raises `BundleRefused` if the message is no bundle: all of it is lost then.
+    Raises `BundleRefused` if any part of the bundle is invalid.
     """
     if message[:1] != BEGIN:
         raise BundleRefused("unknown bundle version")

@@ -1,4 +1,4 @@
-"""How values of one type are sent: packed, and beside that one `bytes` as it is, which no converter touches."""
+"""Build the codec for one type. One `bytes` field travels as the raw body, and the rest as MessagePack."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ Read: TypeAlias = "Callable[[bytes, Buffer], Any]"
 
 
 class TypeCodec(Struct, frozen=True):
-    """What writes and reads values of one type."""
+    """The serializer and deserializer of one type."""
 
     name: str
     write: Write
-    """The packed value, and the body. Raises whatever it does for a value that is none."""
+    """Returns the packed fields and the body. May raise any exception for an invalid value."""
     read: Read
-    """The value of both. Raises whatever it does for bytes that are none."""
+    """The inverse of `write`. May raise any exception for invalid input."""
     check: Callable[[Any], None]
     """Raises `InvalidValue` for a value that would arrive changed. Call it before `write`."""
     untag: Callable[[bytes], bytes]
     """Removes union tags from fields that are declared as one class here, for a second attempt to `read`."""
     packs: bool = False
-    """Whether `pack` does all that `write` does."""
+    """Whether `pack` can replace `write` as a fast path."""
     unpack: Callable[[bytes], Any] | None = None
-    """Does all that `read` does, where msgspec can do it alone."""
+    """A fast path for `read`, if msgspec can decode the type directly."""
 
 
 def build_codec(name: str, kind: Kind, untagged: UntaggedResolver) -> TypeCodec:
@@ -85,9 +85,9 @@ def _without_body(kind: Kind, hooks: Hooks) -> tuple[Write, Read]:
 
 
 def _with_body(kind: Kind, bodies: list[str], hooks: Hooks) -> tuple[Write, Read]:
-    """An object with fields of `bytes`: the first is the body, and nil stands for it among the fields.
+    """Build a codec that sends the first `bytes` field as the body, with nil as its placeholder.
 
-    Whichever field is nil is taken for the body, so that the next version of the class may have them in another order.
+    The reader fills whichever of these fields is nil, so a later version of the class may reorder them.
     """
     write_fields, read_fields = hooks.write_fields(kind), hooks.read_fields(kind)
     unpack = hooks.unpack_fields(kind, bodies)

@@ -1,4 +1,4 @@
-"""What can go wrong between an object and its bytes. What comes from outside is a `Refused`, whatever it was."""
+"""Serialization errors. Invalid input from a peer always raises a subclass of `Refused`."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from transport._errors import TransportError
 
 
 class WireError(TransportError):
-    """Root of the errors of this package."""
+    """Base class of serialization and framing errors."""
 
 
-# ---------------------------------------------------------------- what was received
+# ---------------------------------------------------------------- receiving
 
 
 class Refused(WireError):
-    """Bytes from a peer were not understood. One frame is lost by it, but for `BundleRefused`."""
+    """Input from a peer is invalid. Only one frame is affected, except with `BundleRefused`."""
 
 
 class BundleRefused(Refused):
-    """A websocket message breaks the rules of links. Nothing behind it can be trusted: close the link."""
+    """A WebSocket message violates the link protocol. The link must be closed."""
 
     def __init__(self, problem: str) -> None:
         super().__init__(problem)
@@ -39,7 +39,7 @@ class FrameRefused(Refused):
 
 
 class OperationUnknown(Refused):
-    """A frame wants something that this version does not know. `operation` is its number, `id` that of the frame."""
+    """Frame `id` has a mandatory `operation` that this version does not support."""
 
     def __init__(self, operation: int, id: int) -> None:
         super().__init__(operation, id)
@@ -51,7 +51,7 @@ class OperationUnknown(Refused):
 
 
 class NameRefused(Refused):
-    """A peer gave a number to a name against the rules, or used one that it never gave."""
+    """A peer sent an invalid atom frame or used an unassigned name number."""
 
     def __init__(self, number: int, problem: str) -> None:
         super().__init__(number, problem)
@@ -63,7 +63,7 @@ class NameRefused(Refused):
 
 
 class ClassUnknown(Refused):
-    """A message is of a class that was not added here. `name` is what the peer calls it."""
+    """A received message has the unregistered class name `name`."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
@@ -74,7 +74,7 @@ class ClassUnknown(Refused):
 
 
 class MessageRefused(Refused):
-    """What was received does not fit its class, whose name is `name`. The cause says more, where there is one."""
+    """A received message cannot be deserialized as the class `name`. See `problem` and `__cause__`."""
 
     def __init__(self, name: str, problem: str) -> None:
         super().__init__(name, problem)
@@ -85,11 +85,11 @@ class MessageRefused(Refused):
         return f"Cannot deserialize message {self.name!r}: {self.problem}"
 
 
-# ---------------------------------------------------------------- what was to be sent
+# ---------------------------------------------------------------- sending
 
 
 class FrameUnfit(WireError):
-    """A frame cannot be written: a number is out of range, or a part too long."""
+    """A frame cannot be encoded because a field is out of range or too long."""
 
     def __init__(self, problem: str) -> None:
         super().__init__(problem)
@@ -100,7 +100,7 @@ class FrameUnfit(WireError):
 
 
 class ClassUnfit(WireError):
-    """A class was not added: its objects would not arrive as they were. `field` is where, with dots, or ""."""
+    """A class cannot be registered for serialization. `field` is the dotted path of the problem, or empty."""
 
     def __init__(self, name: str, field: str, problem: str) -> None:
         super().__init__(name, field, problem)
@@ -114,7 +114,7 @@ class ClassUnfit(WireError):
 
 
 class ClassNotAdded(WireError):
-    """A message of a class was to be sent that was not added. `name` is that of the class in this program."""
+    """An outgoing message has the unregistered class `name`."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
@@ -125,7 +125,7 @@ class ClassNotAdded(WireError):
 
 
 class MessageUnfit(WireError):
-    """A message holds what cannot be sent. `name` is that of its class; the cause says more, where there is one."""
+    """A message of the class `name` holds a value that cannot be serialized. See `problem` and `__cause__`."""
 
     def __init__(self, name: str, problem: str) -> None:
         super().__init__(name, problem)

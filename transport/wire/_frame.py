@@ -1,4 +1,4 @@
-"""One frame: 24 bytes that say where it belongs, then what it carries, which whoever passes it on need not read."""
+"""Encode and decode frames: a 24-byte routing header, followed by an opaque meta and body."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from ._errors import FrameRefused, FrameUnfit, OperationUnknown
 MAX_COPY_BYTES: Final = 4096
 
 Buffer: TypeAlias = bytes | memoryview
-"""Received bytes. More than 4 KiB are a view, which keeps the whole frame in memory."""
+"""Received bytes. A body over 4 KiB is a `memoryview`, which keeps the whole frame alive."""
 
 LONGEST_META: Final = (1 << 20) - 1
-"""Bytes in the meta of a frame. What is longer belongs into the body."""
+"""Maximum bytes in a frame's meta. Larger data belongs in the body."""
 
 LONGEST_NAME: Final = 1024
-"""Bytes in the name of an actor or of a class, as UTF-8."""
+"""Maximum UTF-8 bytes in the name of an actor or class."""
 
 
 class Operation(IntEnum):
-    """What a frame is for. A number below 128 must be understood; a frame with another one is skipped if it is not."""
+    """The frame type. An unknown value below 128 is an error; from 128 up, the frame is skipped."""
 
     ATOM = 1
     TELL = 2
@@ -45,7 +45,7 @@ class Operation(IntEnum):
 
 
 class Trace(Struct, frozen=True, gc=False):
-    """The trace that a frame belongs to, as W3C's `traceparent` has it."""
+    """The binary form of a W3C `traceparent`."""
 
     trace_id: bytes
     """16 bytes."""
@@ -55,25 +55,22 @@ class Trace(Struct, frozen=True, gc=False):
 
 
 class Frame(Struct, frozen=True, gc=False):
-    """What one side of a link tells the other. The same on both sides, but for the clock of the deadline."""
+    """The unit of transmission on a link. Its deadline is translated to the receiver's clock."""
 
     operation: int
     id: int = 0
-    """Tells which frames belong together: an ask, its reply, its cancel."""
+    """The correlation ID shared by a request, its reply and its cancellation."""
     target: int | str = 0
-    """For whom: the number of a name, or the name where it has none; 0 is nobody."""
+    """The recipient's name or interned number, or 0 for none."""
     sender: int | str = 0
     deadline: float = math.inf
-    """Until when somebody waits, by the clock of this process, in seconds. What crosses the wire is the time left."""
+    """The deadline in seconds on the local clock. It is transmitted as the time remaining."""
     meta: bytes = b""
     body: Buffer = b""
     trace: Trace | None = None
 
     def write(self, now: float) -> bytes:
-        """The bytes of the frame, for a link that sends them now: time spent in a queue is the sender's.
-
-        Raises `FrameUnfit`.
-        """
+        """Encode the frame with the time remaining at `now`. Raises `FrameUnfit` for an invalid field."""
         deadline, meta = self.deadline, self.meta
         if self.trace is None:
             try:
@@ -84,7 +81,7 @@ class Frame(Struct, frozen=True, gc=False):
         return self._write_extended(_NO_DEADLINE if deadline == _NEVER else _milliseconds(deadline - now))
 
     def _write_extended(self, left: int) -> bytes:
-        """The same, for a frame that has more than most have."""
+        """Encode a frame that has a trace, inline names, a large meta or an out-of-range deadline."""
         size = len(self.meta)
         if size > LONGEST_META:
             raise FrameUnfit(f"meta is {size} bytes, limit is {LONGEST_META}; put large data into a field of bytes")
@@ -107,7 +104,7 @@ class Frame(Struct, frozen=True, gc=False):
 
 
 def _number_and_name(party: int | str) -> tuple[int, bytes]:
-    """One of them, and nothing for the other."""
+    """Return the header number and inline name for `party`. At most one is set."""
     if not isinstance(party, str):
         return party, b""
     try:
@@ -120,15 +117,15 @@ def _number_and_name(party: int | str) -> tuple[int, bytes]:
 
 
 def stamp(data: bytes, left: float) -> bytes:
-    """A frame as it was written, with another time left, in seconds."""
+    """Return an encoded frame with its remaining time replaced by `left` seconds."""
     return b"%b%b%b" % (data[:20], _milliseconds(left).to_bytes(4, "little"), data[24:])
 
 
 def read_frame(data: bytes, now: float) -> Frame | None:
-    """The frame that `data` is; None if it is of a kind that is unknown and may be.
+    """Decode a frame, or return None if its operation is unknown and optional.
 
-    `now` is when it was sent, by this process's clock: the time of its arrival, less half a round trip.
-    Raises `FrameRefused` and `OperationUnknown`.
+    `now` is the estimated send time on the local clock: arrival minus half a round trip. Raises `FrameRefused` for a
+    malformed frame, and `OperationUnknown` for an unknown mandatory operation.
     """
     try:
         operation, flags, size, id, target, sender, left = _unpack(data)
@@ -150,7 +147,7 @@ def read_frame(data: bytes, now: float) -> Frame | None:
 
 
 def _read_extensions(data: bytes, flags: int, size: int, target: int, sender: int) -> _Extensions:
-    """What stands between header and meta, and what the flags say of both."""
+    """Decode the optional trace and inline names that follow the header."""
     if flags & _UNKNOWN_FLAGS:
         raise FrameRefused(f"unknown flags {flags:#04x}")
     at, trace = 24, None
@@ -181,12 +178,12 @@ def _read_name(data: bytes, at: int) -> tuple[str, int]:
 
 
 def _milliseconds(seconds: float) -> int:
-    """As the wire has them: 0 if there is no time left, and never so many that they mean no deadline."""
+    """Convert to milliseconds, clamped from 0 to just below the no-deadline marker."""
     return math.ceil(min(seconds * 1000, _NO_DEADLINE - 1)) if seconds > 0 else 0
 
 
 _Extensions: TypeAlias = tuple[int, int, int | str, int | str, Trace | None]
-"""Where the meta begins, its size, for whom, from whom, the trace."""
+"""The meta's offset and size, the target, the sender and the trace."""
 
 _HEADER: Final = struct.Struct("<BBHQIII")
 _TRACE: Final = struct.Struct("<16s8sB")
@@ -200,7 +197,7 @@ _NO_DEADLINE: Final = 0xFFFFFFFF
 _TRACED: Final = 1
 _NAMED: Final = 2
 _UNKNOWN_FLAGS: Final = 0x0C
-"""The upper four bits are the highest of the size of the meta."""
+"""Reserved flag bits. The upper four bits of the byte extend the meta length."""
 
 _KNOWN: Final = frozenset(int(operation) for operation in Operation)
 _MAY_BE_UNKNOWN: Final = 128

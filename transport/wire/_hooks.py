@@ -1,8 +1,7 @@
-"""How objects become plain values and come back: by functions that cattrs makes once for each class.
+"""Generate cattrs hooks for the types that msgspec cannot handle directly.
 
-The way out gives what msgspec packs: plain values, and whatever it packs alone. The way in begins with values that
-msgspec has unpacked for the types of their fields, all at once. So nothing is taken for something else: "no" is no
-bool, and 1.9 no int.
+Writers convert objects to values that msgspec can encode. Readers receive values that msgspec has already validated
+against the field types, so cattrs never coerces "no" to a bool or 1.9 to an int.
 """
 
 from __future__ import annotations
@@ -31,17 +30,17 @@ from ._union_tags import UntaggedResolver
 
 Writer: TypeAlias = Callable[[Any], Any]
 Reader: TypeAlias = Callable[[Any, Any], Any]
-"""The second argument is the type, which cattrs gives to every hook; the reader knows it already."""
+"""The second argument is the type that cattrs passes to every hook. Readers ignore it."""
 Fields: TypeAlias = dict[str, Any]
 
 
 class UnionMismatch(ValueError):
-    """A union was to hold what it does not."""
+    """A received value is not a member of the declared union."""
 
 
 @final
 class Hooks:
-    """What writes and reads each type, made once for it. Raises `UnsupportedType` for a type that cannot be sent."""
+    """A cache of writers and readers by type. Its methods raise `UnsupportedType`."""
 
     def __init__(self, untagged: UntaggedResolver) -> None:
         self._untagged = untagged
@@ -52,19 +51,19 @@ class Hooks:
         self._readers: dict[Kind, Reader] = {}
 
     def writer(self, kind: Kind) -> Writer:
-        """What makes a value one that msgspec packs."""
+        """Return a function that converts a value of `kind` to one that msgspec can encode."""
         if self.encoding.is_simple(kind):
             return identity
         if not _is_hashable(kind):
             return self._make_writer(kind)
         if kind not in self._writers:
-            # A type that holds itself meets this one while it is made.
+            # A recursive type uses this placeholder while its writer is being built.
             self._writers[kind] = lambda value: self._writers[kind](value)
             self._writers[kind] = self._make_writer(kind)
         return self._writers[kind]
 
     def reader(self, kind: Kind) -> Reader:
-        """What makes a value of what msgspec unpacks for `self.unpacked(kind)`."""
+        """Return a function that converts a value decoded as `self.unpacked(kind)` to `kind`."""
         if self.decoding.is_simple(kind):
             return _same
         if not _is_hashable(kind):
@@ -75,21 +74,21 @@ class Hooks:
         return self._readers[kind]
 
     def write_fields(self, kind: Kind) -> Callable[[Any], Fields]:
-        """What makes a dict of an object of this class."""
+        """Return a function that converts an instance to a dict of fields."""
         hooks = {name: override(unstruct_hook=self.writer(field)) for name, field in field_kinds(kind).items()}
         return make_dict_unstructure_fn(kind, self._converter, **_by_name(hooks))
 
     def read_fields(self, kind: Kind) -> Callable[[Fields], Any]:
-        """What makes an object of this class of a dict."""
+        """Return a function that builds an instance from a dict of fields."""
         hooks = {name: override(struct_hook=self.reader(field)) for name, field in field_kinds(kind).items()}
         read = make_dict_structure_fn(kind, self._converter, **_by_name(hooks))
         return cast("Callable[[Fields], Any]", read)
 
     def unpack_fields(self, kind: Kind, bodies: Sequence[str] = ()) -> Callable[[bytes | msgspec.Raw], Fields]:
-        """What unpacks that dict, without the fields that are unknown. Those in `bodies` are bytes, or None."""
+        """Return a decoder for the dict of fields. It drops unknown fields, and allows None for `bodies`."""
         return msgspec.msgpack.Decoder(self._fields(kind, bodies)).decode
 
-    # ---------------------------------------------------------------- out
+    # ---------------------------------------------------------------- encoding
 
     def _make_writer(self, kind: Kind) -> Writer:
         kinds = members(kind)
@@ -125,10 +124,10 @@ class Hooks:
 
         return write_one
 
-    # ---------------------------------------------------------------- in
+    # ---------------------------------------------------------------- decoding
 
     def unpacked(self, kind: Kind) -> Kind:
-        """The type for which msgspec unpacks a value, before `reader(kind)` gets it."""
+        """Return the intermediate type that msgspec decodes for `reader(kind)`."""
         if self.decoding.is_simple(kind):
             return kind
         kinds = members(kind)
@@ -151,7 +150,7 @@ class Hooks:
         fields |= dict.fromkeys(bodies, bytes | None)
         needed = required(kind)
         for name, field in fields.items():
-            # msgspec takes a Raw that is not required only; if it is missing, the class says so.
+            # msgspec supports Raw only in optional keys. The reader reports a missing one.
             if name not in needed or field is msgspec.Raw:
                 fields[name] = NotRequired[field]
         return _typed_dict(class_of(kind).__name__, fields)
@@ -208,7 +207,7 @@ class Hooks:
         return read_one
 
     def _class_reader(self, kind: Kind) -> Callable[[msgspec.Raw], Any]:
-        """What makes an object of packed fields."""
+        """Return a function that builds an instance from its encoded fields."""
         if self.decoding.is_simple(kind):
             return msgspec.msgpack.Decoder(kind).decode
         unpack, read_fields = self.unpack_fields(kind), self.read_fields(kind)
@@ -216,7 +215,7 @@ class Hooks:
 
 
 def explain(error: Exception) -> str:
-    """What was wrong with a value, in a line."""
+    """Return a short description of a serialization error."""
     if isinstance(error, KeyError) and error.args:
         return f"Object missing required field `{error.args[0]}`"[:MAX_ERROR_LENGTH]
     return str(error)[:MAX_ERROR_LENGTH] or type(error).__name__
@@ -227,7 +226,7 @@ _typed_dict: Final = cast("Callable[[str, dict[str, Kind]], Kind]", TypedDict)
 
 
 def _by_name(hooks: dict[str, Any]) -> Any:
-    """For the functions of cattrs, which take two arguments more."""
+    """Reject field names that collide with the parameters of the cattrs generator functions."""
     for name in ("cl", "converter"):
         if name in hooks:
             raise UnsupportedType("this field name is reserved by cattrs; rename the field", name)
@@ -251,7 +250,7 @@ def _non_none_member(kinds: list[Kind]) -> Kind:
 
 
 MAX_ERROR_LENGTH: Final = 300
-"""Characters in the text of an error: a peer may have chosen them."""
+"""Maximum characters in an error description, which may contain text from a peer."""
 
 _unpack_choice: Final = msgspec.msgpack.Decoder(tuple[str, msgspec.Raw]).decode
 _unpack_map: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode

@@ -1,4 +1,4 @@
-"""The classes whose objects may cross a link. Nothing else is ever made of what a peer sends."""
+"""The registry of serializable classes. Input from a peer can instantiate no other class."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ M = TypeVar("M")
 
 @final
 class Messages:
-    """Message classes by their names, each with the type of its answer. Give the same object to all that need it.
+    """A registry of message classes and their reply types, by wire name. Links can share one registry.
 
-    A class is an attrs class or a dataclass. Its fields may be None, bool, int, float, str, bytes, datetime, date,
-    time, timedelta, Decimal, UUID, enums and literals; lists, tuples, sets, frozensets and dicts; such classes, generic
-    ones too; and unions of these. Its validators and converters see what is received.
+    A message is an attrs class or a dataclass. Fields may be None, bool, int, float, str, bytes, datetime, date, time,
+    timedelta, Decimal, UUID, enums, literals, lists, tuples, sets, frozensets, dicts, nested or generic classes, and
+    unions of these. Validators and converters run on received values.
     """
 
     def __init__(self, *, longest: int = 65536) -> None:
-        """`longest` is how many bytes the packed fields of a message or an answer may have, up to 1 MiB less 2 KiB.
+        """Create an empty registry.
 
-        What travels as the body does not count. Fields are read in one go: 64 KiB of the worst kind take a tenth of a
-        second.
+        `longest` limits the serialized fields of a message or reply, in bytes, up to 1 MiB minus 2 KiB. The body does
+        not count. Decoding does not yield, so this limit bounds how long one message can block the event loop.
         """
         if not 0 < longest <= MAX_FIELD_BYTES:
             raise ValueError(f"longest must be 1 to {MAX_FIELD_BYTES} bytes, not {longest}")
@@ -54,21 +54,24 @@ class Messages:
         return len(self._named)
 
     def __iter__(self) -> Iterator[str]:
-        """The names of the classes."""
+        """Iterate over the registered wire names."""
         return iter(self._named)
 
     def __contains__(self, message: type[object]) -> bool:
-        """Whether this class was added."""
+        """Return whether the class is registered."""
         return message in self._codecs
 
     def add(self, message: type[M], *, name: str | None = None, answer: object = None) -> type[M]:
-        """Let objects of the class `message` be sent and received; returns the class.
+        """Register the class `message` for sending and receiving, and return it.
 
-        `name` is what both sides call it: the module and the qualified name, unless given. Give one to a class that may
-        move. `answer` is the type of the answer, as an annotation has it. Later versions of the class may have more
-        fields, with defaults; a field that the other side does not know is ignored there.
+        Later versions of the class may add fields with defaults; receivers ignore unknown fields.
 
-        Raises `ClassUnfit` if a field, or the answer, is of a type that cannot be sent, or the name is taken.
+        Args:
+            name: The wire name, which must match on both sides. Defaults to the module and qualified name, so set it if
+                the class may move.
+            answer: The reply type, as an annotation.
+
+        Raises `ClassUnfit` if a field or the reply is not serializable, or if the name or class is already registered.
         """
         if name is None:
             name = f"{message.__module__}.{message.__qualname__}"
@@ -92,9 +95,9 @@ class Messages:
         return message
 
     def write(self, message: object, names: NamesSent) -> tuple[bytes, bytes]:
-        """Meta and body of the frame that carries the message. The name of its class is given a number if it has none.
+        """Serialize a message to a frame's meta and body, interning its class name.
 
-        Raises `ClassNotAdded`, `MessageUnfit`, and what announcing the name raises.
+        Raises `ClassNotAdded`, `MessageUnfit`, or an error from announcing the name.
         """
         try:
             codec = self._codecs[message.__class__]
@@ -114,10 +117,7 @@ class Messages:
         return head + fields, body
 
     def read(self, meta: bytes, body: Buffer, names: NamesReceived) -> object:
-        """The message that a frame carries.
-
-        Raises a `Refused`, whatever was sent: `ClassUnknown`, `MessageRefused`, `NameRefused`.
-        """
+        """Deserialize a message. Any invalid input raises `ClassUnknown`, `MessageRefused` or `NameRefused`."""
         try:
             codec = self._named[names.heads[meta[:HEAD]]]
             fields = meta[HEAD:]
@@ -133,7 +133,7 @@ class Messages:
             return _read_without_tags(codec, fields, body, error)
 
     def write_answer(self, message: type[object], answer: object) -> tuple[bytes, bytes]:
-        """Meta and body of the frame that answers a message of this class. Raises `ClassNotAdded`, `MessageUnfit`."""
+        """Serialize a reply to the request class `message`. Raises `ClassNotAdded` or `MessageUnfit`."""
         codec = self._reply_codecs.get(message) or self._no_answer(message)
         try:
             codec.check(answer)
@@ -145,7 +145,7 @@ class Messages:
         return packed, body
 
     def read_answer(self, message: type[object], meta: bytes, body: Buffer) -> object:
-        """The answer to a message of this class. Raises `ClassNotAdded`, `MessageRefused`."""
+        """Deserialize a reply to the request class `message`. Raises `ClassNotAdded` or `MessageRefused`."""
         codec = self._reply_codecs.get(message) or self._no_answer(message)
         if len(meta) > self._max_bytes:
             raise self._refused_as_too_long(codec, meta)
@@ -158,7 +158,7 @@ class Messages:
         raise ClassNotAdded(message.__qualname__)
 
     def _read_head(self, meta: bytes, names: NamesReceived) -> tuple[TypeCodec, bytes]:
-        """The class and the fields of a message: of the first one of its class, or as anybody may pack it."""
+        """Return the codec and the encoded fields of a message whose prefix is not cached."""
         try:
             number, fields = _unpack_pair(meta)
         except Exception as error:
@@ -188,6 +188,6 @@ def _read_without_tags(codec: TypeCodec, data: bytes, body: Buffer, error: Excep
 
 
 MAX_FIELD_BYTES: Final = (1 << 20) - 2048
-"""Bytes of packed fields at most: beside them, a meta has room for the name of the class."""
+"""The upper bound of `longest`. It leaves space in the meta for the class name."""
 
 _unpack_pair: Final = msgspec.msgpack.Decoder(tuple[int | str, msgspec.Raw]).decode

@@ -1,4 +1,4 @@
-"""Which types can be sent. Looked at once, when a class is added: what would not arrive as it was is refused there."""
+"""Check at registration that a type can be serialized without loss."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ SCALAR_TYPES: Final = frozenset(
     {types.NoneType, bool, int, float, str, bytes, datetime, date, time, timedelta, Decimal, UUID}
 )
 KEY_TYPES: Final = frozenset({int, str, bytes, datetime, date, UUID})
-"""What a dict may have as its keys, beside enums and literals."""
+"""The supported dict key types, in addition to enums and literals."""
 
 _MAX_GENERIC_NESTING: Final = 16
 _NO_DEFAULT: Final = (attrs.NOTHING, dataclasses.MISSING)
 
 Kind: TypeAlias = Any
-"""A type as an annotation names it: `int`, `list[int]`, `int | None`."""
+"""A type annotation, such as `int`, `list[int]` or `int | None`."""
 
 
 class UnsupportedType(Exception):
-    """A type cannot be sent. Becomes a `ClassUnfit`."""
+    """A type is not serializable. `Messages.add` converts this to `ClassUnfit`."""
 
     def __init__(self, problem: str, *path: str) -> None:
         super().__init__(problem, *path)
@@ -39,17 +39,17 @@ class UnsupportedType(Exception):
 
 
 def origin_of(kind: Kind) -> Any:
-    """`list` for `list[int]`; None for a type without arguments."""
+    """Return `list` for `list[int]`, or None for a type without arguments."""
     return typing.get_origin(kind)
 
 
 def arguments_of(kind: Kind) -> tuple[Kind, ...]:
-    """`(int,)` for `list[int]`."""
+    """Return `(int,)` for `list[int]`."""
     return typing.get_args(kind)
 
 
 def unwrap(kind: Kind) -> Kind:
-    """The type itself, without `Annotated`, `NewType`, or the name of an alias."""
+    """Strip `Annotated`, `NewType` and type aliases from a type."""
     while True:
         if origin_of(kind) is Annotated:
             kind = arguments_of(kind)[0]
@@ -83,7 +83,7 @@ def _check_alias(kind: Kind, enclosing: tuple[Kind, ...]) -> None:
 
 
 def members(kind: Kind) -> list[Kind]:
-    """The types that a union is of; any other type alone."""
+    """Return the distinct members of a union, or a one-item list for any other type."""
     kind = unwrap(kind)
     if origin_of(kind) in (Union, types.UnionType):
         found = [one for member in arguments_of(kind) for one in members(member)]
@@ -92,7 +92,7 @@ def members(kind: Kind) -> list[Kind]:
 
 
 def class_of(kind: Kind) -> Any:
-    """The attrs class or dataclass that `kind` is, without its arguments; None for any other type."""
+    """Return the attrs class or dataclass behind `kind`, or None for any other type."""
     kind = unwrap(kind)
     found = origin_of(kind) or kind
     if isinstance(found, type) and (attrs.has(found) or dataclasses.is_dataclass(found)):
@@ -101,7 +101,7 @@ def class_of(kind: Kind) -> Any:
 
 
 def field_kinds(kind: Kind) -> dict[str, Kind]:
-    """The type of each field that is sent, by its name. Raises `UnsupportedType` for one that cannot be told."""
+    """Return the types of the serialized fields by name. Raises `UnsupportedType` if one cannot be determined."""
     hints = _hints(unwrap(kind))
     for field in _fields(kind):
         if field.init and field.name not in hints:
@@ -117,7 +117,7 @@ def sent_fields(kind: Kind) -> list[str]:
 
 
 def required(kind: Kind) -> set[str]:
-    """The names of the fields that have no default."""
+    """Return the names of the fields without a default."""
     return {
         field.name
         for field in _fields(kind)
@@ -132,7 +132,7 @@ def _fields(kind: Kind) -> tuple[Any, ...]:
 
 
 def _hints(kind: Kind) -> dict[str, Kind]:
-    """What the annotations of a class and its bases say, with the arguments of generic ones filled in."""
+    """Return the annotations of a class and its bases, with generic arguments substituted."""
     cls = origin_of(kind) or kind
     if not isinstance(cls, type) or cls in (object, typing.Generic, typing.Protocol):
         return {}
@@ -162,19 +162,18 @@ def _filled(hint: Any, filling: dict[Any, Kind]) -> Kind:
 
 @final
 class TypeChecker:
-    """Looks at types, for writing or for reading their values, and remembers what it found."""
+    """A caching type analyzer for one direction, encoding or decoding."""
 
     def __init__(self, *, reading: bool) -> None:
         self._reading = reading
         self._simple: dict[Kind, bool] = {}
         self._open: set[Kind] = set()
-        """Classes whose fields are being looked at."""
+        """The classes currently being checked, for detecting recursion."""
         self.recursive: set[Kind] = set()
-        """Classes that hold themselves: one at least of each circle."""
+        """Recursive classes, including at least one from each cycle."""
 
     def is_simple(self, kind: Kind) -> bool:
-        """Whether msgspec alone writes, or reads, `kind` as it should be. Raises `UnsupportedType` for what cannot be
-        sent."""
+        """Return whether msgspec handles `kind` without hooks. Raises `UnsupportedType` if it is not serializable."""
         kinds = members(kind)
         if len(kinds) > 1:
             return self._is_simple_union(kind, kinds)
@@ -306,7 +305,7 @@ def _caches_hash(cls: Any) -> bool:
 
 
 def _has_own_init(cls: Any) -> bool:
-    """Whether somebody wrote the class's `__init__`. That of a dataclass has no file if it was made."""
+    """Return whether `__init__` is user-defined. A generated dataclass `__init__` has no source file."""
     if attrs.has(cls):
         return hasattr(cls, "__attrs_init__")
     code = getattr(cls.__init__, "__code__", None)

@@ -1,4 +1,4 @@
-"""A node among those that have joined the same cluster: it is linked to all of them, and to nobody else."""
+"""Join a cluster, rejoin after losing the lease, and admit only members."""
 
 from __future__ import annotations
 
@@ -25,38 +25,38 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.actors.node")
 
 MAX_JOIN_DELAY: Final = 2.0
-"""Seconds between two attempts to join, at most."""
+"""Maximum seconds between attempts to join."""
 
 
 @attrs.frozen
 class ClusterMember:
-    """A node that is a member, as another one sees it."""
+    """A member of a cluster, as seen by the local node."""
 
     name: str
     address: str
     capabilities: frozenset[str]
     metadata: Mapping[str, str] = attrs.field(hash=False)
     incarnation: int
-    """Greater for each later life of the same name."""
+    """A number that increases each time a node joins under this name."""
     is_linked: bool
-    """Whether messages cross now. True for the node itself."""
+    """Whether the member is connected. Always true for the local node."""
 
 
 @final
 class Cluster:
-    """The nodes that have joined under one name, live, and this node's own place among them.
+    """A node's cluster membership and a live view of the members.
 
-    A node that has a cluster is linked to its members only, and only while it is one itself. Run by a `ClusterKeeper`.
+    The node connects only to members, and only while it is a member itself. Run it with a `ClusterKeeper`.
 
     Args:
-        node: its `NodeSettings.cluster` names the cluster.
-        leases: the store where members are written down; the same for all of them.
-        address: where others reach this node, if that is not where it listens first.
-        capabilities, metadata: what it tells of itself.
-        ttl: seconds after which others give up a node that died or hangs without a word; at most as long this node
-            goes on when the store cannot be reached.
+        node: The local node. Its `NodeSettings.cluster` names the cluster.
+        leases: The coordination store that all members share.
+        address: The address to advertise. Defaults to the first listening address.
+        capabilities, metadata: Values to publish to the other members.
+        ttl: The lease TTL in seconds. Peers remove a dead or hung node after this time. It also bounds how long this
+            node stays a member while the store is unreachable.
 
-    Raises `InvalidSetting` where the node listens at all addresses of its machine and `address` names none.
+    Raises `InvalidSetting` if the node listens on a wildcard address and `address` is empty.
     """
 
     def __init__(
@@ -82,9 +82,9 @@ class Cluster:
         self._membership: Membership | None = None
         self._members = ClusterPeers(node)
         self._successor: Member | None = None
-        """Another process that has joined under this node's name since."""
+        """A process that joined later under this node's name."""
         self._is_open = False
-        """Whether others may be linked: from the moment at which they can see that this node has joined."""
+        """Whether peers are admitted. Set before joining, because they may see the record before `join` returns."""
         self._change = trio.Event()
         node.gate = self
 
@@ -104,7 +104,7 @@ class Cluster:
 
     @property
     def members(self) -> tuple[ClusterMember, ...]:
-        """Who is a member now, this node too, by name. Empty while this node is none."""
+        """The current members, including this node, sorted by name. Empty while this node is not a member."""
         if self._membership is None:
             return ()
         linked = {self.node.name, *self.node.others}
@@ -114,7 +114,7 @@ class Cluster:
         )
 
     async def until(self, predicate: Callable[[tuple[ClusterMember, ...]], object]) -> None:
-        """Wait until `predicate(members)` is true: asked at once, and after each change. A checkpoint."""
+        """Wait until `predicate(members)` is true, checking now and after each change. This is a checkpoint."""
         await trio.lowlevel.checkpoint()
         while True:
             change = self._change
@@ -125,9 +125,11 @@ class Cluster:
     async def update(
         self, *, capabilities: Iterable[str] | None = None, metadata: Mapping[str, str] | None = None
     ) -> None:
-        """Tell the others something else of this node, in place of what it told before; also when it joins again.
+        """Replace this node's published capabilities or metadata.
 
-        Raises as `Membership.update`; nothing while it is no member."""
+        The values are kept for later rejoins, even if the call is canceled. Raises the errors of `Membership.update`.
+        While the node is not a member, it only stores the values.
+        """
         if capabilities is not None:
             self._info = attrs.evolve(self._info, capabilities=frozenset(capabilities))
         if metadata is not None:
@@ -135,8 +137,10 @@ class Cluster:
         await self._publish()
 
     def children(self) -> tuple[Child[Any], ...]:
-        """All that has to run for it, to be supervised: leases, watches, the node and the cluster itself, by these
-        names. Where some of it runs already, start `ClusterKeeper` and what is missing by yourself."""
+        """Return the children to supervise, named `leases`, `watches`, `node` and `cluster`.
+
+        If some of these already run, start `ClusterKeeper` and the missing ones yourself.
+        """
         from actors.keepalive import LeaseKeepalive, WatchFollower
         from actors.node._keeper import NodeKeeper
 
@@ -149,12 +153,14 @@ class Cluster:
             Child[Any](ClusterKeeper, self, name="cluster"),
         )
 
-    # -- its life
+    # -- lifecycle
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Be a member until cancelled; started when it is one. `ClusterKeeper` runs it.
+        """Maintain the membership until canceled. Called by `ClusterKeeper`.
 
-        Whoever has lost its membership joins again, as another run of the node. Raises what is the caller's mistake."""
+        Reports `started` after the first join. After a store error or a lost lease, the node rejoins as a new
+        incarnation. Other errors, such as invalid settings, propagate.
+        """
         redial = Redial(most=MAX_JOIN_DELAY)
         is_ready = False
 
@@ -184,7 +190,7 @@ class Cluster:
                 await trio.sleep(redial.failed(trio.current_time() - began))
 
     async def _run_membership(self, seen: Members, ready: Callable[[], None]) -> None:
-        """Be a member, until another process joins under the same name."""
+        """Join, and remain a member until another process joins under the same name."""
         while not self.node.is_running:
             await self.node.change.wait()
         record = self._record(str(self.node.begin_anew()))
@@ -213,29 +219,31 @@ class Cluster:
             nursery.cancel_scope.cancel()
 
     async def leave(self) -> None:
-        """Take leave of the other members, so that what was told them still arrives. Nobody is linked after that."""
+        """Stop admitting peers and disconnect gracefully, sending queued messages first."""
         self._is_open = False
         await self.node.part(self._members.forget())
 
     def fence(self, why: str) -> None:
-        """This node is no member: cut all links to others, whose actors are lost here at once. Sync."""
+        """Stop acting as a member: abort all links to members and mark their actors as lost immediately."""
         self._membership = None
         self._is_open = False
         for name in self._members.forget():
             self.node.give_up(name, why)
         self._notify_change()
 
-    # -- who may be linked
+    # -- admission
 
     def admit(self, peer: Peer) -> None:
-        """Raise `NotAMember` unless both are members. See `Gate`."""
+        """Raise `NotAMember` unless both this node and `peer` are members."""
         if not self._is_open:
             raise NotAMember(peer.address, f"node {self.node.name!r} is not a member of cluster {self.name!r}")
         self._members.admit(peer)
 
     def check(self) -> float:
-        """Until when this node surely has its lease. See `Gate`: a process that was stopped learns here that it has
-        lost it, before it does anything that others ask."""
+        """Return the Trio time until which the lease is certainly valid, or 0 if it is not.
+
+        This fences a process that was paused past its TTL before it handles any buffered request.
+        """
         if self._membership is None:
             return 0.0
         try:
@@ -245,10 +253,10 @@ class Cluster:
             return 0.0
         return self._membership.lease.deadline
 
-    # -- what it sees
+    # -- membership changes
 
     def _reconcile(self, seen: Members) -> None:
-        """Give up who is gone, and dial who is new."""
+        """Apply a membership change, or detect that another process took this node's name."""
         if not self._is_open:
             return
         me = self.node.name
@@ -260,7 +268,7 @@ class Cluster:
         self._notify_change()
 
     async def _follow_node(self) -> None:
-        """Dial anew when the node has started anew, tell where it listens now, and who is linked."""
+        """Propagate link changes. After a node restart, redial the members and publish the new address."""
         starts = self.node.starts
         while True:
             change = self.node.change

@@ -19,17 +19,16 @@ if TYPE_CHECKING:
 
 @final
 class GetMembers(Request[tuple[ClusterMember, ...]]):
-    """Answered with the members of the cluster; see `Cluster.members`."""
+    """A request for `Cluster.members`."""
 
     shield: ClassVar[bool] = True
 
 
 class ClusterKeeper(Actor[GetMembers]):
-    """Runs a cluster: `Child(ClusterKeeper, cluster, name="cluster")`. Ready when the node is a member.
+    """The actor that runs a cluster: `Child(ClusterKeeper, cluster, name="cluster")`.
 
-    The node's keeper and those of the leases and watches must run beside it; see `Cluster.children`. Told to end, it
-    goes on while other actors are ending and may need other nodes, and then leaves. After a crash the node joins anew,
-    and for all others it has started anew.
+    It is ready once the node has joined, and needs the other actors in `Cluster.children`. At shutdown it remains a
+    member while other actors are stopping, then leaves. After a crash the node rejoins, and peers see it as restarted.
     """
 
     outlasts_: ClassVar[int] = 1
@@ -40,7 +39,7 @@ class ClusterKeeper(Actor[GetMembers]):
     async def started(self) -> None:
         ready = trio.Event()
         self.context.start_service(self._run, ready, name="membership")
-        await ready.wait()  # cancelled, if the node cannot join for a reason that stays
+        await ready.wait()  # Canceled if joining fails permanently.
 
     async def _run(self, ready: trio.Event) -> None:
         stopping = self.context.service.stopping
@@ -62,5 +61,5 @@ class ClusterKeeper(Actor[GetMembers]):
 
     @handles(GetMembers)
     def get(self, msg: GetMembers) -> tuple[ClusterMember, ...]:
-        """See `GetMembers`."""
+        """Return the current members."""
         return self.cluster.members

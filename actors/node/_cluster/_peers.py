@@ -1,4 +1,4 @@
-"""The other members of a cluster, as this node sees them, and the links to them that it keeps up."""
+"""Keep a link to every other member of a cluster."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.actors.node")
 
 RUN: Final = "tenure.run"
-"""In the metadata of a member's record: the run of its node, which its links name too."""
+"""The metadata key for the incarnation number that the member's node presents in link handshakes."""
 
 NO_ADDRESS: Final = "nowhere"
 """The address of a node that does not listen."""
 
 DIAL_DELAY: Final = 0.3
-"""Seconds that a node which has joined earlier has to dial one that came later."""
+"""Seconds that a newer member waits for an older one to dial first."""
 
 
 @attrs.define(eq=False)
 class _ClusterPeer:
-    """Another member, and who keeps the link to it."""
+    """A member and its dialer."""
 
     member: Member
     dialer: Dialer | None = None
@@ -41,7 +41,7 @@ class _ClusterPeer:
 
 @final
 class ClusterPeers:
-    """Of two members the one that has joined later dials, so that there is one link between them."""
+    """The other members and their dialers. The older of two members dials first, to avoid duplicate connections."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -57,7 +57,7 @@ class ClusterPeers:
         return [other.member for other in self._members.values()]
 
     def reconcile(self, seen: Members, me: Member | None) -> None:
-        """Give up who is gone, and dial who is new, once this node is a member itself."""
+        """Disconnect from departed members and, once this node has joined, dial new ones."""
         self._me = me
         for name, other in list(self._members.items()):
             member = seen.get(name)
@@ -75,20 +75,20 @@ class ClusterPeers:
             self._dial(known)
 
     def redial_all(self) -> None:
-        """The node has started again, without any of its links."""
+        """Replace the dialers, which ended when the node restarted."""
         for other in self._members.values():
             other.dialer = None
             self._dial(other)
 
     def forget(self) -> list[str]:
-        """Keep up no link any more; returns who they were."""
+        """Stop all dialers, clear the members, and return their names."""
         others, self._members, self._me = self._members, {}, None
         for other in others.values():
             other.stop_dialing()
         return list(others)
 
     def admit(self, peer: Peer) -> None:
-        """Raise `NotAMember` unless it is one of them, in the run that has joined."""
+        """Raise `NotAMember` unless `peer` matches a member's name and incarnation."""
         other = self._members.get(peer.node)
         if other is None:
             raise NotAMember(peer.address, f"node {peer.node!r} is not a known member of cluster {self._cluster!r}")
@@ -113,5 +113,5 @@ class ClusterPeers:
 
 
 def _incarnation_of(member: Member) -> tuple[int, str]:
-    """Tells it from other lives of the same name, also in a store that has begun to count anew."""
+    """Return a key for the member's incarnation that stays unique if the store's counter is reset."""
     return member.incarnation, member.metadata.get(RUN, "")

@@ -1,7 +1,7 @@
-"""What the process of an actor runs first: it learns where to find modules, and to end with the program.
+"""The entry script of a child process: set `sys.path`, and tie the process's lifetime to its parent.
 
-Run by its path, since it must run before the package can be found. The first line that comes by the lifeline is JSON;
-what it holds is in `Setup` of `_main`. Nothing more is written to it: it ends when the program does.
+It is run by file path because the package may not be importable yet. The parent writes one line of JSON (`Setup` in
+`_main`) to the lifeline pipe and keeps it open, so end-of-file means that the parent has exited.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ import sys
 
 
 def main(link: int, lifeline: int) -> None:
-    """Start, with the numbers of both files."""
+    """Run the child, given the file descriptors of the link socket and the lifeline pipe."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, _ignore_signal)  # a terminal or a service manager sends them to everybody
+        signal.signal(number, _ignore_signal)  # Terminals and service managers signal every process.
     setup = json.loads(_read_line(lifeline))
     end_with(lifeline)
     os.set_inheritable(link, False)
@@ -30,7 +30,7 @@ def main(link: int, lifeline: int) -> None:
 
 
 def _set_process_name(name: str) -> None:
-    """What `ps` and `top` show, on Linux."""
+    """Set the name that `ps` and `top` show on Linux."""
     try:
         with open("/proc/self/comm", "wb") as file:
             file.write(name.encode()[:15])
@@ -39,7 +39,7 @@ def _set_process_name(name: str) -> None:
 
 
 def _ignore_signal(number: int, frame: object) -> None:
-    """The program decides who ends. Not ignored, since that would be inherited by what this process starts."""
+    """Do nothing; the parent controls shutdown. Unlike `SIG_IGN`, a handler is not inherited by subprocesses."""
 
 
 def _read_line(fd: int) -> bytes:
@@ -53,10 +53,10 @@ def _read_line(fd: int) -> bytes:
 
 
 def end_with(lifeline: int) -> None:
-    """Be killed, with all that this process has started, when the other end of the pipe is closed.
+    """Arrange for this process group to be killed when the other end of `lifeline` closes.
 
-    Linux does it by a signal, so that also a call which never lets another thread run ends. (Its signal for the death
-    of a parent is about the thread that has started the process, which may end long before.) Elsewhere a shell waits.
+    On Linux the kernel sends the signal, so it works during a call that holds the GIL. `PR_SET_PDEATHSIG` is unsuitable
+    because it fires when the parent's spawning thread exits. On other systems a shell watches the pipe.
     """
     if hasattr(fcntl, "F_SETSIG"):
         fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpgrp())
@@ -64,7 +64,7 @@ def end_with(lifeline: int) -> None:
         fcntl.fcntl(lifeline, fcntl.F_SETFL, fcntl.fcntl(lifeline, fcntl.F_GETFL) | os.O_ASYNC)
         poll = select.poll()  # select() fails for descriptors above 1023.
         poll.register(lifeline, select.POLLIN)
-        if poll.poll(0):  # it had ended before
+        if poll.poll(0):  # The parent has already exited.
             os.killpg(0, signal.SIGKILL)
     else:
         stdin = [(os.POSIX_SPAWN_DUP2, lifeline, 0)]

@@ -1,4 +1,4 @@
-"""What the process of an actor says and hears of the process itself: when to end, and how it has ended."""
+"""The actor in a child process that handles control requests from the parent."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ if TYPE_CHECKING:
     from actors.node._remoting._spawn_spec import SpawnSpec
 
 POLL_INTERVAL = 0.02
-"""Seconds between two looks at a request that nobody waits for any more, but which may not be cancelled."""
+"""Seconds between checks of an abandoned request that is still being handled."""
 
 
 @attrs.frozen
 class End(Request[None]):
-    """The actor is to end. The deadline of the request is that of the whole process."""
+    """A request to stop the actor. Its deadline becomes the shutdown deadline of the process."""
 
     shield: ClassVar[bool] = True
 
@@ -39,15 +39,17 @@ class End(Request[None]):
 @released_as("LetGo")
 @attrs.frozen
 class AwaitCancellation(Request[bool]):
-    """Answered when the actor has no longer in hand the request with this number, which was cancelled before. Says
-    whether the actor has ended, or is about to."""
+    """A request to wait until request `serial` is no longer being handled.
+
+    The reply is whether the actor has stopped or is stopping.
+    """
 
     serial: int
 
 
 @attrs.frozen
 class GetReport(Request[bytes]):
-    """Answered when all actors of the process have ended: with their shutdown report, as JSON."""
+    """A request for the JSON shutdown report. The reply is sent once the actor's system has stopped."""
 
     shield: ClassVar[bool] = True
 
@@ -55,7 +57,7 @@ class GetReport(Request[bytes]):
 @released_as("Warden")
 @final
 class ProcessController(Actor[End | AwaitCancellation | GetReport]):
-    """Starts the one actor that the process is for, in the system `inside`, and ends that system."""
+    """The controller that starts the process's actor in the system `inside`, and shuts that system down."""
 
     mailbox = Mailbox(limit=100_000)
 
@@ -64,10 +66,10 @@ class ProcessController(Actor[End | AwaitCancellation | GetReport]):
         self._actor: Cell | None = None
         self._reports: list[Later[bytes]] = []
         self.actor_started = trio.Event()
-        """Set when the actor runs."""
+        """Set once the actor has started."""
 
     async def spawn(self, spec: SpawnSpec, args: tuple[object, ...], name: str) -> Ref[Any]:
-        """Start the actor. It is never started again here: who has asked for it decides."""
+        """Start the actor as a temporary child. The supervisor in the parent process decides on restarts."""
         supervisor = await self._inside.supervise(one_for_one())
         child = Child[Any](spec.body, *args, name=name, restart="temporary", mailbox=Mailbox(limit=100_000))
         ref = await supervisor.start(child)
@@ -76,19 +78,18 @@ class ProcessController(Actor[End | AwaitCancellation | GetReport]):
         return ref
 
     async def wait_actor_stopped(self) -> None:
-        """Wait until the actor has come, and has ended."""
+        """Wait until the actor has started and then stopped."""
         await self.actor_started.wait()
         assert self._actor is not None
         await self._actor.wait_ended()
 
     def report(self, text: str) -> None:
-        """Everything has ended."""
+        """Send the shutdown report to every pending `GetReport`."""
         for later in self._reports:
             later.set(text.encode())
 
     @handles(End)
     def end(self, msg: End) -> None:
-        """See `End`."""
         left = self.context.deadline - trio.current_time()
         if self._actor is not None:
             self._actor.end(msg.mode)
@@ -100,15 +101,13 @@ class ProcessController(Actor[End | AwaitCancellation | GetReport]):
 
     @handles(AwaitCancellation)
     async def await_cancellation(self, msg: AwaitCancellation) -> bool:
-        """See `AwaitCancellation`."""
         actor = self._actor
-        while actor is not None and _is_processing(actor, msg.serial):  # noqa: ASYNC110 (nobody tells of it)
+        while actor is not None and _is_processing(actor, msg.serial):  # noqa: ASYNC110 (no event signals this)
             await trio.sleep(POLL_INTERVAL)
         return actor is None or actor.is_leaving or actor.state != "running"
 
     @handles(GetReport)
     def get_report(self, msg: GetReport) -> Later[bytes]:
-        """See `GetReport`."""
         later = self.context.later(msg)
         self._reports.append(later)
         return later

@@ -1,4 +1,4 @@
-"""The process of an actor, seen from the program: started, linked, killed by its own id."""
+"""Start, connect to and reap an actor's child process."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _BOOT = Path(__file__).with_name("_boot.py")
 
 @final
 class ActorProcess:
-    """One process, and the node that is linked with nobody else."""
+    """A child process and the private node that connects to it."""
 
     def __init__(self, child: ChildProcess, stream: trio.SocketStream, lifeline: int, system: System) -> None:
         self._child = child
@@ -44,10 +44,10 @@ class ActorProcess:
 
     @staticmethod
     async def start(name: str, system: System, within: float) -> ActorProcess:
-        """Start a process for the actor `name`. Raises `OSError`. Cancelling leaves none behind."""
+        """Start a process for the actor `name`. Raises `OSError`. Canceling leaves no process behind."""
         ours, theirs = socket.socketpair()
         read_end, lifeline = os.pipe()
-        # -P: the folder of the program is no place to import from.
+        # -P keeps the boot script's directory out of sys.path.
         command = [sys.executable, "-P", str(_BOOT), str(theirs.fileno()), str(read_end)]
         try:
             child = await ChildProcess.start(command, (theirs.detach(), read_end))
@@ -59,39 +59,38 @@ class ActorProcess:
         try:
             await _send_setup(lifeline, _setup(name, within))
         except BaseException:
-            await process.reap()  # noqa: ASYNC102, ASYNC120 (shielded, and it ends at once)
+            await process.reap()  # noqa: ASYNC102, ASYNC120 (shielded and brief)
             raise
         return process
 
     @property
     def name(self) -> str:
-        """What its node is called."""
+        """The name of the child's node."""
         return node_name(self.pid)
 
     @property
     def status(self) -> int | None:
-        """What it has ended with; None while it runs."""
+        """The exit status, or None while the process runs."""
         return self._child.status
 
     def kill(self) -> None:
-        """End it now, with all that it has started. Sync; may be called again."""
+        """Kill the process and its subprocesses. Idempotent."""
         self._child.kill()
 
     async def carry(self, task_status: trio.TaskStatus[None]) -> None:
-        """Be linked with it, until either side has ended that. Started when the node can be asked."""
+        """Run the link until either side closes it. Reports `started` once the node is running."""
         async with trio.open_nursery() as nursery:
             await nursery.start(self.node.run)
             task_status.started()
             try:
                 await self.node.carry(self._stream, dials=True)
             except LinkError:
-                pass  # it has died before it could say a word
+                pass  # The child exited during the handshake.
             self.node.lose_all("the child process exited")
             nursery.cancel_scope.cancel()
 
     async def reap(self, within: float = 0.0) -> None:
-        """Give it so many seconds to end by itself, then kill it, and wait until it has ended. Not ended by
-        cancellation."""
+        """Wait `within` seconds for the process to exit, then kill and reap it. Shielded from cancellation."""
         with trio.CancelScope(shield=True):
             with trio.move_on_after(within):
                 await self._child.wait()
@@ -109,6 +108,6 @@ def _setup(name: str, within: float) -> Setup:
 
 
 async def _send_setup(lifeline: int, setup: Setup) -> None:
-    """Say what it needs to know first. The other end is not read while this is too long for the pipe."""
+    """Write the setup line. This is asynchronous because the line may exceed the pipe's capacity."""
     async with trio.lowlevel.FdStream(os.dup(lifeline)) as stream:
         await stream.send_all(json.dumps({"path": sys.path, **setup}).encode() + b"\n")

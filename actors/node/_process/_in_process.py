@@ -1,4 +1,4 @@
-"""`in_process`: a body that runs in a process of its own, wherever a body is taken."""
+"""The public `in_process` wrapper."""
 
 from __future__ import annotations
 
@@ -29,19 +29,20 @@ def in_process(
     body: Callable[Concatenate[Inbox[M], P], Awaitable[None]], /, *, ahead: int = 1, overrun: float = inf
 ) -> Callable[P, Actor[M]]: ...
 def in_process(body: Callable[..., object], /, *, ahead: int = 1, overrun: float = inf) -> Callable[..., Actor[Any]]:
-    """The same body, but each actor that is made from it runs in a process of its own. Give it to `spawn`, `Child`,
-    `pool` or `Supervisor` like any other: `await system.pool(in_process(Square), 3, size=4)`.
+    """Wrap `body` so that each of its actors runs in its own child process.
 
-    Ref, mailbox, supervision, watches and the place in the tree are here, and outlive the process. Messages, answers
-    and arguments cross as copies, so they are attrs classes or dataclasses with fields that can be sent. The body must
-    be a class or a function that the other process can import.
+    Pass the result to `spawn`, `Child`, `pool` or `Supervisor`: `await system.pool(in_process(Square), 3, size=4)`. The
+    ref, mailbox, supervision and watches stay in the parent and survive the child. Arguments, messages and replies are
+    copied, so they must be serializable.
 
-    `ahead` is how many messages the process may have at a time, the one in hand included. With 1, what is in the
-    mailbox survives a crash, as it does without a process; more hide the way there, and a process that dies takes them
-    along. `overrun` is how many seconds the process may still be busy with a request when its asker has gone; then it
-    is killed, and the supervisor decides.
+    Args:
+        body: An actor class or function that the child can import.
+        ahead: The maximum number of messages in flight, including the one being handled. With 1, queued messages
+            survive a crash. Larger values hide latency, but all messages in flight are lost if the child dies.
+        overrun: Seconds that the child may keep handling a canceled request. After that it is killed, and the
+            supervisor handles the failure.
 
-    Sync. Raises `NotABody`, `InvalidSetting`.
+    Raises `NotABody` if `body` is not importable, and `InvalidSetting` for an invalid `ahead` or `overrun`.
     """
     check_ahead(ahead)
     if not overrun >= 0:
@@ -51,7 +52,7 @@ def in_process(body: Callable[..., object], /, *, ahead: int = 1, overrun: float
 
 @final
 class ProcessFactory:
-    """Makes the actors that stand here for those in processes."""
+    """A factory of `ProcessProxy` actors that presents the name and mailbox of the wrapped actor type."""
 
     def __init__(self, body: Callable[..., object], ahead: int, overrun: float) -> None:
         self.stands_for_ = SpawnSpec(body).body

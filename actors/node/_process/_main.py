@@ -1,4 +1,4 @@
-"""The program in the process of an actor: a node, which only the program that has started it can reach."""
+"""The main function of a child process, which runs a node that only the parent can reach."""
 
 from __future__ import annotations
 
@@ -23,41 +23,43 @@ if TYPE_CHECKING:
     from io import TextIOWrapper
 
 CONTROLLER: Final = "warden"
-"""The name by which that is exported."""
+"""The export name of the controller."""
 
 PROGRAM: Final = "program"
-"""What the program is called in its processes."""
+"""The node name of the parent."""
 
 FOREVER: Final = 1e9
 
 LINKS: Final = LinkSettings(beat=10, suspect=FOREVER, dead=FOREVER, handshake=FOREVER)
-"""An actor there may keep its thread busy for as long as it likes. That the process has died is seen at once, since
-nobody else holds the connection."""
+"""Settings without failure detection, because the actor may block its thread indefinitely.
+
+The socket closes as soon as the child dies, since no other process holds it.
+"""
 
 
 class Setup(TypedDict):
-    """What the process is told before it has a link, beside `path`, where modules are found."""
+    """The configuration that the child receives, along with `sys.path`, before the link exists."""
 
     name: str
-    """What the actor is called."""
+    """The actor's name."""
     within: float
-    """Seconds that its system has for its end where no deadline says otherwise."""
+    """The default shutdown timeout in seconds."""
     level: int
-    """Of the root logger."""
+    """The level of the parent's root logger."""
     format: str | None
-    """Of its first handler; None if it has none."""
+    """The format of that logger's first handler, or None if it has no handler."""
 
 
 def node_name(pid: int) -> str:
-    """What the node of a process is called."""
+    """Return the node name of the child process `pid`."""
     return f"process-{pid}"
 
 
 def run(link: int, setup: Setup) -> None:
-    """Live until the actor has ended."""
+    """Run until the actor has stopped."""
     for stream in (sys.stdout, sys.stderr):
         text: TextIOWrapper = stream  # type: ignore[assignment]  # pyright: ignore[reportAssignmentType]  # nothing has replaced it yet
-        text.reconfigure(line_buffering=True)  # it may be killed at any time
+        text.reconfigure(line_buffering=True)  # Buffered output would be lost on a kill.
     if setup["format"] is not None:
         logging.basicConfig(level=setup["level"])
         for style in ("%", "$", "{"):

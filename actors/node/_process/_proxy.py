@@ -1,4 +1,4 @@
-"""The actor that stands for one in a process of its own."""
+"""The local proxy for an actor in a child process."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from lifecycle import StopMode
 
 NEEDS_PROCESS: Final = (None, "drain")
-"""What an actor may have been told that still wants a process: it may have to finish its mailbox."""
+"""The stop modes in which the process must still start. A drain may have queued messages to handle."""
 
 _log = logging.getLogger("tenure.actors.node")
 
@@ -33,7 +33,7 @@ _log = logging.getLogger("tenure.actors.node")
 @released_as("ProcessStandIn")
 @final
 class ProcessProxy(ProxyActor):
-    """Its life is that of the process."""
+    """A proxy that owns one child process for its lifetime."""
 
     def __init__(self, body: Any, args: tuple[Any, ...], ahead: int, overrun: float) -> None:
         super().__init__(ahead)
@@ -49,12 +49,12 @@ class ProcessProxy(ProxyActor):
         self._report: bytes | None = None
         self._fault: ProcessOverran | None = None
 
-    # -- its begin
+    # -- startup
 
     async def start_remote(self, nursery: trio.Nursery) -> Ref[Any] | None:
         cell = self.cell
         self._nursery = nursery
-        self._report_group = self.context.service.group  # made now, since none can be made while the system ends
+        self._report_group = self.context.service.group  # Created now because that fails during shutdown.
         self._process = process = await ActorProcess.start(cell.name, cell.system, cell.system.within_)
         await nursery.start(self._monitor, process)
         node = process.node
@@ -69,7 +69,7 @@ class ProcessProxy(ProxyActor):
         except StartFailed as error:
             raise error.cause from None
         except (DeliveryUnknown, NodeLost, NodeStopped, NotDelivered):
-            pass  # it has died
+            pass  # The child died.
         finally:
             self._stop_watch_scope.cancel()
         if self.cell.ending not in NEEDS_PROCESS:
@@ -78,14 +78,14 @@ class ProcessProxy(ProxyActor):
         raise self._exit_error()
 
     async def _cancel_start_on_stop(self) -> None:
-        """Told to end, it does not wait until the actor there has started."""
+        """Cancel the wait for the remote actor's startup if the proxy is asked to stop."""
         with self._stop_watch_scope:
             while self.cell.ending in NEEDS_PROCESS:
                 await self.cell.box.park()
             self._start_scope.cancel()
 
     async def _monitor(self, process: ActorProcess, *, task_status: trio.TaskStatus[None]) -> None:  # noqa: ASYNC128
-        """From the first word to the last, whatever is cancelled meanwhile."""
+        """Run the link, then reap the process. Shielded from cancellation."""
         with trio.CancelScope(shield=True):
             await process.carry(task_status)
             await process.reap(KILL_GRACE)
@@ -100,21 +100,21 @@ class ProcessProxy(ProxyActor):
             try:
                 self._report = await self._controller.ask(GetReport())
             except ActorError:
-                pass  # it has died
+                pass  # The child died.
 
-    # -- requests that nobody waits for any more
+    # -- abandoned requests
 
     def abandoned(self, forwarded: ForwardedMessage) -> None:
         assert self._remote is not None
         parked = forwarded.parked
         self._remote.box_.cell.on_ask_abandoned(forwarded)
         if parked:
-            forwarded.end()  # it has never left
+            forwarded.end()  # The request was never sent.
         else:
             self._nursery.start_soon(self._enforce_overrun, forwarded)
 
     async def _enforce_overrun(self, forwarded: ForwardedMessage) -> None:
-        """Wait until it is out of hand there; if that takes too long, end the process."""
+        """Wait for the handler of an abandoned request to finish, and kill the process after `overrun` seconds."""
         with trio.CancelScope(shield=True, deadline=trio.current_time() + self._overrun) as patience:
             if not await self._is_leaving(forwarded):
                 forwarded.end()
@@ -131,17 +131,17 @@ class ProcessProxy(ProxyActor):
                 forwarded.end(error)
 
     async def _is_leaving(self, forwarded: ForwardedMessage) -> bool:
-        """Whether the actor there is ending. Answered when it does not have that message in hand."""
+        """Wait until the message is no longer being handled, and return whether the remote actor is stopping."""
         assert self._controller is not None
         assert self._remote is not None
-        # It must not overtake the request itself.
+        # Share the bulk lane position, so that this query cannot overtake the request.
         cast("RemoteQueue", self._controller.box_).bulk = cast("RemoteQueue", self._remote.box_).bulk
         try:
             return await self._controller.ask(AwaitCancellation(forwarded.serial))
         except ActorError:
             return True
 
-    # -- its end
+    # -- shutdown
 
     def request_stop(self, mode: StopMode) -> None:
         self._nursery.start_soon(self._send_stop, mode, self.cell.group.deadline.work)
@@ -152,7 +152,7 @@ class ProcessProxy(ProxyActor):
             try:
                 await self._controller.ask(End(mode))
             except ActorError:
-                pass  # it has ended
+                pass  # The child has already stopped.
 
     async def close_remote(self) -> None:
         process = self._process
@@ -169,7 +169,7 @@ class ProcessProxy(ProxyActor):
         self._attach_report(process)
 
     def _attach_report(self, process: ActorProcess) -> None:
-        """Let the report of the process be a part of this actor's."""
+        """Add the child's shutdown report to this actor's report."""
         if self._report is not None:
             try:
                 self._report_group.ended.note_report(ShutdownReport.from_json(self._report))

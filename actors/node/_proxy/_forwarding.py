@@ -1,4 +1,4 @@
-"""Messages that an actor elsewhere has, for the actor that stands for it here."""
+"""Track the messages that a proxy has forwarded to its remote actor."""
 
 from __future__ import annotations
 
@@ -23,10 +23,7 @@ _log = logging.getLogger("tenure.actors.node")
 
 @final
 class ForwardedMessage(Ask):
-    """One of them, from when it leaves the mailbox here until it is out of hand there.
-
-    It leaves as a request, also if it was told, so that its end is known.
-    """
+    """A message in flight from a proxy. Even a tell is sent as a request, so that its completion is known."""
 
     __slots__ = ("_in_flight", "item", "unsent")
 
@@ -35,7 +32,7 @@ class ForwardedMessage(Ask):
         super().__init__(message, sender, remote_actor)
         self.item = item
         self.unsent = False
-        """Whether it has never left this process."""
+        """Whether the message is known not to have been sent."""
         self._in_flight = in_flight
         trace = trace_of(item)
         if trace is not None:
@@ -60,7 +57,7 @@ class ForwardedMessage(Ask):
             case NotDelivered():
                 self.unsent = True
             case DeliveryUnknown() | NodeLost():
-                pass  # the end of the actor there will say more
+                pass  # Resolved when the remote actor's exit arrives.
             case ActorStopped():
                 self._in_flight.on_possible_exit(self, error)
             case ActorCrashed():
@@ -70,7 +67,7 @@ class ForwardedMessage(Ask):
                 self.end(error)
 
     def end(self, error: BaseException | None = None) -> None:
-        """It is out of hand there. `error` is the answer, unless there is one already."""
+        """Release the message's slot in the window. Reply with `error`, if given, unless there is a reply already."""
         if error is not None:
             self._answer(error)
         self.done = True
@@ -83,7 +80,7 @@ class ForwardedMessage(Ask):
         message, sender, ask = self.item
         here = self._in_flight.cell
         if isinstance(error, (ActorCrashed, ActorStopped, MessageRefused, NoReply, NotPortable)):
-            error.path = here.path  # who has asked knows nothing of another actor
+            error.path = here.path  # The caller knows only the proxy's path.
         if ask is not None:
             ask.fail(error)
         elif isinstance(error, ActorCrashed):
@@ -100,11 +97,11 @@ class ForwardedMessage(Ask):
 
 @final
 class InFlightWindow:
-    """All of one actor, at most `most` at a time.
+    """The messages in flight for one proxy, at most `limit` at a time.
 
-    `doubted(errand, error)` is told of one that has failed with `ActorStopped` or `ActorCrashed`. If the actor there
-    said so of itself, it is ending: nothing more is sent until that is over. If it passed on what another one said, it
-    goes on, and the errand is to be ended. `gone(errand)` is told that nobody waits any more for one.
+    `on_possible_exit(forwarded, error)` is called after `ActorStopped` or `ActorCrashed`. If the remote actor is itself
+    stopping, the slot stays occupied until it exits. If it only propagated another actor's error, the callback must end
+    the message. `gone(forwarded)` is called when the caller abandons a request.
     """
 
     def __init__(
@@ -125,11 +122,11 @@ class InFlightWindow:
 
     @property
     def room(self) -> bool:
-        """Whether there may be one more."""
+        """Whether another message fits in the window."""
         return len(self._open) < self._limit
 
     def begin(self, item: MessageEnvelope, remote_actor: Cell) -> ForwardedMessage:
-        """The message leaves the mailbox for the actor `there`."""
+        """Start tracking a message taken from the mailbox."""
         forwarded = ForwardedMessage(item, remote_actor, self)
         self._open[forwarded] = None
         _, _, ask = item
@@ -140,7 +137,7 @@ class InFlightWindow:
         return forwarded
 
     def end(self, forwarded: ForwardedMessage) -> None:
-        """It is out of hand there."""
+        """Count a message as handled and release its slot."""
         if forwarded in self._open:
             self._forget(forwarded)
             self.cell.handled += 1
@@ -148,11 +145,11 @@ class InFlightWindow:
             self.cell.box.wake()
 
     def requeue_or_fail(self, cause: Exception | None, *, known: bool, killed: bool) -> None:
-        """The actor there has ended.
+        """Resolve the messages in flight after the remote actor has exited.
 
-        If that is `known` from itself, it has answered before to all that it had begun, but for the message in hand
-        when it was `killed`; the others go back into the mailbox. Otherwise nobody knows what became of them, as of a
-        message in hand at a crash.
+        If the exit is `known` (reported by its node), every message that it started has a reply, except the current one
+        if it was `killed`. The rest return to the mailbox. Otherwise the outcome of each sent message is unknown, and
+        it fails.
         """
         items: list[MessageEnvelope] = []
         for forwarded in list(self._open):
@@ -184,7 +181,7 @@ class InFlightWindow:
             self._update_current()
 
     def _update_current(self) -> None:
-        """The oldest is what the actor has in hand, for those who look at its load, or at what it does."""
+        """Expose the oldest message in flight as the proxy's current one, for diagnostics and load routing."""
         first = next(iter(self._open), None)
         self.cell.current = None if first is None else first.item
         if first is not None:

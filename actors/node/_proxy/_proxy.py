@@ -1,4 +1,4 @@
-"""The actor that stands in the tree for one that runs elsewhere: its ref, its mailbox and its supervisor are here."""
+"""The base class of local proxies for remote actors."""
 
 from __future__ import annotations
 
@@ -24,70 +24,71 @@ if TYPE_CHECKING:
 
 
 KILL_GRACE: Final = 1.0
-"""Seconds that an actor elsewhere has to end after it was told to end at once, and its process to go after that."""
+"""Seconds allowed for a killed remote actor to clean up, and again for its process to exit."""
 
 
 def check_ahead(ahead: object) -> None:
-    """Raise `InvalidSetting` unless so many messages may be there at a time."""
+    """Raise `InvalidSetting` unless `ahead` is a positive integer."""
     if not is_integer(ahead, 1):
         raise InvalidSetting(f"ahead must be an integer of at least 1 (got {ahead!r})")
 
 
 @released_as("StandIn")
 class ProxyActor(Actor[Any]):
-    """Starts the actor, gives it what comes into the mailbox here, and ends when it has ended, in the same way.
+    """An actor that starts a remote actor, forwards messages to it, and mirrors its exit.
 
-    `ahead` is how many messages may be there at a time, the one in hand included.
+    `ahead` is the maximum number of messages in flight, including the one being handled.
     """
 
     def __init__(self, ahead: int) -> None:
         self._ahead = ahead
         self.remote_stopped = False
-        """Whether the actor there has ended, and nothing comes from it any more."""
+        """Whether the remote actor has stopped and will send nothing more."""
         self._requested_stop: StopMode | None = None
 
-    # -- what depends on where that is
+    # -- implemented by subclasses
 
     async def start_remote(self, nursery: trio.Nursery) -> Ref[Any] | None:
-        """Start the actor; None if it was told to end meanwhile. What is started in `nursery` must end by itself once
-        `depart` is over."""
+        """Start the remote actor, or return None if the proxy is asked to stop first.
+
+        Tasks started in `nursery` must finish on their own after `close_remote`.
+        """
         raise NotImplementedError
 
     def request_stop(self, mode: StopMode) -> None:
-        """Tell the actor there to end. Sync; may be called again with a stronger mode."""
+        """Ask the remote actor to stop. May be called again with a stronger mode."""
         raise NotImplementedError
 
     async def close_remote(self) -> None:
-        """The actor here is done: leave nothing behind. `over` afterwards. Not ended by cancellation."""
+        """Kill the remote actor if it still runs, and release its resources. Shielded from cancellation."""
         raise NotImplementedError
 
     def abandoned(self, forwarded: ForwardedMessage) -> None:
-        """Nobody waits for the answer any more. Sync."""
+        """Handle a request whose caller has stopped waiting."""
         raise NotImplementedError
 
     def on_possible_exit(self, forwarded: ForwardedMessage, error: Exception) -> None:
-        """See `InFlightWindow`."""
+        """Determine whether `error` means that the remote actor is stopping. See `InFlightWindow`."""
         raise NotImplementedError
 
     def loss_error(self, exit_: Exit) -> Exception | None:
-        """What the actor here fails with when that there was lost."""
+        """Return the error that the proxy fails with when the remote actor is lost."""
         raise NotImplementedError
 
-    # -- its life
+    # -- lifecycle
 
     @property
     def cell(self) -> Cell:
-        """The actor here."""
+        """The proxy's own cell."""
         return self.context.cell_
 
     def cleanup_deadline(self) -> float:
-        """Until when the actor there may clean up, told to end at once: this process needs a part of the time that is
-        left for its own end."""
+        """Return the cleanup deadline of a killed remote actor, reserving time for this process's own shutdown."""
         now, deadline = trio.current_time(), self.cell.group.deadline
         return min(now + KILL_GRACE, inf if deadline.end == inf else (max(now, deadline.work) + deadline.end) / 2)
 
     def _mirror_exit(self, exit_: Exit | None, failure: Exception | None) -> Exception | None:
-        """The actor there has ended so, and the one here is to end in the same way. Returns what it fails with."""
+        """Apply the remote actor's exit to the proxy, and return the error to raise, if any."""
         if self._requested_stop == "drain" and not self.in_flight:
             self.cell.end_inbox()  # Only cleanup was left. A restart would hide its failure.
         if exit_ is None or exit_.kind == "lost":
@@ -99,7 +100,7 @@ class ProxyActor(Actor[Any]):
             failure = exit_.cause
         self.in_flight.requeue_or_fail(failure, known=True, killed=self._requested_stop == "kill")
         if failure is None and exit_.kind != "finished" and self.cell.ending is None:
-            self.context.stop()  # as it has done itself
+            self.context.stop()  # The remote actor stopped itself.
         return failure
 
     async def __call__(self, inbox: Inbox[Any], /) -> None:
@@ -128,8 +129,7 @@ class ProxyActor(Actor[Any]):
             raise failure
 
     async def _serve(self, remote_actor: Ref[Any]) -> None:
-        """Pass on what comes, until the actor there has ended. No task and no wait for a message, as long as there may
-        be more of them there."""
+        """Forward messages until the remote actor stops, without a task or a wait for each message."""
         cell, box, in_flight = self.cell, self.cell.box, self.in_flight
         while not self.remote_stopped:
             mode = cell.ending or ("stop" if cell.leave else None)

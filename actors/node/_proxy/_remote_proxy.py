@@ -1,4 +1,4 @@
-"""The actor that stands for one on another node, which it has started there."""
+"""The local proxy for an actor on another node."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ if TYPE_CHECKING:
     from ._forwarding import ForwardedMessage
 
 EXIT_TIMEOUT: Final = 1.0
-"""Seconds that an actor which says that it has ended may take until it has."""
+"""Seconds to wait for a remote actor's exit after an error suggests that it is stopping."""
 
 
 @released_as("RemoteStandIn")
 @final
 class RemoteProxy(ProxyActor):
-    """Starts the actor anew where the other node has been lost, once that is back."""
+    """A proxy that waits for its node to connect and then spawns the actor on it."""
 
     def __init__(self, node: Node, at: str, body: Any, args: tuple[Any, ...], ahead: int) -> None:
         super().__init__(ahead)
@@ -103,7 +103,7 @@ class RemoteProxy(ProxyActor):
 
 @final
 class RemoteFactory:
-    """Makes the actors that stand here for those on another node."""
+    """A factory of `RemoteProxy` actors that presents the name and mailbox of the wrapped actor type."""
 
     def __init__(self, node: Node, at: str, body: Callable[..., object], ahead: int) -> None:
         check_ahead(ahead)

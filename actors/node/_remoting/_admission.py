@@ -1,4 +1,4 @@
-"""Who may be linked to a node."""
+"""The interface through which a cluster restricts a node's peers."""
 
 from __future__ import annotations
 
@@ -9,13 +9,12 @@ if TYPE_CHECKING:
 
 
 class AdmissionPolicy(Protocol):
-    """Says who may be linked to a node."""
+    """A policy that decides which peers may connect."""
 
     def admit(self, peer: Peer) -> None:
-        """Raise `HandshakeFailed` for one that may not."""
+        """Raise `HandshakeFailed` to reject `peer`."""
         ...
 
     def check(self) -> float:
-        """Until when, by Trio's clock, this node may take what others send it. If it may not any more, it has given
-        them up when this returns."""
+        """Return the Trio time until which input may be accepted. If that has passed, disconnect the peers first."""
         ...

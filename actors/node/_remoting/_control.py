@@ -1,4 +1,4 @@
-"""What one node asks of the other itself: to find an actor, to start one, to end one."""
+"""Control requests between nodes: find, spawn and stop an actor."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ T = TypeVar("T")
 
 
 class Find(Struct, frozen=True):
-    """Who is exported by this name?"""
+    """A request to look up an exported actor."""
 
     name: str
     specimen: str
-    """The body that it should be made from."""
+    """The name of the expected actor type."""
 
 
 class Spawn(Struct, frozen=True):
-    """Start an actor. Its arguments are the body of the frame."""
+    """A request to start an actor."""
 
     body: str
     name: str = ""
@@ -45,14 +45,14 @@ class Spawn(Struct, frozen=True):
 
 
 class Found(Struct, frozen=True):
-    """An actor, as an answer to either."""
+    """The reply to `Find` or `Spawn`."""
 
     address: str
     generation: int = 1
 
 
 class Stop(Struct, frozen=True):
-    """End an actor. The frame's deadline is when it is to be over."""
+    """A request to stop an actor by the frame's deadline."""
 
     mode: Literal["stop", "drain", "kill"]
 
@@ -62,7 +62,7 @@ _read_found: Final = msgspec.msgpack.Decoder(Found).decode
 
 @final
 class ControlRequest:
-    """One that waits for its answer."""
+    """A pending find or spawn request."""
 
     __slots__ = ("answered", "error", "found", "sent")
 
@@ -78,7 +78,7 @@ class ControlRequest:
 
 @final
 class ControlRequests:
-    """Those of one session."""
+    """The pending control requests of one session."""
 
     def __init__(self, session: PeerSession) -> None:
         self._session = session
@@ -86,9 +86,11 @@ class ControlRequests:
         self._stops: dict[int, tuple[RemoteCell, StopMode]] = {}
 
     async def ask(self, operation: Operation, content: Struct, about: str) -> Ref[Any]:
-        """Ask, and wait for the answer. `about` is what an error will name. Raises what the other side did,
-        `NotDelivered` while there is no link, and `DeliveryUnknown` if it breaks meanwhile. A checkpoint; cancelled,
-        nothing is known of what was asked."""
+        """Send a request and return the ref in its reply.
+
+        `about` is the path used in errors. Raises the peer's error, `NotDelivered` if there is no link, or
+        `DeliveryUnknown` if the link breaks. This is a checkpoint; after cancellation the outcome is unknown.
+        """
         await trio.lowlevel.checkpoint_if_cancelled()
         outbound = self._session.outbound
         if outbound is None:
@@ -107,7 +109,7 @@ class ControlRequests:
         return request.found
 
     def stop(self, cell: RemoteCell, mode: StopMode) -> None:
-        """Tell an actor there to end. Said again by the next link, if this one breaks."""
+        """Ask a remote actor to stop. The request is resent after a reconnect."""
         serial = self._session.next_serial()
         self._stops[serial] = cell, mode
         if self._session.outbound is not None:
@@ -118,28 +120,28 @@ class ControlRequests:
         outbound.send_control(Operation.STOP, Stop(mode), id=serial, about=cell.address, deadline=until)
 
     def ended(self, cell: RemoteCell) -> None:
-        """The actor has ended: it need not be told."""
+        """Discard the stop requests for an actor that has exited."""
         for serial in [serial for serial, (each, _) in self._stops.items() if each is cell]:
             del self._stops[serial]
 
     def renew(self, outbound: FrameSender) -> None:
-        """There is another link."""
+        """Resend the pending stop requests on a new link."""
         for serial, (cell, mode) in list(self._stops.items()):
             self._send_stop(outbound, serial, cell, mode)
 
     def interrupt(self, why: str) -> None:
-        """The link has ended."""
+        """Fail the pending requests after a disconnect."""
         for request, about, _ in list(self._open.values()):
             request.fail(DeliveryUnknown(about, why))
 
     def lose(self, lost: Exception) -> None:
-        """The session is over."""
+        """Fail the pending requests and discard the stop requests when the session ends."""
         self._stops.clear()
         for request, _, _ in list(self._open.values()):
             request.fail(lost)
 
     def replied(self, frame: Frame) -> None:
-        """An answer came, perhaps to a question that nobody asks any more."""
+        """Complete a request with its reply, unless it was abandoned."""
         entry = self._open.get(frame.id)
         if entry is not None:
             request, about, _ = entry
@@ -153,7 +155,7 @@ class ControlRequests:
             request.answered.set()
 
     def failed(self, serial: int, encoded: EncodedError) -> None:
-        """A refusal came."""
+        """Complete a request with the peer's error."""
         entry = self._open.get(serial)
         if entry is not None:
             request, about, content = entry
@@ -167,6 +169,6 @@ class ControlRequests:
 
 
 def send_found(session: PeerSession, serial: int, found: Found) -> None:
-    """Answer a question of the other node."""
+    """Reply to the peer's find or spawn request."""
     if session.outbound is not None:
         session.outbound.send_control(Operation.REPLY, found, id=serial)

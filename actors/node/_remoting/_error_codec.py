@@ -1,4 +1,4 @@
-"""Errors on their way between processes: the same class on both sides, with what its fields can carry."""
+"""Serialize errors and exits. Known errors keep their class, and all others become `RemoteFailure`."""
 
 from __future__ import annotations
 
@@ -32,25 +32,25 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 MAX_TEXT_LENGTH: Final = 2000
-"""Characters of an exception's text, and of its traceback, that are told."""
+"""Maximum characters sent of an exception's message, and of its traceback."""
 
 
 class EncodedError(Struct, frozen=True):
-    """An error as it crosses a link."""
+    """The wire form of an error."""
 
     code: str
-    """The class of the error, where both sides have it."""
+    """The error's class name, if both nodes know the class."""
     fields: tuple[str | int | None, ...] = ()
-    """What it holds, where that is plain."""
+    """The error's fields by position, if all are scalars."""
     kind: str = ""
-    """The class of the exception that it is about."""
+    """The class name of the underlying exception."""
     text: str = ""
     trace: str = ""
     exit: str = ""
 
 
 class EncodedExit(Struct, frozen=True):
-    """How an actor ended, as it crosses a link."""
+    """The wire form of an `Exit`."""
 
     kind: str
     cause: EncodedError | None = None
@@ -67,7 +67,7 @@ _PLAIN: Final[dict[str, Any]] = {
         SystemStopped, WrongSpecimen,
     )
 }  # fmt: skip
-"""Errors whose fields are plain."""
+"""Errors whose fields are all scalars."""
 
 _STRUCTURED: Final = (ActorStopped, ActorCrashed, StartFailed, MessageRefused, NoReply)
 """Errors that the receiver rebuilds around its own path and message. A subclass is sent as its base."""
@@ -97,7 +97,7 @@ def read_exit(data: bytes) -> EncodedExit:
 
 
 def encode_error(error: BaseException) -> EncodedError:
-    """What the other side is told of an exception."""
+    """Convert an exception to its wire form."""
     code = next((cls for cls in _STRUCTURED if isinstance(error, cls)), type(error)).__name__
     match error:
         case ActorStopped():
@@ -115,7 +115,7 @@ def encode_error(error: BaseException) -> EncodedError:
 
 
 def decode_error(encoded: EncodedError, path: str, message: object) -> Exception:
-    """The exception that stands for it here. `message` is what was asked of the actor at `path`."""
+    """Rebuild the error for the request `message` to the actor at `path`."""
     failure = RemoteFailure(encoded.kind or "Exception", encoded.text, encoded.trace)
     match encoded.code:
         case "ActorStopped":
@@ -140,10 +140,10 @@ def decode_error(encoded: EncodedError, path: str, message: object) -> Exception
 
 
 def _plain(kind: Callable[..., Exception], fields: tuple[str | int | None, ...], path: str) -> Exception | None:
-    """An error of plain fields, which names the actor as this side does."""
+    """Rebuild an error from scalar fields, substituting the actor's path as this node knows it."""
     names = [field.name for field in attrs.fields(cast("Any", kind))]
     if len(names) != len(fields):
-        return None  # of another version
+        return None  # The peer's version of the class has different fields.
     found = dict(zip(names, fields, strict=True))
     if kind is MailboxFull:
         found["name"] = path
@@ -153,12 +153,12 @@ def _plain(kind: Callable[..., Exception], fields: tuple[str | int | None, ...],
 
 
 def encode_exit(exit_: Exit) -> EncodedExit:
-    """What the other side is told of an end."""
+    """Convert an exit to its wire form."""
     return EncodedExit(exit_.kind, None if exit_.cause is None else _encode_cause(exit_.cause, ""))
 
 
 def decode_exit(encoded: EncodedExit) -> Exit:
-    """The end as this side sees it."""
+    """Rebuild an exit. An unknown kind becomes `lost`."""
     cause = encoded.cause
     failure = None if cause is None else RemoteFailure(cause.kind, cause.text, cause.trace)
     return Exit(_EXITS.get(encoded.kind, "lost"), failure)
@@ -167,11 +167,11 @@ def decode_exit(encoded: EncodedExit) -> Exit:
 def _encode_cause(cause: BaseException | None, code: str, exit_: str = "") -> EncodedError:
     if cause is None:
         return EncodedError(code, exit=exit_)
-    if isinstance(cause, RemoteFailure):  # it has come from further away
+    if isinstance(cause, RemoteFailure):  # Relay a third node's failure unchanged.
         return EncodedError(code, (), cause.kind, cause.text, cause.trace, exit_)
     try:
         text = _encodable(str(cause))
-    except Exception:  # a failing __str__ must not hide the failure that it stands for
+    except Exception:  # A failing __str__ must not hide the original error.
         text = ""
     frames = traceback.extract_tb(cause.__traceback__)[-8:]
     trace = "".join(f"  {frame.filename}:{frame.lineno} in {frame.name}\n" for frame in frames)[-MAX_TEXT_LENGTH:]

@@ -1,4 +1,4 @@
-"""The actors of this process that others may know, and what they are called there."""
+"""Wire addresses and export names of local actors."""
 
 from __future__ import annotations
 
@@ -19,26 +19,28 @@ if TYPE_CHECKING:
     from actors._core._ref import Ref
 
 MAX_PATH_LENGTH: Final = 500
-"""Characters of a path that stand in an address, for people; the number behind them tells actors apart."""
+"""Maximum characters of a path in an address. The path is only for display; the serial number makes it unique."""
 
 
 @attrs.define(eq=False)
 class ExportEntry:
-    """An actor that others may know."""
+    """A local actor that peers can address."""
 
     cell: Cell
     address: str
-    """Its path and a number: another actor at the same path has another one."""
+    """The path plus a serial number, which distinguishes successive actors at one path."""
 
     takes: frozenset[type[object]] | None = None
-    """The message classes that it takes from other processes; None for all of them, empty for an actor that others know
-    only as a sender."""
+    """The message classes accepted from peers: None for all, or empty if the actor is known only as a sender."""
 
 
 @final
 class ExportTable:
-    """Addresses of actors. An actor gets one when it is exported, or when it first sends something to another process;
-    that is known as long as it lives. `ended` is called with each address once its actor has ended."""
+    """The table of local actors that peers can address.
+
+    An actor gets an address when it is exported or first sends a remote message, and keeps it until it stops. Then
+    `ended` is called with the address.
+    """
 
     def __init__(self, node: str, ended: Callable[[str, Cell], object]) -> None:
         self._node = node
@@ -52,11 +54,11 @@ class ExportTable:
         return len(self._entries)
 
     def names(self) -> dict[str, str]:
-        """The path of each exported actor, by its name."""
+        """Return the paths of the exported actors, by export name."""
         return {name: entry.cell.path for name, entry in self._names.items()}
 
     def export(self, ref: Ref[Any], name: str, takes: Iterable[type[object]] | None) -> None:
-        """Let others find the actor. Raises `NameExported`. One that has ended is forgotten at once."""
+        """Export an actor, unless it has stopped. Raises `NameExported` if the name is in use."""
         cell = ref.box_.cell
         earlier = self._names.get(name)
         if earlier is not None and earlier.cell is not cell:
@@ -65,33 +67,33 @@ class ExportTable:
             self._names[name] = self.open(cell, None if takes is None else frozenset(takes))
 
     def open(self, cell: Cell, takes: frozenset[type[object]] | None = None) -> ExportEntry:
-        """Let whoever knows the address of this actor send to it."""
+        """Accept messages for the actor from any peer that knows its address."""
         entry = self._entries[self.address_of(cell)]
         entry.takes = takes
         return entry
 
     def admit(self, cell: Cell) -> ExportEntry:
-        """The same, but for an actor that is exported already: what it takes stays as it was said."""
+        """Accept messages like `open`, but keep an existing `takes` restriction."""
         entry = self._entries[self.address_of(cell)]
         return self.open(cell) if entry.takes is not None and not entry.takes else entry
 
     def found(self, name: str) -> ExportEntry:
-        """The actor that is exported by this name. Raises `NotExported`."""
+        """Return the actor exported under `name`, or raise `NotExported`."""
         try:
             return self._names[name]
         except KeyError:
             raise NotExported(self._node, name[:200]) from None
 
     def entry(self, address: str) -> ExportEntry | None:
-        """The actor with this address; None if it has ended, or never was."""
+        """Return the live actor at `address`, or None."""
         return self._entries.get(address)
 
     def known(self, cell: Cell) -> str | None:
-        """What others call this actor, if any has heard of it."""
+        """Return the actor's address, or None if it has none yet."""
         return self._addresses.get(cell)
 
     def address_of(self, cell: Cell) -> str:
-        """What others call this actor, which lives."""
+        """Return the address of a live actor, assigning one if necessary."""
         address = self._addresses.get(cell)
         if address is None:
             self._serial += 1
@@ -112,7 +114,7 @@ class ExportTable:
 
 
 def type_names_of(cell: Cell) -> tuple[str, ...]:
-    """The names of the body that an actor is made from, and of those that it derives from."""
+    """Return the names of the actor's type and its base classes."""
     factory: Any = original(cell.body.factory)
     made = factory if isinstance(factory, type) or not hasattr(factory, "handlers_") else type(factory)
     names = tuple(type_name(each) for each in getattr(made, "__mro__", (made,)))
@@ -120,7 +122,7 @@ def type_names_of(cell: Cell) -> tuple[str, ...]:
 
 
 def check_actor_type(cell: Cell, specimen: str) -> None:
-    """Raise `WrongSpecimen` unless the actor is made from the body with this name, or one that derives from it."""
+    """Raise `WrongSpecimen` unless the actor's type or a base class is named `specimen`."""
     names = type_names_of(cell)
     if specimen and specimen not in names:
         raise WrongSpecimen(cell.path, specimen, names[0])

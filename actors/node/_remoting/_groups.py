@@ -1,4 +1,4 @@
-"""Groups that all linked nodes have in common: each tells the others which of its own actors are in which."""
+"""Distributed groups. Each node announces the memberships of its own actors to its peers."""
 
 from __future__ import annotations
 
@@ -28,19 +28,19 @@ if TYPE_CHECKING:
 M = TypeVar("M")
 
 MAX_MEMBERSHIPS: Final = 10_000
-"""Places in groups that one node may have; others are not seen."""
+"""Maximum group memberships per peer. Further ones are ignored."""
 
 _log = logging.getLogger("tenure.actors.node")
 
 
 class GroupMembership(Struct, frozen=True):
-    """An actor in a group."""
+    """An announcement that an actor joined or left a group."""
 
     group: str
     address: str = ""
-    """Empty when all places have been told."""
+    """The actor's address. Empty marks the end of the initial snapshot."""
     bodies: tuple[str, ...] = ()
-    """What it is made from: its class and those that it derives from, or its function. Empty when it has left."""
+    """The names of the actor's type and its base classes. Empty if the actor left."""
 
 
 _read_membership: Final = msgspec.msgpack.Decoder(GroupMembership).decode
@@ -48,7 +48,7 @@ _read_membership: Final = msgspec.msgpack.Decoder(GroupMembership).decode
 
 @final
 class NodeGroup(Group[M]):
-    """A group whose members may be on any node. Actors of this process join it here, those of others there."""
+    """A group with members on any connected node. Each actor joins on its own node."""
 
     def __init__(self, name: str, specimen: str, groups: GroupRegistry) -> None:
         super().__init__(name)
@@ -56,9 +56,9 @@ class NodeGroup(Group[M]):
         self._groups = groups
 
     def join(self, ref: Ref[M], /) -> None:
-        """Take `ref` in, for all nodes, which may send to it from now on. Otherwise like `Group.join`.
+        """Add `ref` like `Group.join`, announce it to all peers, and let them send to it.
 
-        Raises `WrongSpecimen` for one that was made from another body, and `InvalidSetting` for an actor elsewhere.
+        Raises `WrongSpecimen` for another actor type, and `InvalidSetting` for a remote actor.
         """
         cell = ref.box_.cell
         if isinstance(cell, RemoteCell):
@@ -70,7 +70,7 @@ class NodeGroup(Group[M]):
             self._groups.on_joined(self.name, cell)
 
     def add_remote(self, ref: Ref[Any]) -> None:
-        """A member of another node."""
+        """Add a remote member without announcing it."""
         super().join(ref)
 
     def left_(self, ref: Ref[Any]) -> None:
@@ -81,23 +81,23 @@ class NodeGroup(Group[M]):
 
 @final
 class GroupMemberships:
-    """Where actors of one other node are, as it tells: a link begins with all of them, so that none is missed."""
+    """The memberships of one peer. Each link starts with a full snapshot, so a disconnect loses no change."""
 
     def __init__(self) -> None:
         self._known: dict[str, dict[str, GroupMembership]] = {}
         self._count = 0
         self._resent: set[GroupMembership] | None = None
-        """What the present link has told so far; None when it has told all."""
+        """The part of the snapshot received so far, or None once it is complete."""
 
     def __iter__(self) -> Iterator[GroupMembership]:
         return iter([membership for memberships in self._known.values() for membership in memberships.values()])
 
     def begin(self) -> None:
-        """There is a new link."""
+        """Start receiving a snapshot."""
         self._resent = set()
 
     def add(self, membership: GroupMembership) -> bool:
-        """One that is told. False if there are too many."""
+        """Record a membership. Return False if the limit is reached."""
         memberships = self._known.get(membership.address)
         if memberships is None or membership.group not in memberships:
             if self._count >= MAX_MEMBERSHIPS:
@@ -110,7 +110,7 @@ class GroupMemberships:
         return True
 
     def drop(self, membership: GroupMembership) -> bool:
-        """The actor is not there any more. False if it was not known to be."""
+        """Remove a membership. Return False if it was unknown."""
         memberships = self._known.get(membership.address, {})
         if memberships.pop(membership.group, None) is None:
             return False
@@ -120,26 +120,28 @@ class GroupMemberships:
         return True
 
     def ended(self, address: str) -> None:
-        """An actor has ended."""
+        """Remove all memberships of a stopped actor."""
         self._count -= len(self._known.pop(address, ()))
 
     def complete(self) -> list[GroupMembership]:
-        """All have been told. Those that were known, and are there no more."""
+        """Finish the snapshot, and return the stale memberships that it omitted."""
         resent, self._resent = self._resent, None
         return [] if resent is None else [membership for membership in self if membership not in resent]
 
 
 @final
 class GroupRegistry:
-    """The groups of a node, by name, and the places of others' actors in them."""
+    """The distributed groups of a node, by name."""
 
     def __init__(self, local: LocalNode) -> None:
         self._local = local
         self._groups: dict[str, NodeGroup[Any]] = {}
 
     def group(self, name: str, specimen: str) -> NodeGroup[Any]:
-        """The group with this name; made, and filled with those that are known, when it is asked for first. Raises
-        `WrongSpecimen` if it was asked for with another body then."""
+        """Return a group, creating it from the known memberships on first use.
+
+        Raises `WrongSpecimen` if it exists with another actor type.
+        """
         group = self._groups.get(name)
         if group is None:
             group = self._groups[name] = NodeGroup(name, specimen, self)
@@ -150,23 +152,23 @@ class GroupRegistry:
             raise WrongSpecimen(f"the group {name}", specimen, group.specimen)
         return group
 
-    # -- what happens here
+    # -- local changes
 
     def on_joined(self, group: str, cell: Cell) -> None:
-        """An actor of this process has joined."""
+        """Announce that a local actor joined a group."""
         membership = self._membership(group, cell)
         for session in self._local.sessions.values():
             self._announce(session, membership)
 
     def on_left(self, group: str, cell: Cell) -> None:
-        """An actor of this process has left, or has been told to end."""
+        """Announce that a local actor left a group or is stopping."""
         address = self._local.export_table.known(cell)
         if address is not None:
             for session in self._local.sessions.values():
                 self._announce(session, GroupMembership(group, address))
 
     def announce_all(self, session: PeerSession) -> None:
-        """There is a new link."""
+        """Send a snapshot of the local memberships on a new link."""
         session.memberships.begin()
         for group in self._groups.values():
             for ref in group.members:
@@ -184,10 +186,10 @@ class GroupRegistry:
                 session.announced.add(membership.address)
             session.outbound.send_control(Operation.PLACE, membership)
 
-    # -- what others tell
+    # -- remote changes
 
     def on_frame(self, session: PeerSession, frame: Frame) -> None:
-        """Another node tells of an actor of its own."""
+        """Apply a peer's announcement."""
         membership = _read_membership(frame.meta)
         if not membership.address:
             for gone in session.memberships.complete():

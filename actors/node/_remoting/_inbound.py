@@ -1,4 +1,4 @@
-"""What another node says by one link: messages for actors here, answers, and the words that they rest on."""
+"""Decode and dispatch the inbound frames of one link: actor messages, replies and control frames."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 TURN_MESSAGES: Final = 1024
 TURN_SECONDS: Final = 1e-3
-"""What a link may handle itself, in idle actors, before others have their turn."""
+"""Limits on inline dispatch for one WebSocket message, so that the link cannot starve other tasks."""
 
 _ASK: Final = int(Operation.ASK)
 _read_load: Final = msgspec.msgpack.Decoder(int).decode
@@ -38,21 +38,21 @@ _read_load: Final = msgspec.msgpack.Decoder(int).decode
 
 @final
 class InboundTarget:
-    """An actor here that the other node sends to, and what may be granted it to send more."""
+    """A local recipient and the flow-control credit owed to the peer for it."""
 
     __slots__ = ("_grant", "_target", "cell", "due", "entry", "reporter")
 
     def __init__(self, entry: ExportEntry | None, target: int | str, grant: Callable[..., None]) -> None:
         self.entry = entry
         self.cell = None if entry is None else entry.cell
-        """None for one that has ended, or never was."""
+        """None if the actor has stopped or never existed."""
         self._target = target
         self._grant = grant
         self.due = 0
         self.reporter: LoadReporter | None = None
 
     def taken(self, cost: int) -> None:
-        """A message is out of the way."""
+        """Account for a consumed message. Credit is returned in batches of half a window."""
         self.due += cost
         if 2 * self.due >= WINDOW:
             due, self.due = self.due, 0
@@ -61,14 +61,14 @@ class InboundTarget:
             self.reporter.schedule()
 
     def tell(self, load: int) -> None:
-        """Tell how much the actor has to do, with all that it has taken."""
+        """Report the actor's load, and return all credit owed."""
         due, self.due = self.due, 0
         self._grant(self._target, due, pack(load))
 
 
 @final
 class FrameDispatcher:
-    """Reads the frames of one link, in their order. Sync: it puts messages into mailboxes and wakes who waits."""
+    """The synchronous handler of one link's frames. It fills mailboxes and wakes waiting callers, in frame order."""
 
     __slots__ = (
         "_headers",
@@ -116,7 +116,7 @@ class FrameDispatcher:
         }
 
     def take(self, frame: Frame) -> None:
-        """Do what a frame says. Raises `Refused` for what makes no sense."""
+        """Dispatch a frame. Raises `Refused` if it is invalid."""
         operation = self._operations.get(frame.operation)
         if operation is not None:
             operation(frame)
@@ -137,7 +137,7 @@ class FrameDispatcher:
             message = self._messages.read(frame.meta, frame.body, self._known)
             if cell is None or cell.exit is not None:
                 raise ActorStopped("", None if cell is None else cell.exit)
-            takes = None if recipient.entry is None else recipient.entry.takes  # it may have been exported since
+            takes = None if recipient.entry is None else recipient.entry.takes  # Not cached: a later export changes it.
             if takes is not None and type(message) not in takes:
                 raise MessageRefused(cell.path, type(message))
         except (Refused, ActorError) as error:
@@ -161,7 +161,7 @@ class FrameDispatcher:
             )
         elif box.waiter is not None and self._handle(cell, (message, sender, ask)):
             recipient.taken(cost)
-        elif len(box.data) < box.fast_path_limit and not box.is_control[type(message)]:  # as `Ref.tell` does it
+        elif len(box.data) < box.fast_path_limit and not box.is_control[type(message)]:  # As in `Ref.tell`.
             waiter = box.waiter
             if waiter is not None:
                 reschedule(waiter)
@@ -188,7 +188,7 @@ class FrameDispatcher:
             recipient.dead_letter(message, sender, reason)
 
     def _handle(self, cell: Cell, item: MessageEnvelope) -> bool:
-        """Handle a message at once, as `Ref.ask` does with an idle actor. False if it has to go by the mailbox."""
+        """Run an idle actor's handler inline, as `Ref.ask` does. Return False if the message must be queued."""
         message, _, ask = item
         box = cell.box
         handler = box.inline.get(type(message))
@@ -197,7 +197,7 @@ class FrameDispatcher:
         cell.current = item
         try:
             value: object = cell.vars.run(handler, cell.target, message)
-        except BaseException as exc:  # noqa: ASYNC103 (what is no Exception is raised in there)
+        except BaseException as exc:  # noqa: ASYNC103 (a non-Exception is re-raised below)
             try:
                 cell.crashed_inline(item, exc)
             except ActorCrashed as crashed:
@@ -212,7 +212,7 @@ class FrameDispatcher:
         return True
 
     def _has_inline_budget(self, clock: Callable[[], float]) -> bool:
-        """Whether this turn of the link has time for another message. What is left goes by the mailboxes."""
+        """Charge one message to the inline dispatch budget, and return whether it fits."""
         if self._turn != self.link.messages:
             self._turn = self.link.messages
             self._left = TURN_MESSAGES
@@ -223,6 +223,7 @@ class FrameDispatcher:
     def _offer(self, item: MessageEnvelope, cell: Cell, recipient: InboundTarget, cost: int) -> None:
         try:
             if not cell.box.offer(item):
+                # Withholding the credit until the mailbox has space applies backpressure to the sender.
                 cell.box.add_blocked_send(item, lambda: recipient.taken(cost))
                 return
         except ActorError as error:
@@ -258,10 +259,10 @@ class FrameDispatcher:
         return cell
 
     def forget(self, address: str) -> None:
-        """An actor here has ended."""
+        """Remove a stopped local actor from the cache."""
         self._recipients.pop(address, None)
 
-    # -- answers
+    # -- replies
 
     def _reply(self, frame: Frame) -> None:
         entry = self._session.asks.pop(frame.id, None)
@@ -288,7 +289,7 @@ class FrameDispatcher:
     def _cancel(self, frame: Frame) -> None:
         self._session.abandon(frame.id)
 
-    # -- what they rest on
+    # -- flow control and watches
 
     def _credit(self, frame: Frame) -> None:
         self._session.credited(frame.target, frame.id, _read_load(frame.meta) if frame.meta else None)

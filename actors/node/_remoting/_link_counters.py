@@ -1,4 +1,4 @@
-"""What the links of a node have carried, those that are over too."""
+"""Cumulative traffic statistics of a node's open and closed links."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ if TYPE_CHECKING:
 
 @attrs.define
 class LinkTotals:
-    """Sums over the links to one node, or to all that have no label of their own. The first ones only grow; those from
-    `up` on are how it is now."""
+    """Totals for one peer label. The fields before `up` are counters, and the rest are gauges."""
 
     opened: int = 0
     frames_sent: int = 0
@@ -27,10 +26,10 @@ class LinkTotals:
     control_queued: int = 0
     bulk_queued: int = 0
     round_trip: float | None = None
-    """The longest."""
+    """The longest round-trip time, in seconds."""
 
     def add(self, seen: LinkStats) -> None:
-        """Count what a link has carried."""
+        """Add a link's counters."""
         self.frames_sent += seen.frames_sent
         self.frames_expired += seen.frames_expired
         self.frames_received += seen.frames_received
@@ -38,7 +37,7 @@ class LinkTotals:
         self.bytes_received += seen.bytes_received
 
     def add_present(self, seen: LinkStats) -> None:
-        """Count also what it holds."""
+        """Add an open link's counters and gauges."""
         self.add(seen)
         self.up += 1
         self.control_queued += seen.control_queued
@@ -49,7 +48,7 @@ class LinkTotals:
 
 @final
 class LinkCounters:
-    """The sums by node: no more than 200 are told apart, the first ones."""
+    """Link totals by peer. Peers after the first 200 share one label."""
 
     def __init__(self) -> None:
         self.names: LabelLimiter = LabelLimiter()
@@ -57,18 +56,18 @@ class LinkCounters:
         self._past: dict[str, LinkTotals] = {}
 
     def begin(self, node: str, link: Link) -> None:
-        """There is a link."""
+        """Start tracking a link."""
         label = self._links[link] = self.names.of(node)
         self._past.setdefault(label, LinkTotals()).opened += 1
 
     def end(self, link: Link) -> None:
-        """It has ended."""
+        """Add a closed link's counters to the totals."""
         label = self._links.pop(link, None)
         if label is not None:
             self._past[label].add(link.stats())
 
     def nodes(self) -> dict[str, LinkTotals]:
-        """The sums as they are now, by the labels of the nodes."""
+        """Return the current totals by peer label."""
         found = {label: attrs.evolve(past) for label, past in self._past.items()}
         for link, label in self._links.items():
             found[label].add_present(link.stats())

@@ -1,4 +1,4 @@
-"""Tells another node how much an actor of this process has to do."""
+"""Report a local actor's load to a peer, for `least_loaded` routing."""
 
 from __future__ import annotations
 
@@ -10,13 +10,12 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
 
 REPORT_INTERVAL: Final = 0.02
-"""Seconds between two words on one actor, at least."""
+"""Minimum seconds between reports for one actor."""
 
 
 @final
 class LoadReporter:
-    """For one actor and one link: tells at once, and then while the actor is busy with what came by that link, until it
-    has told that there is nothing to do."""
+    """The reporter for one actor and link. After each message, it reports periodically until the actor is idle."""
 
     __slots__ = ("_cell", "_is_over", "_last", "_report", "_scheduled")
 
@@ -28,7 +27,7 @@ class LoadReporter:
         self._scheduled = False
 
     def schedule(self) -> None:
-        """Something came for the actor."""
+        """Schedule a report, unless one is pending."""
         if not self._scheduled:
             self._scheduled = True
             self._cell.system.timers.call_after(REPORT_INTERVAL, self._sample)

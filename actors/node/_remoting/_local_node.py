@@ -1,4 +1,4 @@
-"""This side of all sessions: the actors of this process, and what others may do with them."""
+"""Serve peers' requests to find, spawn and stop local actors, and check their grants."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _read_stop = msgspec.msgpack.Decoder(Stop).decode
 
 @final
 class LocalNode:
-    """What all sessions of a node share."""
+    """The state shared by all sessions of a node."""
 
     def __init__(
         self,
@@ -60,13 +60,12 @@ class LocalNode:
         self.groups: GroupRegistry = GroupRegistry(self)
         self.spawn_specs: dict[str, SpawnSpec] = {}
         self.sessions: dict[str, PeerSession] = {}
-        """By node, those that are not lost."""
+        """The live sessions, by peer name."""
         self.link_counters: LinkCounters = LinkCounters()
-        """What links to other nodes have carried."""
         self.refused: int = 0
-        """Messages from other processes that nobody here could take, and nobody waits for."""
+        """The number of incoming tells that were rejected."""
         self.spawner: Callable[[SpawnSpec, tuple[object, ...], str], Any] | None = None
-        """Starts an actor for another node."""
+        """The function that starts an actor on behalf of a peer."""
         self._warned: set[tuple[str, str]] = set()
         self._warned_until = -inf
         self._grants = grants
@@ -80,15 +79,15 @@ class LocalNode:
         return self._system
 
     def bind(self, system: System) -> None:
-        """From now on actors of this system are meant."""
+        """Attach the node to `system`."""
         self._system = system
         system.node_id = self.node
 
     def open(self, nursery: trio.Nursery) -> None:
-        """What has to await runs there."""
+        """Set the nursery in which spawn requests run."""
         self._nursery = nursery
 
-    # -- what happens here
+    # -- local events
 
     def _ended(self, address: str, cell: Cell) -> None:
         for session in list(self.sessions.values()):
@@ -106,20 +105,20 @@ class LocalNode:
             _log.warning("Cannot deserialize a message from node %r to %s; it is a dead letter: %s", node, path, error)
 
     def log_invalid_reply(self, ask: RemoteAsk, error: Exception) -> None:
-        """A handler has answered with what cannot be sent."""
+        """Log a reply that cannot be serialized."""
         _log.error("Cannot serialize a reply of actor %s: %s", ask.cell.path, error)
 
-    # -- what other nodes ask
+    # -- requests from peers
 
     def check_grant(self, session: PeerSession, what: Grant) -> None:
-        """Raise `NotGranted` unless that node may do it."""
+        """Raise `NotGranted` unless the peer has the grant `what`."""
         for who in (session.node, "*"):
             if what in self._grants.get(who, ()):
                 return
         raise NotGranted(self.node, what)
 
     def find(self, session: PeerSession, frame: Frame) -> None:
-        """Tell the address of an exported actor."""
+        """Reply with the address of an exported actor."""
         asked = _read_find(frame.meta)
         try:
             entry = self.export_table.found(asked.name)
@@ -131,7 +130,7 @@ class LocalNode:
         send_found(session, frame.id, Found(entry.address, entry.cell.generation))
 
     def stop(self, session: PeerSession, frame: Frame, address: str) -> None:
-        """End an actor; the other node hears of it when it has. What is not over by the frame's deadline is killed."""
+        """Stop an actor, and kill it at the frame's deadline. The exit notification serves as the reply."""
         mode = _read_stop(frame.meta).mode
         entry = self.export_table.entry(address)
         if entry is None:
@@ -155,7 +154,7 @@ class LocalNode:
             cell.extras.exit_callbacks.append(cancel_timer)
 
     def spawn(self, session: PeerSession, frame: Frame) -> None:
-        """Start an actor, and tell its address when it is ready."""
+        """Start an actor in the background, and reply with its address once it is ready."""
         assert self._nursery is not None
         # Decode here, where an invalid frame counts against the link. In the task it would crash the node.
         self._nursery.start_soon(self._spawn, session, frame, _read_spawn(frame.meta))
@@ -174,7 +173,7 @@ class LocalNode:
                 send_found(session, frame.id, Found(entry.address, ref.generation))
                 if entry.cell.exit is not None:  # It finished before this task resumed.
                     self.export_table.forget(entry.cell)
-        except Exception as error:  # whatever its constructor raised is the other side's to know
+        except Exception as error:  # Report any failure to the peer, including one in the constructor.
             _log.warning("Cannot spawn an actor for node %r: %s", session.node, error)
             session.refuse(frame.id, error)
 
@@ -187,7 +186,7 @@ class LocalNode:
         return spec
 
     def allow(self, body: Any) -> SpawnSpec:
-        """Let others spawn from this body."""
+        """Register an actor type for remote spawning."""
         spec = SpawnSpec(body)
         if spec.name not in self.spawn_specs:
             spec.add_to(self.message_types.messages)

@@ -1,4 +1,4 @@
-"""The message classes that may cross the links of a node: those of the actors that it exports or looks up."""
+"""Register the message classes of the actors that a node exports or looks up."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 @final
 class MessageTypeRegistry:
-    """Adds to `Messages` what an actor takes, once for each class.
+    """A wrapper around `Messages` that registers each class once.
 
-    A class that cannot be sent is left out, since an actor may take messages that only come from its own process; the
-    reason is kept for who tries to send one.
+    A class that is not serializable is skipped, because an actor may have local-only messages. Its error is reported
+    when such a message is sent to a peer.
     """
 
     def __init__(self, messages: Messages) -> None:
@@ -33,11 +33,11 @@ class MessageTypeRegistry:
         self._unsupported: dict[type[object], ClassUnfit] = {}
 
     def learn(self, specimen: object) -> None:
-        """Add the messages that such an actor takes: a class, an object, or a function over an inbox."""
+        """Register the messages accepted by an actor class, instance or function."""
         self.add(messages_of(specimen))
 
     def add(self, classes: Iterable[type[object]]) -> None:
-        """Add these classes, but for those that are there."""
+        """Register those of `classes` that are new."""
         for cls in classes:
             if cls in self.messages or cls in self._unsupported:
                 continue
@@ -59,7 +59,7 @@ class MessageTypeRegistry:
         return NotPortable(path, type(message), problem)
 
     def problem(self, cls: type[object]) -> str:
-        """Why a message of this class cannot be sent."""
+        """Return the reason that `cls` cannot be sent."""
         unsupported = self._unsupported.get(cls)
         if unsupported is not None:
             return str(unsupported)
@@ -67,7 +67,7 @@ class MessageTypeRegistry:
 
 
 def messages_of(specimen: object) -> tuple[type[object], ...]:
-    """The message classes that the handlers, or the annotation of the inbox, name."""
+    """Return the message classes named by an actor's handlers or inbox annotation."""
     specimen = original(specimen)
     actor = specimen if isinstance(specimen, type) else type(specimen)
     if issubclass(actor, Actor):
@@ -77,7 +77,7 @@ def messages_of(specimen: object) -> tuple[type[object], ...]:
 
 
 def answer_of(cls: type[object]) -> object:
-    """The `R` of a `Request[R]`; None for a message that is only told. Raises `ClassUnfit`."""
+    """Return the `R` of a `Request[R]`, or None for other messages. Raises `ClassUnfit`."""
     for base in cls.__mro__:
         for written in vars(base).get("__orig_bases__", ()):
             if typing.get_origin(written) is Request:

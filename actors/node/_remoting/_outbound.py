@@ -1,4 +1,4 @@
-"""What this node says by one link: messages for actors there, answers, and the words that they rest on."""
+"""Encode and send the outbound frames of one link: actor messages, replies and control frames."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from ._session import PeerSession
 
 MAX_CONTROL_BYTES: Final = 16384
-"""Bytes of a message that takes the control lane, at most."""
+"""The largest message sent in the control lane, in bytes."""
 
-# Members of an enum are looked up slowly.
+# Enum member lookup is too slow for the hot path.
 _CONTROL: Final = Lane.CONTROL
 _BULK: Final = Lane.BULK
 _TELL: Final = int(Operation.TELL)
@@ -34,7 +34,7 @@ _REPLY: Final = int(Operation.REPLY)
 
 @final
 class FrameSender:
-    """Writes frames for one link, whose names it numbers."""
+    """The frame encoder and name table of one link."""
 
     __slots__ = ("_link", "_messages", "_names", "_senders", "_session", "_traces", "_types", "boxes")
 
@@ -47,14 +47,14 @@ class FrameSender:
         self._senders: dict[Cell, int | str] = {}
         self._traces = session.local.system.tracer is not None
         self.boxes: dict[int | str, RemoteQueue] = {}
-        """Where credits go, by the number of the actor."""
+        """The queues that receive credit, by interned actor address."""
 
     @property
     def link(self) -> Link:
         return self._link
 
     def carry(self, box: RemoteQueue, item: MessageEnvelope) -> bool:
-        """Send a message. False if there is no room for it now. Raises `NotPortable`."""
+        """Queue a message on the link. Return False if the link is full or closed. Raises `NotPortable`."""
         message, sender, ask = item
         names, link = self._names, self._link
         try:
@@ -63,6 +63,7 @@ class FrameSender:
             origin = 0 if sender is None else self._senders.get(sender) or self._number_of(sender)
             size = len(meta) + len(body)
             lane = _CONTROL
+            # To preserve order, a small message follows an unfinished large one through the bulk lane.
             if size > MAX_CONTROL_BYTES or (box.bulk and not link.is_through(box.bulk)):
                 lane = _BULK
             trace, headers = (trace_sent(item), encode_headers(item)) if self._traces else (None, b"")
@@ -108,13 +109,13 @@ class FrameSender:
             local.system.dead_letters.add(path, message, None if sender is None else sender.cell, "disconnected")
 
     def observe(self, box: RemoteQueue) -> None:
-        """Ask to be told how much an actor there has to do."""
+        """Subscribe to a remote actor's load reports."""
         target = self._names.number(box.cell.address)
         self.boxes[target] = box
         self._link.press(Frame(Operation.LOAD, 0, target))
 
     def _number_of(self, sender: Cell) -> int | str:
-        """What stands for the actor that sends; 0 for one that is itself elsewhere."""
+        """Return the sender's interned address, or 0 if it is remote or has stopped."""
         if isinstance(sender, RemoteCell) or sender.exit is not None:
             return 0
         address = self._session.local.export_table.address_of(sender)
@@ -123,20 +124,20 @@ class FrameSender:
         return number
 
     def close(self, box: RemoteQueue) -> None:
-        """An actor of the other process has ended."""
+        """Remove the queue of a stopped remote actor."""
         self.boxes.pop(self._names.known(box.cell.address), None)
 
     def forget(self, cell: Cell) -> None:
-        """An actor of this process has ended."""
+        """Remove a stopped local actor from the sender cache."""
         self._senders.pop(cell, None)
 
     def cancel(self, serial: int, lane: Lane, number: int) -> None:
-        """Nobody waits for that answer any more."""
+        """Cancel a request, in a lane where the cancellation cannot overtake it."""
         late = lane is _BULK and not self._link.is_through(number)
         self._link.press(Frame(Operation.CANCEL, serial), _BULK if late else _CONTROL)
 
     def answer(self, ask: RemoteAsk, value: object) -> None:
-        """Send the answer to a request; in its place an error if it is none."""
+        """Send a reply, or an error if `value` cannot be serialized."""
         try:
             meta, body = self._messages.write_answer(type(ask.message), value)
             lane = _CONTROL if len(meta) + len(body) <= MAX_CONTROL_BYTES else _BULK
@@ -149,13 +150,13 @@ class FrameSender:
             self.refuse(ask.serial, error)
 
     def refuse(self, serial: int, error: BaseException) -> None:
-        """Send an error in place of an answer, to whatever was asked."""
+        """Send an error as the reply to request `serial`."""
         self._link.press(Frame(Operation.ERROR, serial, meta=pack(encode_error(error))))
 
     def send_control(
         self, operation: Operation, content: object = None, *, id: int = 0, about: str = "", deadline: float = inf
     ) -> None:
-        """Something of the node's own; `about` is the address of an actor. Nothing that was sent before comes later."""
+        """Send a control frame that does not overtake any earlier frame. `about` is an actor address."""
         meta = b"" if content is None else pack(content)
         lane = _CONTROL if self._link.is_quiet and len(meta) <= MAX_CONTROL_BYTES else _BULK
         self._link.press(Frame(operation, id, about or 0, 0, deadline, meta), lane)

@@ -1,6 +1,6 @@
-"""What stands here for an actor in another process: a cell that runs nothing, and a mailbox that is the way there.
+"""The local representation of a remote actor: a cell without a task, and a queue that writes to the link.
 
-With them its ref is a `Ref` like any other: for `tell` and `ask`, watches, groups, routers, timers and topics.
+Together they back an ordinary `Ref`, so watches, groups, routers, timers and topics work unchanged.
 """
 
 from __future__ import annotations
@@ -36,21 +36,21 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.actors.node")
 
 WINDOW: Final = 1024
-"""Messages that may be on their way to one actor; a large one counts as several."""
+"""Flow-control credits per actor. A small message in flight uses one."""
 
 BYTES_PER_CREDIT: Final = 16384
-"""Bytes of a message that count as one more."""
+"""Message bytes that cost one additional credit."""
 
 
 def cost_of(size: int) -> int:
-    """What a message of so many bytes takes of the window."""
+    """Return the credits used by a message of `size` bytes."""
     return 1 + size // BYTES_PER_CREDIT
 
 
 class RemoteQueue(MessageQueue):
-    """The way to an actor in another process: its limit is what may be on the way, and its policy to wait.
+    """The send queue for a remote actor.
 
-    Told messages wait here while the link is being renewed, as far as there is room.
+    Senders block when the credits run out. During a reconnect, up to `WINDOW` tells are buffered.
     """
 
     __slots__ = ("bulk", "credit", "load", "outbound")
@@ -62,15 +62,15 @@ class RemoteQueue(MessageQueue):
         super().__init__(self.SPEC, cell, system.slice, system.control_types)
         self.credit: int = WINDOW
         self.bulk: int = 0
-        """The last frame in the bulk lane of the present link: what follows must not overtake it."""
+        """The number of this queue's last bulk frame on the current link. Later messages must not overtake it."""
         self.load: int = 0
-        """What the actor had to do when all that has left before was taken, less what it has answered since."""
+        """The actor's last reported load, minus the replies received since."""
         self.outbound: FrameSender | None = cell.session.outbound
-        """None while there is no link."""
+        """None while disconnected."""
 
     @property
     def depth(self) -> int:
-        """Messages on their way, or waiting to be: what is known here of the actor's load."""
+        """The credits in use plus the messages waiting to be sent."""
         return max(0, WINDOW - self.credit) + len(self.waiting or ())
 
     @property
@@ -98,7 +98,7 @@ class RemoteQueue(MessageQueue):
         return True
 
     def admit(self) -> None:
-        """Let those that wait leave, as far as there is room."""
+        """Send blocked messages in order while there is capacity."""
         waiting = self.waiting
         while waiting:
             parked = waiting[0]
@@ -124,7 +124,7 @@ class RemoteQueue(MessageQueue):
         return True
 
     def reset_link(self, outbound: FrameSender | None) -> None:
-        """There is another link, with nothing on its way, or none now."""
+        """Switch to a new link, or to none, and reset flow control."""
         self.outbound = outbound
         self.credit = WINDOW
         self.bulk = self.load = 0
@@ -132,14 +132,14 @@ class RemoteQueue(MessageQueue):
 
 @final
 class TracedRemoteQueue(TracingMixin, RemoteQueue):
-    """The same in a system with a tracer."""
+    """A `RemoteQueue` for a system with a tracer."""
 
     __slots__ = ()
 
 
 @final
 class RemoteCell(Cell):
-    """An actor in another process, as far as this one knows it."""
+    """The locally known state of a remote actor."""
 
     __slots__ = ("_path", "address", "is_observed", "refusal", "session")
 
@@ -153,9 +153,9 @@ class RemoteCell(Cell):
         self.session: PeerSession = session
         self.address: str = address
         self.refusal: Exception | None = None
-        """Why the actor was not told to end."""
+        """The error with which the peer rejected a stop request."""
         self.is_observed: bool = False
-        """Whether the other node is to tell how much the actor has to do."""
+        """Whether load reports were requested."""
         self.generation = generation
         self.state: State = "running"
         made = RemoteQueue if system.tracer is None else TracedRemoteQueue
@@ -200,7 +200,7 @@ class RemoteCell(Cell):
         return self.exit
 
     def has_ended(self, exit_: Exit) -> None:
-        """The other side says so, or the node is lost."""
+        """Record the actor's exit or loss, and notify its watchers. Idempotent."""
         if self.exit is None:
             self.exit = exit_
             self.state = "ended"
@@ -214,7 +214,7 @@ class RemoteCell(Cell):
 
 
 class _RemoteBody(Body):
-    """Runs nothing."""
+    """A placeholder body that never runs."""
 
     __slots__ = ()
 
@@ -228,7 +228,7 @@ _REMOTE_BODY: Final = _RemoteBody(None, (), inline=False)
 
 @final
 class RemoteAsk(Ask):
-    """A request that came from another process: its answer goes back there."""
+    """A request received from a peer, whose reply is sent through the session."""
 
     __slots__ = ("_gone", "_until", "session")
 
@@ -244,15 +244,15 @@ class RemoteAsk(Ask):
         self._until = until
 
     @property
-    def abandoned(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # it looks like one
-        """Whether the asker is gone, or has stopped waiting: its deadline crosses the link with the request."""
+    def abandoned(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # acts as an attribute
+        """Whether the caller canceled the request or its deadline has passed."""
         if not self._gone and self._until != inf and trio.current_time() >= self._until:
             self._gone = True
             self.session.report_expired(self.serial)
         return self._gone
 
     @abandoned.setter
-    def abandoned(self, gone: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # the same
+    def abandoned(self, gone: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # as above
         self._gone = gone
 
     def deadline(self) -> float:
@@ -272,12 +272,12 @@ class RemoteAsk(Ask):
 
 
 def ask_deadline(ask: Ask) -> float:
-    """Until when the asker waits. The one who is about to wait is running, and has no task in the ask yet."""
+    """Return the caller's deadline. A caller that has not started waiting yet is the current task."""
     if ask.task is None and type(ask) is Ask and not ask.deferred:
         return deadline_of(trio.lowlevel.current_task())
     return ask.deadline()
 
 
 def path_in(address: str) -> str:
-    """The path in an address."""
+    """Return the path part of an actor address."""
     return address.rpartition("#")[0]

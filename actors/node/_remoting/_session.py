@@ -1,4 +1,4 @@
-"""What two nodes have in common, from the first link between them until one has given the other up."""
+"""The state shared with one peer, from the first link until either side declares the other lost."""
 
 from __future__ import annotations
 
@@ -34,15 +34,15 @@ EXPIRY_GRACE: Final = 1.0
 is for an asker that extended its deadline after sending, and would otherwise wait forever."""
 
 MAX_REMEMBERED_EXITS: Final = 10_000
-"""Ends of actors that are remembered for a node that did not hear of them, as its link was broken."""
+"""Maximum exits retained for replay to a peer that missed them while disconnected."""
 
 
 @final
 class PeerSession:
-    """Refs to actors of one other node, and the requests that are open in both directions.
+    """The refs to one peer's actors, and the requests in flight in both directions.
 
-    It outlives a link that breaks, as long as another one comes soon enough. When one side has given the other up it is
-    over for both: all its refs are `lost`, and are found anew in the next session.
+    A session survives a broken link if the peer reconnects in time. Once either side discards it, all its refs exit as
+    `lost` on both sides, and the actors must be looked up again.
     """
 
     def __init__(self, id: int, node: str, local: LocalNode) -> None:
@@ -50,24 +50,24 @@ class PeerSession:
         self.node = node
         self.local = local
         self.asks: dict[int, tuple[Ask, RemoteQueue, Link, Lane, int]] = {}
-        """Requests that have left, and by which frame."""
+        """Outgoing requests by serial number, with the link, lane and frame number of each."""
         self.inbound_asks: dict[int, RemoteAsk] = {}
-        """Requests of the other node that have no answer yet."""
+        """Incoming requests that have no reply yet."""
         self.announced: set[str] = set()
-        """The actors of this process that the other node has heard of."""
+        """The addresses of the local actors that the peer knows."""
         self.control: ControlRequests = ControlRequests(self)
         self.memberships: GroupMemberships = GroupMemberships()
         self.lost: NodeLost | None = None
         self.disconnects: int = 0
-        """How often a link of it has ended."""
+        """The number of links that have closed."""
         self._serial = 0
         self._spawned: dict[Cell, None] = {}
-        """Actors that the other node has started here: they end with the session."""
+        """Local actors spawned by the peer. They stop when the session ends."""
         self._refs: WeakValueDictionary[str, Ref[Any]] = WeakValueDictionary()
         self._exits: OrderedDict[str, EncodedExit] = OrderedDict()
         self._sender: FrameSender | None = None
         self.inbound: FrameDispatcher | None = None
-        """Takes the frames of the present link; None while there is none."""
+        """The dispatcher of the current link, or None while disconnected."""
 
     def __repr__(self) -> str:
         state = "lost" if self.lost else "up" if self.is_up else "interrupted"
@@ -75,12 +75,12 @@ class PeerSession:
 
     @property
     def is_up(self) -> bool:
-        """Whether messages leave now."""
+        """Whether the session has a link."""
         return self._sender is not None
 
     @property
     def refs(self) -> int:
-        """How many actors of the other node are known here."""
+        """The number of the peer's actors that are referenced locally."""
         return len(self._refs)
 
     @property
@@ -95,10 +95,10 @@ class PeerSession:
         self._serial += 1
         return self._serial
 
-    # -- its links
+    # -- links
 
     def begin(self, link: Link) -> None:
-        """There is a link, the first or another one. What has waited leaves by it."""
+        """Attach a link, restore watches and groups, and send the buffered messages."""
         self._sender = FrameSender(link, self)
         self.inbound = FrameDispatcher(link, self)
         for address, ref in list(self._refs.items()):
@@ -113,7 +113,7 @@ class PeerSession:
         self.admit()
 
     def interrupt(self, link: Link, *, clean: bool) -> None:
-        """The link has ended. If it was not a clean end, nobody knows what became of what had left by it."""
+        """Detach a closed link and fail its requests. After a `clean` handover, sent requests stay pending."""
         if self.link is link:
             self.disconnects += 1
             outbound, self._sender, self.inbound = self._sender, None, None
@@ -131,7 +131,7 @@ class PeerSession:
             self._abandon()
 
     def lose(self, why: str) -> None:
-        """One side has given the other up: every actor there is lost, once."""
+        """End the session and mark every remote actor as lost. Idempotent."""
         if self.lost is not None:
             return
         self.lost = NodeLost(self.node, why)
@@ -150,40 +150,40 @@ class PeerSession:
             outbound.dead_letter_unsent()
 
     def _fail_ask(self, serial: int, why: str) -> None:
-        """No answer comes to this request."""
+        """Fail an outgoing request with `DeliveryUnknown` if it was sent, and `NotDelivered` otherwise."""
         entry = self.asks.pop(serial, None)
-        if entry is not None:  # else the failure of another one has ended it
+        if entry is not None:  # Failing another request may have removed this one.
             ask, _, link, lane, number = entry
             kind = DeliveryUnknown if link.has_left(number, lane) else NotDelivered
             ask.fail(kind(ask.cell.path, why))
 
     def _abandon(self) -> None:
-        """The askers there have been told that no answer comes."""
+        """Cancel all incoming requests. The peer fails them on its side."""
         for serial in list(self.inbound_asks):
             self.abandon(serial)
 
     def abandon(self, serial: int) -> None:
-        """Nobody there waits any more for the answer to this request."""
+        """Cancel an incoming request whose caller has stopped waiting."""
         ask = self.inbound_asks.pop(serial, None)
         if ask is not None and not ask.done:
             ask.abandoned = True
             ask.cell.on_ask_abandoned(ask)
 
     def admit(self) -> None:
-        """There is room: let those that wait leave."""
+        """Retry blocked sends after the link regains capacity."""
         for ref in list(self._refs.values()):
             if ref.box_.waiting:
                 ref.box_.admit()
 
-    # -- actors there
+    # -- remote actors
 
     def known(self, address: str) -> RemoteCell | None:
-        """What stands here for an actor there, if anything does."""
+        """Return the existing cell for a remote actor, or None."""
         ref = self._refs.get(address)
         return None if ref is None else cast("RemoteCell", ref.box_.cell)
 
     def cell(self, address: str, generation: int = 1) -> RemoteCell:
-        """What stands here for an actor there: one, as long as anybody has it."""
+        """Return the cell for a remote actor, creating it if necessary. It stays unique while it is referenced."""
         cell = self.known(address)
         if cell is None:
             cell = RemoteCell(self, address, path_in(address), generation, self.local.system)
@@ -193,17 +193,17 @@ class PeerSession:
         return cell
 
     def forget(self, cell: RemoteCell) -> None:
-        """The actor has ended."""
+        """Release the link state of a stopped remote actor."""
         if self._sender is not None:
             self._sender.close(cell.box)
 
     def observe(self, box: RemoteQueue) -> None:
-        """Be told how much an actor there has to do."""
+        """Subscribe to a remote actor's load reports."""
         if self._sender is not None:
             self._sender.observe(box)
 
     def credited(self, target: int | str, cost: int, load: int | None = None) -> None:
-        """An actor there has taken messages, and may have told what it has to do."""
+        """Apply returned credit and an optional load report, and resume blocked sends."""
         box = None if self._sender is None else self._sender.boxes.get(target)
         if box is not None:
             box.credit += cost
@@ -213,7 +213,7 @@ class PeerSession:
                 box.admit()
 
     def expired(self, frame: Frame) -> None:
-        """A request was dropped before it left, since nobody waits for it any more."""
+        """Refund the credit of a request that expired in the send queue, and fail it after a grace period."""
         self.credited(frame.target, cost_of(len(frame.meta) + len(frame.body)))
         serial = frame.id
 
@@ -238,7 +238,7 @@ class PeerSession:
         self.local.system.timers.call_after(EXPIRY_GRACE, fail)
 
     def cancel(self, ask: Ask) -> None:
-        """Nobody waits for this answer any more."""
+        """Cancel an outgoing request."""
         entry = self.asks.pop(ask.serial, None)
         if entry is not None and self._sender is not None:
             _, _, link, lane, number = entry
@@ -246,38 +246,38 @@ class PeerSession:
                 self._sender.cancel(ask.serial, lane, number)
 
     def stop(self, cell: RemoteCell, mode: StopMode) -> None:
-        """Tell an actor there to end. If it may not be told, `cell.refusal` says so."""
+        """Ask a remote actor to stop. A rejection is stored in `cell.refusal`."""
         self.control.stop(cell, mode)
 
-    # -- actors here
+    # -- local actors
 
     def add_spawned(self, ref: Ref[Any]) -> None:
-        """The other node has started this actor."""
+        """Record that the peer spawned this actor."""
         self._spawned[ref.box_.cell] = None
         if self.lost is not None:
             ref.box_.cell.end("stop")
 
     def has_spawned(self, cell: Cell) -> bool:
-        """Whether the other node has started that actor: it may end it too."""
+        """Return whether the peer spawned the actor, and so may stop it without a grant."""
         return cell in self._spawned
 
     def answer(self, ask: RemoteAsk, value: object) -> None:
-        """A request of the other node has its answer."""
+        """Send the reply to an incoming request, if it is still pending."""
         if self.inbound_asks.pop(ask.serial, None) is ask and self._sender is not None:
             self._sender.answer(ask, value)
 
     def answer_failure(self, ask: RemoteAsk, error: BaseException) -> None:
-        """A request of the other node has failed."""
+        """Send the error of an incoming request, if it is still pending."""
         if self.inbound_asks.pop(ask.serial, None) is ask:
             self.refuse(ask.serial, error)
 
     def refuse(self, serial: int, error: BaseException) -> None:
-        """Answer with an error."""
+        """Send an error reply, if connected."""
         if self._sender is not None:
             self._sender.refuse(serial, error)
 
     def has_ended(self, address: str, cell: Cell) -> None:
-        """An actor here has ended: the other node is told, if it has heard of it."""
+        """Report a local actor's exit to the peer, if the peer knows the actor."""
         self._spawned.pop(cell, None)
         if self.inbound is not None:
             self.inbound.forget(address)
@@ -292,7 +292,7 @@ class PeerSession:
             self._sender.send_control(Operation.DOWN, end, about=address)
 
     def watched(self, address: str) -> None:
-        """The other node is back, and has not heard of an end of this actor."""
+        """Replay an exit that the peer missed. Does nothing if the actor is alive."""
         if self.local.export_table.entry(address) is None and self._sender is not None:
             end = self._exits.get(address) or encode_exit(Exit("lost"))
             self._sender.send_control(Operation.DOWN, end, about=address)

@@ -1,4 +1,4 @@
-"""Which session each link belongs to, and what becomes of a session when its link ends."""
+"""Assign links to sessions, and handle disconnects and reconnects."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger("tenure.actors.node")
 
 MAX_INVALID_FRAMES: Final = 100
-"""Frames without sense that a link may bring; then it is cut."""
+"""The number of invalid frames at which a link is aborted."""
 
 
 class Resume(Struct, frozen=True):
-    """The first word of each side on a new link: the session that it remembers, or 0, and a number for a new one."""
+    """The first frame of each side: the session ID that it remembers (or 0), and a nonce for a new session."""
 
     session: int
     fresh: int
@@ -42,11 +42,10 @@ _read_resume = msgspec.msgpack.Decoder(Resume).decode
 
 @final
 class SessionManager:
-    """The links of a node and its sessions, one for each other node.
+    """The links and sessions of a node, with one session per peer.
 
-    A link that ends is followed by another one within `NodeSettings.patience` seconds, or else the session is over. A
-    second link to the same node takes over when the first has said all that it had to say. But for `leave` and `part`
-    everything is sync.
+    A session ends unless a broken link is replaced within `NodeSettings.patience` seconds. A second link to the same
+    peer takes over only after the first has closed, which preserves message order.
     """
 
     def __init__(self, settings: NodeSettings, local: LocalNode) -> None:
@@ -63,43 +62,42 @@ class SessionManager:
             closed=self._closed,
         )
         self.gate: AdmissionPolicy | None = None
-        """Who else may be linked."""
         self.change = trio.Event()
-        """Set when another node is there, or is lost."""
+        """Set when a peer connects or is lost."""
         self._until = 0.0
-        """When the gate is to be asked again, before anything more is taken from other nodes."""
+        """The time after which the admission policy must be checked again before accepting input."""
         self._negotiating: dict[Link, tuple[PeerSession | None, int]] = {}
-        """Links whose other side has not said yet what it remembers."""
+        """Links that are waiting for the peer's `Resume`."""
         self._by_link: dict[Link, PeerSession] = {}
         self._next: dict[PeerSession, tuple[Link, list[Frame]]] = {}
-        """Links that take over when an earlier one has ended, and what has come by them."""
+        """Replacement links that are waiting for the old link to close, with their buffered frames."""
         self._refused: dict[Link, int] = {}
         self._leaving = False
-        """Whether a link that comes now comes too late."""
+        """Whether new links are closed immediately."""
 
     def open(self) -> None:
         """Accept links, also after an earlier `leave`."""
         self._leaving = False
 
     def notify_change(self) -> None:
-        """Let those look again that wait for `change`."""
+        """Wake the tasks that wait for `change`."""
         self.change.set()
         self.change = trio.Event()
 
     def begin_anew(self) -> int:
-        """From the next link on be another run of this node. The number of the run."""
+        """Choose and return a new incarnation number for later links."""
         self.links.me = attrs.evolve(self.links.me, incarnation=secrets.randbits(63))
         return self.links.me.incarnation
 
-    # -- partings
+    # -- disconnecting
 
     async def leave(self) -> None:
-        """Take leave of all others, and of those that come meanwhile. Waits until they know."""
+        """Close all links gracefully, and reject new ones."""
         self._leaving = True
         await self.part([link.peer.node for link in self.links if link.peer is not None])
 
     async def part(self, nodes: list[str]) -> None:
-        """Take leave of these nodes: what was told them before still leaves. Waits until they know."""
+        """Close the links to `nodes` gracefully, and wait until they have closed."""
         links = {name: link for name in nodes if (link := self.links.to(name)) is not None}
         for link in links.values():
             link.close()
@@ -107,7 +105,7 @@ class SessionManager:
             await self.links.gone(name)
 
     def give_up(self, node: str, why: str) -> None:
-        """Cut the link to that node, if there is one: its actors are lost here at once."""
+        """Abort the link to `node` and end its session immediately."""
         session = self._local.sessions.get(node)
         link = self.links.to(node)
         if link is not None:
@@ -116,7 +114,7 @@ class SessionManager:
             self.lose(session, why)
 
     def lose(self, session: PeerSession, why: str) -> None:
-        """The session is over."""
+        """End a session and remove it."""
         if self._local.sessions.get(session.node) is session:
             del self._local.sessions[session.node]
         self._next.pop(session, None)
@@ -134,7 +132,7 @@ class SessionManager:
         # A system timer, not a task of the node: it must fire even if the keeper crashes or is killed meanwhile.
         self._local.system.timers.call_after(self._patience, expire)
 
-    # -- what links tell; sync
+    # -- link callbacks
 
     def _admit(self, peer: Peer) -> None:
         if self.gate is not None:
@@ -186,7 +184,7 @@ class SessionManager:
             link.cut(Why.VIOLATION)
 
     def _negotiate(self, link: Link, theirs: Resume) -> None:
-        """The other side has said what it remembers."""
+        """Resume the session if both sides remember the same one, or start a new one."""
         assert link.peer is not None
         mine, fresh = self._negotiating.pop(link)
         session = self._local.sessions.get(link.peer.node)
@@ -194,7 +192,7 @@ class SessionManager:
             self.lose(session, "the peer discarded the session")
             session = None
         if session is None:
-            # Both sides make the same number of both, so that neither can take a session for an older one.
+            # Both sides derive the same random ID, so neither can mistake this session for an earlier one.
             session = PeerSession(fresh ^ theirs.fresh, link.peer.node, self._local)
             self._local.sessions[link.peer.node] = session
         self._by_link[link] = session
@@ -202,7 +200,7 @@ class SessionManager:
             session.begin(link)
             self.notify_change()
         else:
-            self._next[session] = link, []  # nothing may overtake what is under way by the other one
+            self._next[session] = link, []  # Buffer, so that nothing overtakes frames on the old link.
 
     def _expired(self, link: Link, frame: Frame) -> None:
         session = self._by_link.get(link)

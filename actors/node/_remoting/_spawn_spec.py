@@ -1,4 +1,4 @@
-"""How to make an actor in another process: the body by its name, and its arguments as a message."""
+"""Describe an actor type and serialize its arguments for a remote spawn."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 
 @final
 class SpawnSpec:
-    """A body that can be started elsewhere. Its parameters name what its arguments are, as fields of a message do."""
+    """An actor type that can be spawned remotely. Its parameter annotations are the schema of its arguments."""
 
     __slots__ = ("_arguments", "body", "name")
 
     def __init__(self, body: Any) -> None:
-        """Raises `NotABody` for what is no function or class of a module."""
+        """Raise `NotABody` unless `body` is an importable actor class or function."""
         self.body: Any = body
         what = repr(body)
         if not inspect.isfunction(body) and not (inspect.isclass(body) and issubclass(body, Actor)):
@@ -40,12 +40,12 @@ class SpawnSpec:
         self._arguments = _arguments_of(body)
 
     def add_to(self, messages: Messages) -> None:
-        """Let the arguments cross the links of a node. Raises `ClassUnfit` for a parameter that cannot."""
+        """Register the argument schema. Raises `ClassUnfit` if a parameter is not serializable."""
         if self._arguments not in messages:
             messages.add(self._arguments, name=f"arguments of {self.name}")
 
     def pack(self, args: tuple[object, ...], messages: Messages) -> bytes:
-        """The arguments as bytes. Raises `NotPortable`, `TypeError` where they do not fit the parameters."""
+        """Serialize the arguments. Raises `NotPortable`, or `TypeError` if they do not match the signature."""
         try:
             meta, body = messages.write(self._arguments(*args), NamesSent(lambda _: None, most=0))
         except WireError as error:
@@ -53,14 +53,14 @@ class SpawnSpec:
         return len(meta).to_bytes(4, "little") + meta + body
 
     def unpack(self, data: bytes, messages: Messages) -> tuple[object, ...]:
-        """The arguments again. Raises `Refused`."""
+        """Deserialize the arguments. Raises `Refused`."""
         end = 4 + int.from_bytes(data[:4], "little")
         made = messages.read(data[4:end], data[end:], NamesReceived())
         return tuple(getattr(made, field.name) for field in attrs.fields(self._arguments))
 
 
 def _arguments_of(body: Any) -> Any:
-    """A class whose fields are the parameters."""
+    """Build a message class with one field for each positional parameter."""
     options: dict[str, Any] = {}
     if sys.version_info >= (3, 14):
         import annotationlib

@@ -1,4 +1,4 @@
-"""The trace of a message on its way: text for tracers, bytes for the wire."""
+"""Convert trace context between W3C headers and the binary wire form."""
 
 from __future__ import annotations
 
@@ -53,8 +53,7 @@ def encode_headers(item: MessageEnvelope) -> bytes:
 
 
 def trace_sent(item: MessageEnvelope) -> Trace | None:
-    """What goes with a message to another node. None if the tracer has said nothing, or nothing that W3C's
-    `traceparent` is."""
+    """Return a message's binary trace context, or None if it has no valid `traceparent`."""
     traced = trace_of(item)
     if traced is None or traced.traceparent is None:
         return None
@@ -66,8 +65,7 @@ def trace_sent(item: MessageEnvelope) -> Trace | None:
 
 
 def traced_item(trace: Trace | None, headers: TraceHeaders, item: MessageEnvelope, cell: Cell) -> MessageEnvelope:
-    """A message that has come from another node for an actor here, with what the tracer is told of it. A request has a
-    trace in any case: that of a node without a tracer begins here."""
+    """Attach trace context to a received message. A request that has none starts a new trace."""
     message, sender, ask = item
     if ask is None and trace is None and not headers.baggage:
         return item

@@ -72,7 +72,7 @@ def test_the_live_page_shows_what_runs(capsys: pytest.CaptureFixture[str]) -> No
             assert b"tenure_actors_alive{" in metrics.read()
         status, _, errors = run("serve", "--page", place)
         assert status == 2
-        assert "tenure run: cannot listen on 127.0.0.1" in errors.splitlines()[-1]
+        assert "tenure run: Cannot listen on 127.0.0.1" in errors.splitlines()[-1]
     finally:
         process.send_signal(signal.SIGTERM)
         assert finish(process)[0] == 0

@@ -99,7 +99,7 @@ async def test_a_viewer_sees_the_shutdown_and_does_not_hold_it_up() -> None:
             with pytest.raises(Closed) as raised:
                 while True:
                     left.append((await hear(socket))["head"]["left"])
-            assert raised.value.said == (1001, "the server ends")
+            assert raised.value.said == (1001, "server shutting down")
             assert trio.current_time() - began < 4
         assert slow.box_.cell.exit is not None
     assert page.system.report is not None

@@ -247,7 +247,7 @@ async def test_the_end_of_the_server_and_a_mistake_of_it_are_told() -> None:
             assert (await closed(socket))[0] == 1011
         async with websocket(server, "/talk", "test.v1") as socket:
             server.close()
-            assert await closed(socket) == (1001, "the server ends")
+            assert await closed(socket) == (1001, "server shutting down")
 
 
 async def test_a_browser_that_takes_nothing_is_let_go() -> None:

@@ -65,10 +65,10 @@ def test_a_name_that_the_other_side_would_refuse_is_not_sent(name: str) -> None:
 @pytest.mark.parametrize(
     ("frame", "problem"),
     [
-        (atom(0, b"a"), "count up"),
-        (atom(1, b"again"), "count up"),
-        (atom(3, b"too early"), "count up"),
-        (Frame(Operation.ATOM, target="a", body=b"a"), "count up"),
+        (atom(0, b"a"), "consecutive"),
+        (atom(1, b"again"), "consecutive"),
+        (atom(3, b"too early"), "consecutive"),
+        (Frame(Operation.ATOM, target="a", body=b"a"), "consecutive"),
         (atom(2, b""), "1 to 1024 bytes"),
         (atom(2, b"a" * 1025), "1 to 1024 bytes"),
         (atom(2, b"\xff"), "UTF-8"),

@@ -54,7 +54,7 @@ async def test_one_that_does_not_report_in_time_is_killed_and_the_report_says_so
     assert report.outcome == "completed"  # nothing here ran on
     (process,) = [node for node in report.walk() if node.name == f"process-{pid}"]
     assert process.outcome == "killed"
-    assert "/worker gave no report in time" in process.annotations[0]
+    assert "/worker sent no shutdown report in time" in process.annotations[0]
 
 
 async def test_the_deadline_of_the_program_is_that_of_the_process(tmp_path: Path) -> None:
