@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+# With a fixed timeout, a large payload on a slow disk would time out and be retried forever.
+_BYTES_PER_EXTRA_SECOND = 4 * 1024**2
+
 
 class WorkerClient:
     """Starts a worker thread, which runs until `aclose`."""
@@ -46,10 +49,11 @@ class WorkerClient:
         """Run a request. The timeout restarts while earlier requests complete, so local queueing does not count."""
         await trio.lowlevel.checkpoint_if_cancelled()
         self.submit(request)
+        timeout = self._timeout + request.size // _BYTES_PER_EXTRA_SECOND
         completed = -1
         try:
             while completed != (completed := self._queue.completed[request.kind]):
-                with trio.move_on_after(self._timeout):
+                with trio.move_on_after(timeout):
                     await request.done.wait()
                     return request.unwrap()
         finally:
@@ -58,7 +62,7 @@ class WorkerClient:
             cause = "the disk"
         else:
             cause = "the write lock (the process that holds it may be paused)"
-        problem = f"timed out after {self._timeout:g} s waiting for {cause}"
+        problem = f"timed out after {timeout:g} s waiting for {cause}"
         raise (StoreUnavailable if had_no_effect else OutcomeUnknown)(self._uid, request.operation, problem)
 
     async def aclose(self) -> None:
