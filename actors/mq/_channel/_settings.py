@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING, Any, Final, get_args
 
 import attrs
 
-from actors._supervision._backoff import is_number
 from actors.mq._errors import ChannelDiffers, SettingRefused
-from lifecycle._util._validation import is_integer
+from lifecycle._util._validation import is_integer, is_number
 
 from ._records import DeadLetterPolicy, Kind, Meta, Scope
 

@@ -8,12 +8,12 @@ from weakref import WeakKeyDictionary
 import attrs
 import trio
 
-from actors._supervision._backoff import is_number
 from actors.mq._channel._records import PayloadRef
 from actors.mq._channel._settings import check_integer
 from actors.mq._errors import ChannelClosed, DeliveryOver, SettingRefused
 from actors.mq._stats._local import Tally
 from leases import InstantPayloads, InstantStore, LeasesError
+from lifecycle._util._validation import is_number
 
 from ._backlog import BacklogLimits
 from ._message import Message

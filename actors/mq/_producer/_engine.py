@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 import attrs
 import trio
 
-from actors._supervision._backoff import is_number
 from actors.mq._channel._engine import CHANNEL_ENDED, EndpointEngine
 from actors.mq._channel._members import ChannelMembers
 from actors.mq._channel._records import DeliveryOptions, PayloadRef
@@ -18,7 +17,7 @@ from actors.mq._payload._codec import pack
 from actors.mq._stats._local import ProducerSnapshot
 from leases import InstantPayloads, InstantStore, LeaseNotFound, LeasesError, ValueTooLarge
 from lifecycle._util._background import running
-from lifecycle._util._validation import is_integer
+from lifecycle._util._validation import is_integer, is_number
 
 from ._group_commit import GroupCommitter
 from ._send_buffer import PendingMessage, SendBuffer
