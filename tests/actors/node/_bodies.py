@@ -1,4 +1,4 @@
-"""Bodies of actors that run in processes of their own."""
+"""Actors for the child process tests."""
 
 from __future__ import annotations
 
@@ -23,24 +23,24 @@ class Square(Request[int]):
 
 @attrs.frozen
 class WhoAreYou(Request[int]):
-    """The id of the process."""
+    """Request the process ID."""
 
 
 @attrs.frozen
 class Spin(Request[None]):
-    """Keep the thread busy, and let nobody else run, until a file is there."""
+    """Block the event loop until a file exists."""
 
     until: str = "/nowhere"
 
 
 @attrs.frozen
 class Sleep(Request[None]):
-    """Wait for ever, in a way that can be cancelled; write down that it was."""
+    """Sleep until canceled, and log the cancellation."""
 
 
 @attrs.frozen
 class Shielded(Request[None]):
-    """Wait until a file is there, whoever has gone."""
+    """Wait until a file exists, ignoring cancellation."""
 
     shield: ClassVar[bool] = True
     until: str
@@ -53,7 +53,7 @@ class Fail:
 
 @attrs.frozen
 class Leave:
-    """End by yourself."""
+    """Make the actor stop itself."""
 
 
 @attrs.frozen
@@ -63,11 +63,11 @@ class Note:
 
 @attrs.frozen
 class StartAnother(Request[int]):
-    """The id of a process that this one has started."""
+    """Start a subprocess and return its ID."""
 
 
 class Worker(Actor[Square | WhoAreYou | Spin | Sleep | Shielded | Fail | Leave | Note | StartAnother]):
-    """Writes into a file what it is told and how it ends."""
+    """An actor that logs its messages and its exit to a file."""
 
     def __init__(self, log: str = "/dev/null") -> None:
         if log == "":
@@ -140,7 +140,7 @@ async def echo(inbox: Inbox[Square | Note], more: int) -> None:
 
 
 async def late(inbox: Inbox[Square]) -> None:
-    """Answers its first message when the second one has come."""
+    """Reply to the first message after the second arrives."""
     first = inbox.later(await anext(inbox))
     async for msg in inbox:
         first.set(msg.n)
@@ -148,7 +148,7 @@ async def late(inbox: Inbox[Square]) -> None:
 
 
 def has_ended(pid: int) -> bool:
-    """Whether there is no such process any more, or only its status."""
+    """Return whether the process is gone or a zombie."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
     except (FileNotFoundError, ProcessLookupError):
@@ -161,7 +161,7 @@ def spin() -> None:
 
 
 def main() -> None:
-    """A program with a busy process: prints its id, and waits to be killed."""
+    """Start a child process, print its ID, and wait to be killed."""
 
     async def run() -> None:
         from actors import open_system

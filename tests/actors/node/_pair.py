@@ -1,4 +1,4 @@
-"""Two systems with a node each, and a cable between them that can be cut. On a virtual clock, without sockets."""
+"""Two nodes with an in-memory connection that tests can break."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from transport.link import HandshakeFailed, LinkSettings
 
 
 class Cable:
-    """Links the nodes `a`, which dials, and `b`, whenever it is plugged in."""
+    """A controllable connection from node `a` to node `b`."""
 
     def __init__(self, nursery: trio.Nursery, a: Node, b: Node, *, sockets: bool) -> None:
         self._nursery = nursery
@@ -26,7 +26,7 @@ class Cable:
         self._streams: list[trio.abc.Stream] = []
 
     def plug(self, *, turned: bool = False) -> None:
-        """Begin a link; `turned` lets `b` dial."""
+        """Connect the nodes. With `turned`, `b` dials."""
         self._streams = list(_narrow_sockets() if self._sockets else trio.testing.memory_stream_pair())
         a, b = self._ends
         for node, stream in zip((a, b), self._streams, strict=True):
@@ -36,17 +36,17 @@ class Cable:
         try:
             await node.carry(stream, dials=dials)
         except HandshakeFailed:
-            pass  # it was cut before it was a link
+            pass  # Disconnected during the handshake.
 
     def cut(self) -> None:
-        """Both ends see that the connection has broken."""
+        """Break the connection at both ends."""
         for stream in self._streams:
             stream.send_stream.close()  # type: ignore[attr-defined]
             stream.receive_stream.close()  # type: ignore[attr-defined]
 
 
 def _narrow_sockets() -> tuple[trio.SocketStream, trio.SocketStream]:
-    """Two ends that take few bytes at a time, so that large writes are interrupted."""
+    """Return a socket pair with small buffers, so that large writes block."""
     ends = trio.socket.socketpair()
     for end in ends:
         end.setsockopt(trio.socket.SOL_SOCKET, trio.socket.SO_SNDBUF, 4096)
@@ -64,7 +64,7 @@ class Pair:
     cable: Cable
 
     async def find(self, name: str, specimen: Any) -> Any:
-        """An actor that `b` exports, as `a` sees it."""
+        """Look up an export of `b` from `a`."""
         return await self.a.find(name, specimen, at="b")
 
 
@@ -72,9 +72,10 @@ class Pair:
 async def open_pair(
     *, plugged: bool = True, sockets: bool = False, links: LinkSettings | None = None, **options: Any
 ) -> AsyncGenerator[Pair]:
-    """Two linked nodes. With `sockets` use the real clock.
+    """Open two connected nodes.
 
-    `options` are `open_test_system`'s, for one alone with `here_` or `there_`; with `a_` or `b_` settings of its node.
+    `sockets` requires the real clock. `options` go to `open_test_system`; the prefixes `here_` and `there_` select one
+    system, and `a_` and `b_` select a node's settings.
     """
     settings = LinkSettings() if links is None else links
     own = {key: options.pop(key) for key in list(options) if key[:2] in ("a_", "b_")}
@@ -105,7 +106,7 @@ async def open_pair(
 
 @attrs.frozen
 class Note:
-    """Written down."""
+    """A tell that is recorded."""
 
     n: int
     data: bytes = b""
@@ -113,14 +114,14 @@ class Note:
 
 @attrs.frozen
 class Ask(Request[int]):
-    """Written down, and answered with its number."""
+    """A request that is recorded and returns its number."""
 
     n: int
 
 
 @attrs.frozen
 class Slowly(Request[int]):
-    """The same, after some seconds; its negative is written down then."""
+    """A delayed `Ask` that also records its negated number on completion."""
 
     n: int
     seconds: float = 1.0
@@ -133,27 +134,27 @@ class Fail(Request[int]):
 
 @attrs.frozen
 class WrongAnswer(Request[int]):
-    """Answered with text."""
+    """A request whose reply has the wrong type."""
 
 
 @attrs.frozen
 class Watch:
-    """Watches whoever sends it."""
+    """A request to watch the sender."""
 
 
 @attrs.frozen
 class Return:
-    """Sends a `Note` back to whoever sends it."""
+    """A request to tell the sender a `Note`."""
 
     n: int
 
 
 class Crash(Exception):
-    """What a handler raises."""
+    """A deliberate handler failure."""
 
 
 class Recorder(Actor[Note | Ask | Slowly | Fail | WrongAnswer | Watch | Return | Terminated]):
-    """Writes down what it handles."""
+    """An actor that records its messages."""
 
     def __init__(self, log: list[Any]) -> None:
         self.log = log

@@ -1,4 +1,4 @@
-"""Metrics of a node: what its links carry, over all that have been."""
+"""Node metrics accumulate across reconnects."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def parsed(metrics: NodeMetrics) -> Numbers:
     return numbers_of(text, "tenure_", node="a")
 
 
-async def test_the_numbers_outlive_a_link(autojump_clock: MockClock) -> None:
+async def test_link_counters_survive_reconnect(autojump_clock: MockClock) -> None:
     async with open_pair() as pair:
         metrics = NodeMetrics(pair.a)
         pair.b.export(await pair.there.spawn(Recorder, []), "recorder")

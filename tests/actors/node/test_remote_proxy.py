@@ -1,4 +1,4 @@
-"""Guarantees: an actor on another node that is supervised here."""
+"""Local supervision of an actor on another node."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def supervised(pair: Pair) -> Any:
     return (await pair.here.supervise(one_for_one(max_restarts=10), child)).child("keeper", keep)
 
 
-async def test_it_is_spawned_asked_and_drained_like_any_other(autojump_clock: trio.abc.Clock) -> None:
+async def test_remote_proxy_spawn_ask_and_drain(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(**GRANTED) as pair:
         pair.b.allow(Counter)
         pair.b.allow(echo)
@@ -57,7 +57,7 @@ async def test_it_is_spawned_asked_and_drained_like_any_other(autojump_clock: tr
         assert "Counter" not in str(pair.there.dump())
 
 
-async def test_a_crash_there_is_decided_about_here(autojump_clock: trio.abc.Clock) -> None:
+async def test_local_supervisor_handles_remote_crash(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(**GRANTED, unread_failures=True) as pair:
         ref = await supervised(pair)
         with pytest.raises(ActorCrashed):
@@ -69,7 +69,7 @@ async def test_a_crash_there_is_decided_about_here(autojump_clock: trio.abc.Cloc
         assert ref.generation == 2
 
 
-async def test_a_lost_node_costs_the_message_in_hand_and_the_rest_waits_for_it(autojump_clock: trio.abc.Clock) -> None:
+async def test_node_loss_fails_only_message_in_flight(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(**GRANTED) as pair, trio.open_nursery() as nursery:
         ref = await supervised(pair)
 
@@ -87,7 +87,7 @@ async def test_a_lost_node_costs_the_message_in_hand_and_the_rest_waits_for_it(a
         await eventually(lambda: HANDLED == [7])
 
 
-async def test_an_asker_who_has_gone_makes_room_for_the_next(autojump_clock: trio.abc.Clock) -> None:
+async def test_abandoned_request_frees_proxy_window(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(**GRANTED) as pair:
         ref = await supervised(pair)
         with trio.move_on_after(1):
@@ -96,7 +96,7 @@ async def test_an_asker_who_has_gone_makes_room_for_the_next(autojump_clock: tri
         assert ref.generation == 1
 
 
-async def test_without_the_right_to_spawn_it_does_not_start(autojump_clock: trio.abc.Clock) -> None:
+async def test_remote_proxy_requires_spawn_grant(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         pair.b.allow(keep)
         with pytest.raises(StartFailed) as failed:

@@ -1,4 +1,4 @@
-"""A client that says exactly what a test gives it, and reads what comes."""
+"""A raw HTTP client that sends exact bytes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import trio
 
 
 class Listening(Protocol):
-    """A server, or whatever knows where one is."""
+    """Any object with a server address."""
 
     @property
     def address(self) -> tuple[str, int] | None: ...
@@ -19,7 +19,7 @@ class Listening(Protocol):
 
 @attrs.frozen
 class Reply:
-    """An answer taken apart."""
+    """A parsed response."""
 
     status: int
     headers: Mapping[str, str]
@@ -55,7 +55,7 @@ async def connect(server: Listening) -> trio.SocketStream:
 
 
 async def read_all(stream: trio.abc.ReceiveStream) -> bytes:
-    """Everything up to the end. A reset is an error, since it may have eaten the answer."""
+    """Read until EOF. A reset is an error, because it may have discarded the response."""
     parts: list[bytes | bytearray] = []
     with trio.fail_after(10):
         while part := await stream.receive_some(65536):
@@ -64,7 +64,7 @@ async def read_all(stream: trio.abc.ReceiveStream) -> bytes:
 
 
 async def talk(server: Listening, raw: bytes, *, eof: bool = False) -> bytes:
-    """Send these bytes over a connection of their own; what comes back."""
+    """Send raw bytes on a new connection, and return the response."""
     async with await connect(server) as stream:
         await stream.send_all(raw)
         if eof:

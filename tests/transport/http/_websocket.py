@@ -1,4 +1,4 @@
-"""The side of the browser of a websocket, which does just what a test says."""
+"""A minimal WebSocket client."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Websocket:
         await self.send(TextMessage(data=message) if isinstance(message, str) else BytesMessage(data=message))
 
     async def send(self, event: Event) -> None:
-        """Send anything; nothing when the server has closed it, which `hear` tells."""
+        """Send an event, unless the server has closed the connection."""
         if self._frames.state is ConnectionState.OPEN or isinstance(event, CloseConnection):
             await self._stream.send_all(self._frames.send(event))
 
@@ -68,7 +68,7 @@ class Websocket:
                 self._events.extend(self._frames.events())
 
     async def ping(self, payload: bytes) -> None:
-        """Ask whether the server is there."""
+        """Send a ping."""
         await self.send(Ping(payload=payload))
 
 

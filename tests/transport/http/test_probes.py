@@ -1,4 +1,4 @@
-"""The probes over real sockets: what a service says of itself, who may drain it, and a start that fails."""
+"""Probe responses, drain authentication and startup failures, over real sockets."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def test_liveness_is_200_until_the_service_has_failed() -> None:
 
 
 @pytest.mark.row("runtime:R127")
-async def test_a_post_to_drainz_freezes_one_request_and_is_answered_also_when_nothing_else_runs(token: Path) -> None:
+async def test_drainz_requests_shutdown_once_and_responds(token: Path) -> None:
     async with serving(token) as (context, service, probe):
         release = trio.Event()
         context.group.spawn_service(release.wait)
@@ -113,7 +113,7 @@ async def test_only_a_post_drains(method: str, token: Path) -> None:
 
 
 @pytest.mark.row("runtime:R127")
-async def test_a_probe_is_only_read_and_other_paths_are_not_there(token: Path) -> None:
+async def test_probes_reject_other_methods_and_paths(token: Path) -> None:
     async with serving(token) as (_, _, probe):
         for path in ("/livez", "/readyz"):
             reply = await ask(probe, "POST", path, BEARER)
@@ -168,13 +168,11 @@ async def test_pages_stand_beside_the_probes_and_cannot_replace_them() -> None:
         (b"", "too short"),
         (b" \n" + b"a" * 15 + b" ", "too short"),
         (b"a" * 4097, "too long"),
-        (b"two words are no token", "a character that a header cannot carry"),
-        ("a token with umläuts".replace(" ", "").encode(), "a character that a header cannot carry"),
+        (b"two words are no token", "invalid character"),
+        ("a token with umläuts".replace(" ", "").encode(), "invalid character"),
     ],
 )
-async def test_a_token_file_that_is_no_use_is_refused_before_anything_runs(
-    tmp_path: Path, content: bytes | None, problem: str
-) -> None:
+async def test_invalid_token_file_fails_startup(tmp_path: Path, content: bytes | None, problem: str) -> None:
     path = tmp_path / "token"
     if content is not None:
         path.write_bytes(content)
@@ -195,7 +193,7 @@ async def test_a_token_file_that_is_no_use_is_refused_before_anything_runs(
         await service.start(context, probe)
 
 
-async def test_what_is_no_file_is_refused_and_blocks_nothing(tmp_path: Path) -> None:
+async def test_non_regular_token_file_is_rejected_without_blocking(tmp_path: Path) -> None:
     fifo = tmp_path / "fifo"
     os.mkfifo(fifo)
     for path in (fifo, tmp_path):
@@ -204,7 +202,7 @@ async def test_what_is_no_file_is_refused_and_blocks_nothing(tmp_path: Path) -> 
         assert refused.value.problem in ("not a regular file", "Is a directory")
 
 
-async def test_a_token_that_everybody_can_read_is_said(token: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_world_readable_token_logs_warning(token: Path, caplog: pytest.LogCaptureFixture) -> None:
     await trio.Path(token).chmod(0o604)
     with caplog.at_level(logging.WARNING, "tenure.transport"):
         async with serving(token):
@@ -238,7 +236,7 @@ async def test_an_occupied_port_leaves_no_task_and_the_same_start_works_when_it_
         assert tasks_under(context) == ["/service-lifecycle/heartbeat", "/service-lifecycle/probe-server"]
         assert (await ask(probe, "GET", "/livez")).status == 200
     assert probe.address is None
-    socket.create_server(("127.0.0.1", port)).close()  # given back
+    socket.create_server(("127.0.0.1", port)).close()  # released
 
 
 @pytest.mark.row("runtime:R126")
@@ -246,7 +244,7 @@ async def test_a_cancelled_start_leaves_no_task_and_no_port(token: Path) -> None
     async with open_runtime(QUIET) as context:
         service = ServiceLifecycle()
         probe = ProbeServer(service, admin_token_file=token)
-        for turns in range(8):  # wherever the cancellation meets it, until one start is quicker
+        for turns in range(8):  # Cancel at each point in turn, until a start completes.
             with trio.CancelScope() as scope:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(service.start, context, probe)
@@ -279,9 +277,7 @@ async def test_a_server_that_was_bound_gives_its_port_back_when_the_next_one_fai
 # -- where it listens
 
 
-async def test_it_listens_on_loopback_unless_it_is_told_otherwise(
-    token: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_probes_default_to_loopback(token: Path, caplog: pytest.LogCaptureFixture) -> None:
     async with serving() as (_, _, probe):
         assert probe.address is not None
         assert probe.address[0] == "127.0.0.1"
@@ -292,7 +288,7 @@ async def test_it_listens_on_loopback_unless_it_is_told_otherwise(
     assert "is sent unencrypted" in caplog.text
 
 
-async def test_the_environment_says_where_the_probes_are(token: Path) -> None:
+async def test_probe_server_from_environment(token: Path) -> None:
     service = ServiceLifecycle()
     assert ProbeServer.from_environment(service, {}) is None
     assert ProbeServer.from_environment(service, {"TENURE_HEALTH_BIND": " "}) is None
@@ -309,10 +305,10 @@ async def test_the_environment_says_where_the_probes_are(token: Path) -> None:
             ProbeServer.from_environment(service, {"TENURE_HEALTH_BIND": address})
 
 
-# -- the end
+# -- shutdown
 
 
-async def test_a_client_that_has_not_asked_does_not_hold_up_the_end() -> None:
+async def test_idle_client_does_not_delay_shutdown() -> None:
     async with serving(read_timeout=30) as (context, service, probe):
         idle, half = await connect(probe), await connect(probe)
         await half.send_all(b"GET /livez HTTP/1.1\r\n")
@@ -325,7 +321,7 @@ async def test_a_client_that_has_not_asked_does_not_hold_up_the_end() -> None:
     assert service.state == "stopped"  # and not cut short at the deadline
 
 
-async def test_an_answer_in_hand_is_finished_when_the_server_is_closed() -> None:
+async def test_close_finishes_response_in_flight() -> None:
     service = ServiceLifecycle()
     big = b"x" * 8_000_000
     probe = ProbeServer(service, pages={"/big": lambda: (200, "application/octet-stream", big)})

@@ -1,4 +1,4 @@
-"""The HTTP server: bad input gets a clear answer and harms nobody, and everything is bounded."""
+"""The HTTP server's handling of invalid requests, timeouts and resource limits."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def surface(
 # -- a request
 
 
-async def test_a_page_is_read_by_get_and_its_head_by_head() -> None:
+async def test_page_serves_get_and_head() -> None:
     async with surface() as server:
         reply = await ask(server, "GET", "/ok")
         assert (reply.status, reply.body, reply.headers["content-type"]) == (200, b"fine", "text/plain")
@@ -55,7 +55,7 @@ async def test_a_page_is_read_by_get_and_its_head_by_head() -> None:
         assert old.body == b"fine"
 
 
-async def test_a_request_may_come_byte_by_byte_and_a_body_may_wait_to_be_wanted() -> None:
+async def test_fragmented_request_and_expect_continue() -> None:
     async with surface() as server:
         async with await connect(server) as stream:
             for byte in request("GET", "/ok"):
@@ -129,7 +129,7 @@ async def test_a_slow_client_is_answered_408_two_seconds_after_it_came(
 
 
 @pytest.mark.row("runtime:R127")
-async def test_a_client_that_drips_is_not_given_more_time(autojump_clock: trio.testing.MockClock) -> None:
+async def test_slow_input_does_not_extend_read_timeout(autojump_clock: trio.testing.MockClock) -> None:
     server = HttpSurface(pages=PAGES)
     client, other = trio.testing.memory_stream_pair()
     async with trio.open_nursery() as nursery:
@@ -144,10 +144,10 @@ async def test_a_client_that_drips_is_not_given_more_time(autojump_clock: trio.t
         nursery.start_soon(drip)
         assert Reply.of(await read_all(client)).status == 408
         assert trio.current_time() == 2.0
-    assert 3.0 <= trio.current_time() <= 3.5  # after the answer it was heard for a second more, and that was the end
+    assert 3.0 <= trio.current_time() <= 3.5  # The server lingers for one second after the response.
 
 
-async def test_a_client_that_does_not_take_its_answer_is_left_after_the_time_for_it() -> None:
+async def test_write_timeout_closes_connection() -> None:
     big = b"x" * 8_000_000
     async with surface({"/big": lambda: (200, "text/plain", big)}, write_timeout=0.2) as server:
         async with await connect(server) as stream:
@@ -232,7 +232,7 @@ async def test_a_page_that_fails_is_answered_500_and_is_logged(
         assert (await ask(server, "GET", "/ok")).status == 200
 
 
-# -- anything at all
+# -- fuzzing
 
 REQUESTS = st.sampled_from([request("GET", "/ok"), request("POST", "/ok", "Content-Length: 5", body=b"hello")])
 CHUNKED = request("POST", "/ok", "Transfer-Encoding: chunked", body=b"3\r\nabc\r\n0\r\n\r\n")
@@ -240,7 +240,7 @@ CHUNKED = request("POST", "/ok", "Transfer-Encoding: chunked", body=b"3\r\nabc\r
 
 @st.composite
 def spoilt(draw: st.DrawFn) -> bytes:
-    """A good request with some bytes of it replaced, left out or doubled."""
+    """Generate a valid request with some bytes replaced, removed or duplicated."""
     raw = bytearray(draw(st.one_of(REQUESTS, st.just(CHUNKED))))
     for _ in range(draw(st.integers(0, 4))):
         at = draw(st.integers(0, max(0, len(raw) - 1)))
@@ -250,7 +250,7 @@ def spoilt(draw: st.DrawFn) -> bytes:
 
 
 def fed(pieces: list[bytes]) -> HttpRequest | int | None:
-    """What the pieces amount to: a request, the status of a refusal, or None for one that is not whole or not there."""
+    """Parse the chunks. Return the request, an error status, or None if it is incomplete."""
     exchange = HttpExchange(2048)
     try:
         for piece in pieces:
@@ -266,7 +266,7 @@ def fed(pieces: list[bytes]) -> HttpRequest | int | None:
 
 @given(st.one_of(st.binary(max_size=300), spoilt()), st.lists(st.integers(0, 300), max_size=5))
 @example(CHUNKED, [60])
-def test_any_bytes_are_a_request_or_a_refusal_however_they_are_cut(raw: bytes, cuts: list[int]) -> None:
+def test_request_parsing_is_independent_of_chunking(raw: bytes, cuts: list[int]) -> None:
     whole = fed([raw])
     assert whole is None or isinstance(whole, HttpRequest) or whole in (400, 431, 413, 501, 505)
     places = [0, *sorted(min(cut, len(raw)) for cut in cuts), len(raw)]
@@ -314,7 +314,7 @@ def test_any_bytes_on_a_connection_get_one_answer_and_harm_no_other(raws: list[b
 # -- accepting
 
 
-def test_the_pause_doubles_from_10_ms_to_a_second_and_64_failures_in_a_row_are_the_end() -> None:
+def test_accept_backoff_and_failure_limit() -> None:
     policy = AcceptPolicy()
     pauses = [policy.failed(errno.EIO) for _ in range(64)]
     assert pauses[:8] == [0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.0]
@@ -322,7 +322,7 @@ def test_the_pause_doubles_from_10_ms_to_a_second_and_64_failures_in_a_row_are_t
     assert pauses[63] is None
 
 
-def test_a_connection_between_failures_ends_the_row_and_a_broken_connection_counts_for_nothing() -> None:
+def test_accept_failure_count_resets_and_ignores_connection_errors() -> None:
     policy = AcceptPolicy()
     for _ in range(3):
         for _ in range(63):
@@ -337,7 +337,7 @@ def test_a_connection_between_failures_ends_the_row_and_a_broken_connection_coun
 
 
 class BadListener:
-    """Fails as it is told, then gives the streams that it was given, then waits."""
+    """A listener that raises the given errors, returns the given streams, and then blocks."""
 
     def __init__(self, errors: list[int], streams: list[trio.testing.MemorySendStream]) -> None:
         self.errors = errors
@@ -354,7 +354,7 @@ class BadListener:
 
 
 @pytest.mark.parametrize(("errors", "seconds", "failures"), [([errno.EIO] * 64, 57.27, 64), ([errno.EBADF], 0, 1)])
-async def test_a_listener_beyond_help_fails_the_server(
+async def test_fatal_accept_error_fails_server(
     autojump_clock: trio.testing.MockClock, errors: list[int], seconds: float, failures: int
 ) -> None:
     server = HttpSurface(name="probe")
@@ -386,7 +386,7 @@ async def test_after_errors_of_accept_connections_are_served(
     assert server.connections == 0
 
 
-# -- the steps
+# -- lifecycle
 
 
 async def test_a_server_serves_after_its_bind_and_can_be_bound_again() -> None:
@@ -417,7 +417,7 @@ def test_settings_out_of_range_are_refused_by_name(field: str, value: object) ->
         HttpSettings(**{field: value})  # type: ignore[arg-type]
 
 
-def test_an_address_may_be_of_the_sixth_version() -> None:
+def test_settings_accept_ipv6_address() -> None:
     found = HttpSettings.at("[::1]:8080")
     assert (found.host, found.port, found.loopback) == ("::1", 8080, True)
     assert not HttpSettings.at("0.0.0.0:1").loopback

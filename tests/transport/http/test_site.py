@@ -1,4 +1,4 @@
-"""A web application on the HTTP server: who gets what, and what a browser is told to keep off."""
+"""`HttpSite`: caching, host and origin checks, security headers and WebSockets."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ JSON = ("Content-Type: application/json", f"Authorization: Bearer {TOKEN}")
 
 
 class App:
-    """Says what it was asked, and repeats what it hears."""
+    """An application that echoes requests and WebSocket messages."""
 
     def __init__(self) -> None:
         self.closed: list[SocketClosed] = []
@@ -76,7 +76,7 @@ async def ask(
 # -- files and views
 
 
-async def test_a_file_is_sent_once_and_then_only_asked_about() -> None:
+async def test_static_file_is_revalidated_by_etag() -> None:
     async with serving(App()) as server:
         first = await ask(server, "/")
         assert (first.status, first.body, first.headers["cache-control"]) == (200, b"<p>hello", "no-cache")
@@ -88,7 +88,7 @@ async def test_a_file_is_sent_once_and_then_only_asked_about() -> None:
         assert HttpFile("text/html", b"other").etag != tag
 
 
-async def test_every_answer_tells_the_browser_what_it_may_load() -> None:
+async def test_responses_have_security_headers() -> None:
     async with serving(App()) as server:
         for path in ("/", "/echo", "/fails"):
             headers = (await ask(server, path)).headers
@@ -108,7 +108,7 @@ async def test_a_view_gets_the_query_and_one_that_fails_is_answered() -> None:
         assert (await ask(server, "/other")).status == 404
 
 
-# -- who asks
+# -- host and origin checks
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ async def test_a_view_gets_the_query_and_one_that_fails_is_answered() -> None:
         ("", 421),
     ],
 )
-async def test_only_names_that_are_known_are_answered(host: str, status: int) -> None:
+async def test_unknown_host_header_is_rejected(host: str, status: int) -> None:
     async with serving(App(), hosts="Shop.example") as server:
         assert (await ask(server, "/", host=host)).status == status
         assert (await ask(server, "/livez", host=host)).status == 200  # probes call by any name
@@ -143,12 +143,12 @@ async def test_only_names_that_are_known_are_answered(host: str, status: int) ->
         ("https://shop.example", 200),
     ],
 )
-async def test_a_page_of_another_origin_gets_nothing(origin: str, status: int) -> None:
+async def test_cross_origin_request_is_rejected(origin: str, status: int) -> None:
     async with serving(App(), hosts=["shop.example"]) as server:
         assert (await ask(server, "/echo", f"Origin: {origin}", host="localhost:8080")).status == status
 
 
-async def test_an_action_needs_the_token_and_a_type_that_no_form_can_send(tmp_path: Path) -> None:
+async def test_action_requires_token_and_json(tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text(TOKEN)
     token.chmod(0o600)
@@ -171,14 +171,14 @@ async def test_an_action_needs_the_token_and_a_type_that_no_form_can_send(tmp_pa
 
 
 async def closed(socket: Websocket) -> tuple[int, str | None]:
-    """Wait for the end; its code and reason."""
+    """Wait for the close frame, and return its code and reason."""
     with pytest.raises(Closed) as raised:
         while True:
             await socket.hear()
     return raised.value.said
 
 
-async def test_a_websocket_is_spoken_on_the_port_of_the_pages() -> None:
+async def test_websocket_shares_http_port() -> None:
     async with serving(App()) as server:
         async with websocket(server, "/talk", "other, test.v1", "Origin: http://localhost") as socket:
             for text in ("a", "ä" * 20_000, ""):
@@ -203,12 +203,12 @@ PROTOCOL = "Sec-WebSocket-Protocol: test.v1"
         ("/echo", (*UPGRADE, PROTOCOL), 200),
     ],
 )
-async def test_a_websocket_that_is_not_for_us_is_refused(path: str, lines: tuple[str, ...], status: int) -> None:
+async def test_invalid_websocket_upgrade_is_rejected(path: str, lines: tuple[str, ...], status: int) -> None:
     async with serving(App()) as server:
         assert (await ask(server, path, *lines)).status == status
 
 
-async def test_what_breaks_the_rules_of_a_websocket_ends_it_with_a_word() -> None:
+async def test_websocket_violation_sends_close_code() -> None:
     app = App()
     async with serving(app) as server:
         async with websocket(server, "/talk", "test.v1") as socket:
@@ -216,7 +216,7 @@ async def test_what_breaks_the_rules_of_a_websocket_ends_it_with_a_word() -> Non
             assert await closed(socket) == (1009, "a message is too large")
         async with websocket(server, "/talk", "test.v1") as socket:
             await socket.say(b"bytes")
-            assert await closed(socket) == (1003, "only text is understood")
+            assert await closed(socket) == (1003, "only text messages are supported")
         async with websocket(server, "/talk", "test.v1") as socket:
             for _ in range(100):
                 await socket.ping(b"there?")
@@ -240,7 +240,7 @@ async def test_a_ping_is_answered_with_the_next_message() -> None:
         assert socket.pongs == [b"there?"]
 
 
-async def test_the_end_of_the_server_and_a_mistake_of_it_are_told() -> None:
+async def test_shutdown_and_handler_error_send_close_codes() -> None:
     async with serving(App()) as server:
         async with websocket(server, "/breaks", "test.v1") as socket:
             await socket.say("a")
@@ -250,7 +250,7 @@ async def test_the_end_of_the_server_and_a_mistake_of_it_are_told() -> None:
             assert await closed(socket) == (1001, "server shutting down")
 
 
-async def test_a_browser_that_takes_nothing_is_let_go() -> None:
+async def test_websocket_write_timeout() -> None:
     app = App()
     async with serving(app, write_timeout=0.2) as server, websocket(server, "/talk", "test.v1") as socket:
         with trio.fail_after(20), pytest.raises(trio.BrokenResourceError):

@@ -1,4 +1,4 @@
-"""Two ends of a link, and peers that are no link."""
+"""In-memory link pairs and scripted peers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def identity(node: str, **more: object) -> Identity:
 
 
 class End:
-    """A link, and what came by it."""
+    """A link and the frames that it received."""
 
     def __init__(
         self, stream: trio.abc.Stream, node: str, *, dials: bool, settings: LinkSettings | None = None
@@ -42,8 +42,7 @@ class End:
 
 @asynccontextmanager
 async def linked(settings: LinkSettings | None = None) -> AsyncGenerator[tuple[End, End], None]:
-    """Two links in memory that are up: the one that dialed, and the other. Whatever they do, they end within a
-    minute of Trio's clock."""
+    """Open a connected dialer and acceptor in memory, with a timeout of one minute of Trio time."""
     ours, theirs = trio.testing.memory_stream_pair()
     dialer = End(ours, "a", dials=True, settings=settings)
     acceptor = End(theirs, "b", dials=False, settings=settings)
@@ -56,7 +55,7 @@ async def linked(settings: LinkSettings | None = None) -> AsyncGenerator[tuple[E
 
 
 class Raw:
-    """The other end of a link, byte by byte: a correct websocket server, or client, that says what it is told."""
+    """A scripted WebSocket client or server."""
 
     def __init__(self, stream: trio.abc.Stream, *, dials: bool = False) -> None:
         self.stream = stream
@@ -87,7 +86,7 @@ class Raw:
             await self.send(AcceptConnection(subprotocol=SUBPROTOCOL))
 
     async def greet(self) -> None:
-        """The whole handshake. The link is up then."""
+        """Perform the complete handshake."""
         from wsproto.events import BytesMessage
 
         await self.upgrade()
@@ -112,7 +111,7 @@ class Raw:
 async def against(
     play: Callable[[Raw], Awaitable[object]], *, dials: bool = True, settings: LinkSettings | None = None
 ) -> tuple[End, HandshakeFailed | None, float]:
-    """Run a link against such a peer until it ends: the link, what it raised, and how long it took."""
+    """Run a link against a scripted peer. Return the link, its error and the elapsed time."""
     ours, theirs = trio.testing.memory_stream_pair()
     end = End(ours, "a", dials=dials, settings=settings)
     raised: HandshakeFailed | None = None

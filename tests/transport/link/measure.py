@@ -33,7 +33,7 @@ LIMIT = 4 << 20
 
 
 class Way(Protocol):
-    """How messages go."""
+    """A transport under measurement."""
 
     async def send(self, message: bytes) -> None: ...
 
@@ -98,7 +98,7 @@ class ByLink:
 
 
 def counting() -> Callable[[bytes], bytes | None]:
-    """What the server does with a message: `?` is answered, `!` is when all before it have come, others are dropped."""
+    """Build the server's handler: reply to `?`, acknowledge all earlier messages at `!`, and drop the rest."""
 
     def receive(message: bytes) -> bytes | None:
         return message if message[:1] in b"?!" else None

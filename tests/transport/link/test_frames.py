@@ -1,4 +1,4 @@
-"""The short way of websocket frames does what the library does."""
+"""The WebSocket fast path matches wsproto."""
 
 from __future__ import annotations
 
@@ -51,9 +51,7 @@ def shape(events: list[Event]) -> list[tuple[object, ...]]:
 
 @pytest.mark.parametrize("kind", ConnectionType)
 @given(events=st.lists(EVENTS, max_size=8), cuts=st.lists(st.integers(1, 70000), min_size=1, max_size=20))
-def test_whatever_comes_and_in_whatever_pieces_it_is_read_as_by_the_library(
-    kind: ConnectionType, events: list[Event], cuts: list[int]
-) -> None:
+def test_fast_path_decodes_like_wsproto(kind: ConnectionType, events: list[Event], cuts: list[int]) -> None:
     quick, slow = Frames(kind, mask=True, largest=66000), WSConnection(kind)
     sender = pair(kind, quick)
     pair(kind, slow)
@@ -92,7 +90,7 @@ def test_a_mask_is_undone_by_itself(data: bytes, key: bytes) -> None:
     assert masked(masked(data, key), key) == data
 
 
-def test_a_network_gets_a_new_key_for_each_message() -> None:
+def test_masking_key_is_random_per_message() -> None:
     client = Frames(ConnectionType.CLIENT, mask=True, largest=100)
     pair(ConnectionType.CLIENT, client)
     assert len({client.message(b"same") for _ in range(50)}) == 50

@@ -1,4 +1,4 @@
-"""Two nodes that meet: who they are is proven, and whatever is wrong has an error of its own on both sides."""
+"""Mutual authentication, and the errors of a failed handshake on both sides."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from transport.link._handshake import Handshake
 
 
 async def meet(one: Identity, other: Identity) -> list[HandshakeFailed | None]:
-    """What the dialer and the acceptor raise."""
+    """Run a handshake, and return the errors of the dialer and the acceptor."""
     raised: list[HandshakeFailed | None] = [None, None]
 
     def ignore(link: Link, frame: bytes, lane: Lane) -> None:
@@ -60,7 +60,7 @@ MISTAKES: dict[str, tuple[dict[str, Any], type[HandshakeFailed]]] = {
 
 @pytest.mark.parametrize("turned", [False, True])
 @pytest.mark.parametrize(("change", "error"), MISTAKES.values(), ids=MISTAKES)
-async def test_what_is_wrong_is_told_to_both(
+async def test_handshake_error_reaches_both_sides(
     autojump_clock: trio.testing.MockClock, change: dict[str, Any], error: type[HandshakeFailed], turned: bool
 ) -> None:
     pair = [identity("a"), attrs.evolve(identity("b"), **change)]
@@ -72,7 +72,7 @@ async def test_what_is_wrong_is_told_to_both(
     assert trio.current_time() - began < 2
 
 
-async def test_versions_that_overlap_meet_at_the_newest_of_both(autojump_clock: trio.testing.MockClock) -> None:
+async def test_newest_common_version_is_negotiated(autojump_clock: trio.testing.MockClock) -> None:
     one, other = Handshake(identity("a", versions=(1, 3)), 1, dials=True), Handshake(identity("b"), 1, dials=False)
     talk(one, other)
     assert one.peer is not None
@@ -95,12 +95,12 @@ def test_the_token_is_never_sent_and_no_proof_can_be_used_again() -> None:
     assert not any(TOKEN in message for message in one)
     assert len(set(one[:4] + other[:4])) == 8
     acceptor = Handshake(identity("b"), 1, dials=False)
-    acceptor.receive(one[0])  # the hello is heard again, and the proof that went with it
+    acceptor.receive(one[0])  # Replay the hello and its proof.
     with pytest.raises(WrongToken):
         acceptor.receive(one[2])
 
 
-def test_a_proof_sent_back_to_who_made_it_proves_nothing() -> None:
+def test_reflected_proof_is_rejected() -> None:
     dialer = Handshake(identity("a"), 1, dials=True)
     stranger = Handshake(identity("b", token=b"guessed, and wrongly"), 1, dials=False)
     proof = dialer.receive(stranger.receive(dialer.begin()))
@@ -109,8 +109,8 @@ def test_a_proof_sent_back_to_who_made_it_proves_nothing() -> None:
     assert dialer.peer is None
 
 
-def test_a_stranger_gets_nothing_made_with_the_token() -> None:
-    """An acceptor proves itself only to who has proven to have the token, whose loss could else be worked out."""
+def test_unauthenticated_client_receives_no_proof() -> None:
+    """A proof sent to an unauthenticated client would allow offline guessing of the token."""
     stranger = Handshake(identity("x", token=b"guessed, and wrongly"), 1, dials=True)
     acceptor = Handshake(identity("b"), 1, dials=False)
     with pytest.raises(WrongToken):

@@ -1,4 +1,4 @@
-"""What a link promises for the frames that it takes."""
+"""Ordering, backpressure, deadlines and closing of a link."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def test_frames_come_whole_and_in_the_order_of_their_lane(autojump_clock: 
         assert acceptor.link.stats().bytes_received == stats.bytes_sent
 
 
-async def test_what_is_posted_before_the_link_is_up_leaves_first(autojump_clock: trio.testing.MockClock) -> None:
+async def test_early_frames_wait_for_handshake(autojump_clock: trio.testing.MockClock) -> None:
     ours, theirs = trio.testing.memory_stream_pair()
     dialer, acceptor = End(ours, "a", dials=True), End(theirs, "b", dials=False)
     dialer.link.post(b"1")
@@ -43,7 +43,7 @@ async def test_what_is_posted_before_the_link_is_up_leaves_first(autojump_clock:
     assert acceptor.frames == [b"1", b"2"]
 
 
-async def test_a_full_lane_refuses_and_the_other_takes(autojump_clock: trio.testing.MockClock) -> None:
+async def test_lanes_have_independent_limits(autojump_clock: trio.testing.MockClock) -> None:
     ours, _ = trio.testing.memory_stream_pair()
     link = End(ours, "a", dials=True, settings=LinkSettings(control_queue=1000, bulk_queue=1000)).link
     for lane in Lane:
@@ -55,7 +55,7 @@ async def test_a_full_lane_refuses_and_the_other_takes(autojump_clock: trio.test
         link.post(bytes(65537))
 
 
-async def test_a_close_lets_what_waits_leave(autojump_clock: trio.testing.MockClock) -> None:
+async def test_close_flushes_queued_frames(autojump_clock: trio.testing.MockClock) -> None:
     async with linked() as (dialer, acceptor):
         for number in range(1000):
             dialer.link.post(b"%d" % number)
@@ -69,7 +69,7 @@ async def test_a_close_lets_what_waits_leave(autojump_clock: trio.testing.MockCl
     assert acceptor.link.lost.why is Why.PEER_CLOSED
 
 
-async def test_who_waits_for_room_hears_that_the_link_has_ended(autojump_clock: trio.testing.MockClock) -> None:
+async def test_blocked_post_raises_when_link_closes(autojump_clock: trio.testing.MockClock) -> None:
     async with linked(LinkSettings(bulk_queue=1000, window=1 << 20)) as (dialer, acceptor):
         acceptor.link.hold(1 << 30)  # takes what it has granted, and grants nothing more
         heard: list[Why] = []
@@ -118,9 +118,7 @@ async def test_a_control_frame_does_not_wait_for_a_payload(autojump_clock: trio.
 
 
 @pytest.mark.parametrize(("at_a_time", "messages"), [(1, 5), (3, 1)])
-async def test_frames_leave_together_while_several_come_in_each_turn(
-    autojump_clock: trio.testing.MockClock, at_a_time: int, messages: int
-) -> None:
+async def test_frame_bursts_are_batched(autojump_clock: trio.testing.MockClock, at_a_time: int, messages: int) -> None:
     async with linked() as (dialer, acceptor):
         await trio.sleep(0.5)
         before = acceptor.link.messages
@@ -172,16 +170,16 @@ async def test_a_frame_over_the_limit_ends_the_link_that_brought_it(autojump_clo
 async def test_a_link_measures_the_round_trip(autojump_clock: trio.testing.MockClock) -> None:
     async with linked() as (dialer, acceptor):
         await trio.sleep(5)
-        assert dialer.link.stats().round_trip == 0  # there is no distance in memory
+        assert dialer.link.stats().round_trip == 0  # Memory streams have no latency.
         assert acceptor.link.stats().round_trip == 0
 
 
-def test_an_identity_is_drawn_for_each_run() -> None:
+def test_incarnation_is_random() -> None:
     assert identity("a").incarnation != identity("a").incarnation
 
 
 async def test_a_process_that_was_paused_does_not_declare_its_peers_dead(mock_clock: trio.testing.MockClock) -> None:
-    """Both wake up long after the time at which they would have been dead to each other."""
+    """Both ends resume long after the heartbeat timeout."""
     ours, theirs = trio.testing.memory_stream_pair()
     ends = End(ours, "a", dials=True), End(theirs, "b", dials=False)
     async with trio.open_nursery() as nursery:
@@ -194,7 +192,7 @@ async def test_a_process_that_was_paused_does_not_declare_its_peers_dead(mock_cl
         nursery.cancel_scope.cancel()
 
 
-async def test_a_link_that_is_closed_before_it_is_up_says_so_at_once(autojump_clock: trio.testing.MockClock) -> None:
+async def test_close_before_handshake_fails_immediately(autojump_clock: trio.testing.MockClock) -> None:
     ours, _ = trio.testing.memory_stream_pair()
     link = End(ours, "a", dials=True).link
 
@@ -211,7 +209,7 @@ async def test_a_link_that_is_closed_before_it_is_up_says_so_at_once(autojump_cl
 
 
 @pytest.mark.parametrize("why", [Why.SILENT, Why.BROKEN])
-async def test_a_link_that_is_cut_says_no_goodbye(autojump_clock: trio.testing.MockClock, why: Why) -> None:
+async def test_cut_sends_no_close_frame(autojump_clock: trio.testing.MockClock, why: Why) -> None:
     async with linked() as (dialer, acceptor):
         dialer.link.cut(why)
         await eventually(lambda: acceptor.link.lost)
@@ -219,7 +217,7 @@ async def test_a_link_that_is_cut_says_no_goodbye(autojump_clock: trio.testing.M
         assert acceptor.link.lost.why is Why.BROKEN
 
 
-async def test_a_close_has_an_end_also_when_the_peer_reads_nothing(autojump_clock: trio.testing.MockClock) -> None:
+async def test_close_times_out_if_peer_does_not_read(autojump_clock: trio.testing.MockClock) -> None:
     ours, theirs = trio.testing.lockstep_stream_pair()  # a write waits until it is read
     link = End(ours, "a", dials=True).link
     async with trio.open_nursery() as nursery:
@@ -234,7 +232,7 @@ async def test_a_close_has_an_end_also_when_the_peer_reads_nothing(autojump_cloc
     assert not link.has_left(10)
 
 
-async def test_the_time_that_a_frame_waited_is_taken_from_what_it_has_left(
+async def test_queue_time_counts_against_frame_deadline(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """It is posted before there is a link, which comes up three seconds later."""
@@ -271,7 +269,7 @@ async def test_the_time_that_a_frame_waited_is_taken_from_what_it_has_left(
     assert (link.stats().frames_sent, link.stats().frames_expired) == (4, 3)
 
 
-async def test_what_fails_when_a_frame_is_dropped_ends_the_link_and_not_its_task(
+async def test_expired_callback_error_closes_link(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     ours, theirs = trio.testing.memory_stream_pair()

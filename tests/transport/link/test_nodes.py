@@ -42,7 +42,7 @@ LOOPBACK = TcpAddress("127.0.0.1", 0)
 
 
 class Node:
-    """The links of one node, and all that happened to them."""
+    """A node's links and their recorded events."""
 
     def __init__(self, me: str | Identity, settings: LinkSettings | None = None) -> None:
         self.frames: list[tuple[str, bytes]] = []
@@ -79,7 +79,7 @@ async def accepting(
         nursery.cancel_scope.cancel()
 
 
-async def test_a_dialer_links_again_when_the_other_node_comes_back_and_tells_a_new_run_apart() -> None:
+async def test_dialer_reconnects_and_detects_restart() -> None:
     a, b = Node("a"), Node("b")
     async with trio.open_nursery() as nursery:
         async with accepting(b) as acceptor:
@@ -99,7 +99,7 @@ async def test_a_dialer_links_again_when_the_other_node_comes_back_and_tells_a_n
     assert a.closed == [Why.BROKEN, Why.BROKEN, Why.CANCELLED]
 
 
-async def test_two_that_dial_each_other_end_with_one_link_by_the_lower_id() -> None:
+async def test_simultaneous_dials_keep_one_link() -> None:
     a, b = Node("a"), Node("b")
     async with accepting(a) as at_a, accepting(b) as at_b, trio.open_nursery() as nursery:
         dialers = a.dialer(at_b.address), b.dialer(at_a.address)
@@ -130,7 +130,7 @@ async def test_two_that_dial_each_other_end_with_one_link_by_the_lower_id() -> N
         nursery.cancel_scope.cancel()
 
 
-async def test_a_new_run_takes_the_place_of_one_that_still_seems_to_be_there() -> None:
+async def test_new_incarnation_replaces_existing_link() -> None:
     b = Node("b")
     old, new = Node("a"), Node("a")
     async with accepting(b) as acceptor, trio.open_nursery() as nursery:
@@ -148,14 +148,14 @@ async def test_a_new_run_takes_the_place_of_one_that_still_seems_to_be_there() -
         nursery.cancel_scope.cancel()
 
 
-async def test_a_dialer_says_why_it_has_no_link_and_tries_on(caplog: pytest.LogCaptureFixture) -> None:
+async def test_dialer_records_failure_and_retries(caplog: pytest.LogCaptureFixture) -> None:
     a, b = Node("a"), Node(identity("b", token=b"another token...."))
     async with accepting(b) as acceptor, trio.open_nursery() as nursery:
         dialer = a.dialer(acceptor.address)
         nursery.start_soon(dialer.run)
         await eventually(lambda: acceptor.refused["token"] > 2)
         assert type(dialer.failure) is WrongToken
-        assert caplog.text.count("dialing again") == 1
+        assert caplog.text.count("Retrying.") == 1
         nursery.cancel_scope.cancel()
     async with trio.open_nursery() as nursery:
         dialer = a.dialer(acceptor.address)  # nobody listens there now
@@ -181,7 +181,7 @@ def contexts(
     return server, client
 
 
-async def test_mutual_tls_needs_no_token_and_says_who_is_there() -> None:
+async def test_mutual_tls_authenticates_without_token() -> None:
     a, b = Node(identity("a", token=b"")), Node(identity("b", token=b""))
     server, client = contexts(trustme.CA())
     async with accepting(b, tls=server) as acceptor, trio.open_nursery() as nursery:
@@ -195,7 +195,7 @@ async def test_mutual_tls_needs_no_token_and_says_who_is_there() -> None:
 
 
 @pytest.mark.parametrize("names", [{"dials": "c"}, {"accepts": "c"}, {"accepts": "127.0.0.1"}])
-async def test_a_node_cannot_call_itself_what_is_not_in_its_certificate(names: dict[str, str]) -> None:
+async def test_node_name_must_match_certificate(names: dict[str, str]) -> None:
     a, b = Node("a"), Node("b")  # with the right token
     server, client = contexts(trustme.CA(), **names)  # type: ignore[arg-type]
     async with accepting(b, tls=server) as acceptor, trio.open_nursery() as nursery:
@@ -223,7 +223,7 @@ async def test_a_node_whose_id_is_known_needs_no_other_name_in_its_certificate()
         nursery.cancel_scope.cancel()
 
 
-async def test_a_dialer_that_knows_the_node_leaves_it_to_dial_first_and_can_be_told_to_stop() -> None:
+async def test_dialer_yields_to_peer_and_can_be_stopped() -> None:
     a, b = Node("a"), Node("b")
     async with accepting(a) as at_a, accepting(b) as at_b, trio.open_nursery() as nursery:
         patient = Dialer(a.links, at_b.address, node="b", yields=0.05)
@@ -261,7 +261,7 @@ async def test_a_client_without_the_right_certificate_gets_no_link(stranger: str
         nursery.cancel_scope.cancel()
 
 
-# -- what is refused before anything is open
+# -- insecure configurations
 
 
 def test_off_loopback_tls_is_required_unless_it_is_waived(caplog: pytest.LogCaptureFixture) -> None:
@@ -284,11 +284,11 @@ def test_off_loopback_tls_is_required_unless_it_is_waived(caplog: pytest.LogCapt
         (UnixAddress("/run/node"), False, False),
     ],
 )
-def test_messages_are_masked_only_where_somebody_can_be_between(address: Address, encrypted: bool, open_: bool) -> None:
+def test_masking_only_on_unencrypted_network(address: Address, encrypted: bool, open_: bool) -> None:
     assert is_open(address, ssl.create_default_context() if encrypted else None) is open_
 
 
-def test_a_token_is_required_unless_certificates_prove_who_is_there() -> None:
+def test_token_is_required_without_certificates() -> None:
     links = Node(identity("a", token=b"")).links
     open_server, client = contexts(trustme.CA(), mutual=False)
     server, _ = contexts(trustme.CA())
@@ -311,7 +311,7 @@ async def test_a_private_unix_socket_needs_no_token(tmp_path: Path) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_a_unix_socket_that_others_can_open_needs_one(tmp_path: Path) -> None:
+async def test_shared_unix_socket_requires_token(tmp_path: Path) -> None:
     a, b = Node(identity("a", token=b"")), Node(identity("b", token=b""))
     address = UnixAddress(str(tmp_path / "node"))
     async with accepting(b, address):
@@ -331,10 +331,10 @@ async def test_the_socket_of_a_killed_process_is_replaced_and_that_of_a_living_o
         assert os.path.exists(address.path)  # noqa: ASYNC240
 
 
-# -- strangers
+# -- unauthenticated clients
 
 
-async def test_a_flood_of_strangers_is_bounded_and_harms_no_link() -> None:
+async def test_unauthenticated_connections_are_bounded() -> None:
     a, b = Node("a"), Node("b", LinkSettings(handshake=0.5, close=0.1))
     acceptor = Acceptor(b.links, LOOPBACK, connections=6, per_address=4)
     async with trio.open_nursery() as nursery:
@@ -346,7 +346,7 @@ async def test_a_flood_of_strangers_is_bounded_and_harms_no_link() -> None:
         assert acceptor.connections == 4
         link.post(b"still here")
         await eventually(lambda: b.frames == [("a", b"still here")])
-        await eventually(lambda: acceptor.connections == 1)  # they had their time
+        await eventually(lambda: acceptor.connections == 1)  # Their handshakes timed out.
         assert acceptor.refused["late"] == 3
         for stream in strangers:
             await stream.aclose()
@@ -354,7 +354,7 @@ async def test_a_flood_of_strangers_is_bounded_and_harms_no_link() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_who_cancels_a_dialer_ends_its_link_at_once() -> None:
+async def test_canceling_dialer_aborts_link() -> None:
     a, b = Node("a"), Node("b")
     async with accepting(b) as acceptor:
         async with trio.open_nursery() as nursery:

@@ -1,4 +1,4 @@
-"""What a link decides, without a link: time, chance and bytes are told."""
+"""The sans-I/O parts of a link: failure detection, backoff, flow control, queues and duplicate connections."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ def test_silence_makes_a_peer_suspect_then_dead() -> None:
             suspect.append(now)
     assert dog.dead
     assert now == 5
-    assert suspect == [4, 5]  # the looks at 3 and 4 seconds
+    assert suspect == [4, 5]  # The polls at 3 and 4 seconds.
 
 
-def test_any_byte_is_life() -> None:
+def test_any_input_resets_failure_detector() -> None:
     dog = watchdog()
     for now in range(1, 100):
         dog.heard(now - 0.5)
@@ -42,7 +42,7 @@ def test_any_byte_is_life() -> None:
         assert dog.silence == 0.5
 
 
-def test_who_was_paused_does_not_declare_others_dead() -> None:
+def test_failure_detector_ignores_local_pause() -> None:
     dog = watchdog()
     for now in (1, 2, 3, 4):
         dog.poll(now)
@@ -66,7 +66,7 @@ def test_after_a_pause_a_dead_peer_is_found_by_the_silence_that_follows() -> Non
 # -- the round trip
 
 
-def test_two_peers_measure_their_distance_whatever_their_clocks_say() -> None:
+def test_round_trip_is_independent_of_clock_offset() -> None:
     near, far, away = RoundTrip(), RoundTrip(), 1e6
     now = 10.0
     for _ in range(50):
@@ -76,7 +76,7 @@ def test_two_peers_measure_their_distance_whatever_their_clocks_say() -> None:
     assert near.seconds == pytest.approx(0.07, abs=1e-4)
 
 
-def test_answers_that_cannot_be_are_not_counted() -> None:
+def test_implausible_round_trips_are_ignored() -> None:
     trip = RoundTrip()
     trip.received(b"\xff" * 20, 1)
     assert trip.seconds is None
@@ -87,7 +87,7 @@ def test_answers_that_cannot_be_are_not_counted() -> None:
 # -- dialing again
 
 
-def test_waits_grow_at_random_and_begin_anew_after_a_stable_link() -> None:
+def test_redial_backoff_grows_and_resets() -> None:
     most = Redial(chance=lambda: 1)
     assert [most.failed() for _ in range(8)] == pytest.approx([0.2, 0.4, 0.8, 1.6, 3.2, 5, 5, 5])
     assert most.failed(held=29) == 5
@@ -139,7 +139,7 @@ def outbox(
     return box
 
 
-def test_what_waits_leaves_together_control_first_and_bulk_in_chunks() -> None:
+def test_bundle_has_control_frames_then_bulk_chunk() -> None:
     box = outbox()
     box.bulk.post(b"b" * 120)
     for frame in (b"1", b"2", b"3"):
@@ -163,7 +163,7 @@ def test_control_frames_do_not_wait_for_credit_and_bulk_does() -> None:
     assert read_bundle(box.next(0)) == ([], [(LAST, b"b" * 10)])
 
 
-def test_a_lane_is_bounded_also_for_the_smallest_frames_and_says_what_has_left() -> None:
+def test_lane_bounds_tiny_frames_and_tracks_sent() -> None:
     box = outbox(control=10 * FRAME_OVERHEAD)
     numbers = list(itertools.takewhile(bool, (box.control.post(b"") for _ in range(100))))
     assert numbers == list(range(1, 12))
@@ -174,7 +174,7 @@ def test_a_lane_is_bounded_also_for_the_smallest_frames_and_says_what_has_left()
     assert box.control.post(b"x" * 5000) == 12  # a lane that is empty has room for any frame
 
 
-def test_who_waits_for_room_comes_before_who_asks_later() -> None:
+def test_blocked_frames_are_admitted_in_order() -> None:
     box, admitted = outbox(bulk=200), list[str]()
     box.bulk.post(b"a" * 100)
     large = box.bulk.add_blocked(b"b" * 190, lambda: admitted.append("large"))
@@ -237,14 +237,14 @@ def asks(bundle: bytes) -> list[tuple[int, float]]:
     return [(frame.id, frame.deadline) for frame in frames if frame is not None]
 
 
-def test_time_in_the_outbox_is_the_senders() -> None:
+def test_outbox_time_counts_against_deadline() -> None:
     box = outbox()
     for lane, id in ((box.control, 1), (box.bulk, 2)):
         lane.post(item_of(Frame(Operation.ASK, id, deadline=110), 100))
     assert asks(box.next(107.5)) == [(1, 2.5), (2, 2.5)]
 
 
-def test_a_frame_whose_time_is_over_is_dropped_and_takes_no_room_from_others() -> None:
+def test_expired_frame_releases_capacity() -> None:
     box = outbox(control=4 * FRAME_OVERHEAD, message=1)
     late, timely = Frame(Operation.ASK, 1, deadline=110), Frame(Operation.ASK, 2, deadline=111)
     for lane in (box.control, box.bulk):
@@ -261,7 +261,7 @@ def test_a_frame_whose_time_is_over_is_dropped_and_takes_no_room_from_others() -
     assert box.empty
 
 
-def test_a_frame_that_waits_for_credit_is_dropped_too_but_not_one_that_has_begun_to_leave() -> None:
+def test_bulk_frame_expires_only_before_first_chunk() -> None:
     box = outbox(credit=30)
     for id in (1, 2):
         box.bulk.post(item_of(Frame(Operation.TELL, id, deadline=10, body=bytes(16)), 0))
@@ -278,20 +278,20 @@ def test_a_frame_that_waits_for_credit_is_dropped_too_but_not_one_that_has_begun
     assert (box.bulk.size, box.empty) == (0, True)
 
 
-def test_a_frame_without_a_deadline_waits_as_bytes_and_one_that_cannot_be_written_is_not_taken() -> None:
+def test_frames_are_encoded_when_queued() -> None:
     assert item_of(Frame(Operation.TELL, 5), 100) == Frame(Operation.TELL, 5).write(0)
     with pytest.raises(FrameUnfit):
         item_of(Frame(Operation.TELL, -1, deadline=110), 100)
 
 
-# -- seats
+# -- duplicate connections
 
 
 def peer(node: str, *, dialed: bool, incarnation: int = 1) -> Peer:
     return Peer(node, incarnation, 1, 4096, dialed)
 
 
-def test_two_that_dial_each_other_keep_the_same_connection() -> None:
+def test_peer_tables_choose_same_connection() -> None:
     """Whatever the order in which the two connections are finished on either side."""
     for first_at_a, first_at_b in itertools.product((True, False), repeat=2):
         kept = []
@@ -309,7 +309,7 @@ def test_two_that_dial_each_other_keep_the_same_connection() -> None:
         assert kept == ["a", "a"]
 
 
-def test_a_new_run_of_a_node_is_told_apart_and_the_old_one_does_not_come_back() -> None:
+def test_stale_incarnation_is_rejected() -> None:
     seats = PeerTable("a")
     old, new = peer("b", dialed=False), peer("b", dialed=False, incarnation=2)
     assert not seats.take(old)
@@ -326,7 +326,7 @@ def test_a_new_run_of_a_node_is_told_apart_and_the_old_one_does_not_come_back() 
 # -- settings
 
 
-def test_settings_say_every_mistake_at_once() -> None:
+def test_link_settings_report_all_errors() -> None:
     with pytest.raises(LinkSettingsInvalid) as caught:
         LinkSettings(beat=0, chunk=1, window=1)
     assert len(caught.value.mistakes) == 3

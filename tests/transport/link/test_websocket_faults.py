@@ -1,5 +1,4 @@
-"""What is known to go wrong with websockets on Trio, each played against a link: it ends in bounded time, says why, and
-harms nothing else. The numbers are those of the probes of the library."""
+"""Known WebSocket failure modes. A link must fail in bounded time, report the reason, and affect nothing else."""
 
 from __future__ import annotations
 
@@ -53,14 +52,13 @@ def streams() -> tuple[trio.SocketStream, trio.SocketStream]:
     return one, other
 
 
-def test_the_library_still_has_what_is_replaced_in_it() -> None:
+def test_overridden_websocket_methods_exist() -> None:
     for name in REPLACED:
         assert callable(getattr(WebSocketConnection, name))
 
 
-async def test_1_a_cancelled_post_never_damages_the_stream() -> None:
-    """A storm of cancels while frames of all sizes are under way: what comes is whole, in order, and all that was
-    taken."""
+async def test_canceled_post_does_not_corrupt_stream() -> None:
+    """Under repeated cancellation, every accepted frame arrives complete and in order."""
     dice = random.Random(1)
     ours, theirs = streams()
     came: list[bytes] = []
@@ -103,7 +101,7 @@ async def test_1_a_cancelled_post_never_damages_the_stream() -> None:
     assert dialer.lost.why is Why.CLOSED
 
 
-async def test_2_two_peers_that_send_all_they_can_do_not_wait_for_each_other() -> None:
+async def test_saturated_peers_do_not_deadlock() -> None:
     ours, theirs = streams()
     came = {"a": 0, "b": 0}
 
@@ -128,7 +126,7 @@ async def test_2_two_peers_that_send_all_they_can_do_not_wait_for_each_other() -
         one.close()
 
 
-async def test_3_a_ping_is_answered_while_the_peer_reads_nothing_else(autojump_clock: trio.testing.MockClock) -> None:
+async def test_ping_is_answered_while_peer_is_not_reading(autojump_clock: trio.testing.MockClock) -> None:
     async def play(raw: Raw) -> None:
         await raw.greet()
         for _ in range(3):
@@ -145,7 +143,7 @@ async def test_3_a_ping_is_answered_while_the_peer_reads_nothing_else(autojump_c
     assert took < 1
 
 
-async def test_3_who_pings_without_reading_ends_its_link(autojump_clock: trio.testing.MockClock) -> None:
+async def test_ping_flood_closes_link(autojump_clock: trio.testing.MockClock) -> None:
     async def play(raw: Raw) -> None:
         await raw.greet()
         for _ in range(2000):
@@ -163,7 +161,7 @@ async def test_3_who_pings_without_reading_ends_its_link(autojump_clock: trio.te
     assert link.lost.why is Why.VIOLATION
 
 
-async def test_4_a_half_open_peer_is_noticed_in_time(autojump_clock: trio.testing.MockClock) -> None:
+async def test_half_open_connection_times_out(autojump_clock: trio.testing.MockClock) -> None:
     async def play(raw: Raw) -> None:
         await raw.greet()
         await trio.sleep_forever()
@@ -174,7 +172,7 @@ async def test_4_a_half_open_peer_is_noticed_in_time(autojump_clock: trio.testin
     assert 5 <= took < 6.5
 
 
-async def test_5_an_end_within_the_handshake_is_an_error_at_once(autojump_clock: trio.testing.MockClock) -> None:
+async def test_disconnect_during_handshake_fails_immediately(autojump_clock: trio.testing.MockClock) -> None:
     async def play(raw: Raw) -> None:
         await raw.next()
         await raw.stream.aclose()
@@ -184,7 +182,7 @@ async def test_5_an_end_within_the_handshake_is_an_error_at_once(autojump_clock:
     assert took == 0
 
 
-async def test_6_a_refusal_by_http_goes_to_the_caller_only(autojump_clock: trio.testing.MockClock) -> None:
+async def test_http_rejection_reaches_only_caller(autojump_clock: trio.testing.MockClock) -> None:
     async def play(raw: Raw) -> None:
         await raw.next()
         await raw.send(RejectConnection(status_code=403, headers=[(b"content-length", b"0")]))
@@ -196,7 +194,7 @@ async def test_6_a_refusal_by_http_goes_to_the_caller_only(autojump_clock: trio.
     assert took <= CLOSE
 
 
-async def test_7_a_message_that_is_too_large_ends_the_link(autojump_clock: trio.testing.MockClock) -> None:
+async def test_oversized_message_closes_link(autojump_clock: trio.testing.MockClock) -> None:
     seen: list[object] = []
 
     async def play(raw: Raw) -> None:
@@ -230,7 +228,7 @@ BAD_FRAMES = {
 
 
 @pytest.mark.parametrize("frame", BAD_FRAMES.values(), ids=BAD_FRAMES)
-async def test_8_a_frame_that_cannot_be_ends_the_link(autojump_clock: trio.testing.MockClock, frame: bytes) -> None:
+async def test_invalid_websocket_frame_closes_link(autojump_clock: trio.testing.MockClock, frame: bytes) -> None:
     told: list[object] = []
 
     async def play(raw: Raw) -> None:
@@ -248,7 +246,7 @@ async def test_8_a_frame_that_cannot_be_ends_the_link(autojump_clock: trio.testi
     assert took <= CLOSE
 
 
-async def test_8_what_follows_a_violation_is_not_kept(autojump_clock: trio.testing.MockClock) -> None:
+async def test_input_after_violation_is_discarded(autojump_clock: trio.testing.MockClock) -> None:
     async def play(raw: Raw) -> None:
         await raw.greet()
         await raw.stream.send_all(b"\x83\x00")
@@ -262,7 +260,7 @@ async def test_8_what_follows_a_violation_is_not_kept(autojump_clock: trio.testi
     assert took <= CLOSE
 
 
-async def test_8_more_bulk_than_was_granted_ends_the_link(autojump_clock: trio.testing.MockClock) -> None:
+async def test_exceeding_bulk_credit_closes_link(autojump_clock: trio.testing.MockClock) -> None:
     async def play(raw: Raw) -> None:
         await raw.greet()
         for _ in range(3):
@@ -283,7 +281,7 @@ async def test_8_more_bulk_than_was_granted_ends_the_link(autojump_clock: trio.t
     assert "granted" in end.link.lost.detail
 
 
-async def test_9_a_close_without_the_end_of_the_connection_ends_the_link(
+async def test_close_frame_without_eof_closes_link(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async def play(raw: Raw) -> None:
@@ -319,7 +317,7 @@ GARBAGE = {
 
 
 @pytest.mark.parametrize("answer", GARBAGE.values(), ids=GARBAGE)
-async def test_10_garbage_in_the_handshake_has_a_reason(autojump_clock: trio.testing.MockClock, answer: bytes) -> None:
+async def test_invalid_handshake_reports_reason(autojump_clock: trio.testing.MockClock, answer: bytes) -> None:
     async def play(raw: Raw) -> None:
         await raw.next()
         await raw.stream.send_all(answer)
@@ -330,7 +328,7 @@ async def test_10_garbage_in_the_handshake_has_a_reason(autojump_clock: trio.tes
     assert took <= CLOSE
 
 
-async def test_11_a_ping_that_crosses_a_close_does_no_harm(autojump_clock: trio.testing.MockClock) -> None:
+async def test_ping_racing_with_close_is_harmless(autojump_clock: trio.testing.MockClock) -> None:
     ours, theirs = trio.testing.memory_stream_pair()
     link = Link(ours, identity("a"), ignore, dials=True)
 
@@ -350,7 +348,7 @@ async def test_11_a_ping_that_crosses_a_close_does_no_harm(autojump_clock: trio.
     assert link.lost.why is Why.CLOSED
 
 
-async def test_12_links_run_over_unix_sockets(tmp_path: Path) -> None:
+async def test_links_work_over_unix_sockets(tmp_path: Path) -> None:
     came: list[bytes] = []
     links = Links(identity("b", token=b""), lambda link, frame, lane: came.append(frame))
     async with trio.open_nursery() as nursery:
@@ -364,7 +362,7 @@ async def test_12_links_run_over_unix_sockets(tmp_path: Path) -> None:
     assert not await trio.Path(tmp_path / "node").exists()
 
 
-async def test_13_a_wrong_certificate_is_an_error_at_once() -> None:
+async def test_wrong_certificate_fails_immediately() -> None:
     authority = trustme.CA()
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("other.example").configure_cert(server)
@@ -380,7 +378,7 @@ async def test_13_a_wrong_certificate_is_an_error_at_once() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_14_a_plain_request_is_answered_and_leaves_nothing() -> None:
+async def test_plain_http_request_leaks_nothing() -> None:
     acceptor = Acceptor(Links(identity("b"), ignore), TcpAddress("127.0.0.1", 0))
     async with trio.open_nursery() as nursery:
         address = await nursery.start(acceptor.run)
@@ -401,9 +399,7 @@ async def test_14_a_plain_request_is_answered_and_leaves_nothing() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1])
-async def test_15_a_message_in_fragments_is_refused_at_the_first(
-    autojump_clock: trio.testing.MockClock, size: int
-) -> None:
+async def test_fragmented_message_is_rejected(autojump_clock: trio.testing.MockClock, size: int) -> None:
     async def play(raw: Raw) -> None:
         await raw.greet()
         await raw.stream.send_all(b"\x02" + bytes([0x80 | size]) + bytes(4 + size))
@@ -418,7 +414,7 @@ async def test_15_a_message_in_fragments_is_refused_at_the_first(
     assert took <= CLOSE
 
 
-async def test_16_heartbeats_are_no_pings_and_nothing_is_kept_of_them(autojump_clock: trio.testing.MockClock) -> None:
+async def test_heartbeats_accumulate_no_ping_state(autojump_clock: trio.testing.MockClock) -> None:
     pings: list[object] = []
 
     async def play(raw: Raw) -> None:
@@ -440,7 +436,7 @@ async def test_16_heartbeats_are_no_pings_and_nothing_is_kept_of_them(autojump_c
         assert dialer.link.stats().control_queued == 0
 
 
-async def test_17_an_error_in_what_takes_the_frames_ends_that_link_only(caplog: pytest.LogCaptureFixture) -> None:
+async def test_receive_callback_error_closes_only_its_link(caplog: pytest.LogCaptureFixture) -> None:
     def receive(link: Link, frame: bytes, lane: Lane) -> None:
         if frame == b"bad":
             raise KeyError("a mistake")  # the library takes a KeyError for its own
@@ -464,7 +460,7 @@ async def test_17_an_error_in_what_takes_the_frames_ends_that_link_only(caplog: 
     assert "a mistake" in caplog.text
 
 
-async def test_18_what_crosses_a_close_is_known_to_be_in_doubt(autojump_clock: trio.testing.MockClock) -> None:
+async def test_frame_racing_with_close_may_be_delivered(autojump_clock: trio.testing.MockClock) -> None:
     """A post that races the peer's close returns; afterwards the link says which frames the peer may know."""
     async with linked() as (dialer, acceptor):
         sent = dialer.link.post(b"first")
@@ -488,7 +484,7 @@ REQUESTS: dict[str, tuple[str, list[str], list[tuple[bytes, bytes]], int]] = {
 
 
 @pytest.mark.parametrize("request_", REQUESTS.values(), ids=REQUESTS)
-async def test_19_a_request_that_no_node_makes_is_refused(
+async def test_non_node_upgrade_request_is_rejected(
     autojump_clock: trio.testing.MockClock, request_: tuple[str, list[str], list[tuple[bytes, bytes]], int]
 ) -> None:
     target, protocols, headers, status = request_
@@ -530,7 +526,7 @@ STALLS: dict[str, tuple[Callable[[Raw], Awaitable[None]], bool]] = {
 
 
 @pytest.mark.parametrize(("play", "dials"), STALLS.values(), ids=STALLS)
-async def test_a_handshake_has_an_end(
+async def test_link_handshake_times_out(
     autojump_clock: trio.testing.MockClock, play: Callable[[Raw], Awaitable[None]], dials: bool
 ) -> None:
     _, raised, took = await against(partial(play), dials=dials)

@@ -1,4 +1,4 @@
-"""Names cross a link once, and their tables stay bounded."""
+"""Name interning and its limits."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_a_name_that_could_not_be_announced_has_no_number() -> None:
     assert sent.number("/till") == 1
 
 
-def test_a_name_without_room_goes_as_it_is() -> None:
+def test_full_name_table_sends_names_inline() -> None:
     received = NamesReceived(most=2)
     sent = NamesSent(received.learn, most=2)
     for name in ("a", "b", "c", "a"):
@@ -74,7 +74,7 @@ def test_a_name_that_the_other_side_would_refuse_is_not_sent(name: str) -> None:
         (atom(2, b"\xff"), "UTF-8"),
     ],
 )
-def test_a_peer_cannot_give_numbers_against_the_rules(frame: Frame, problem: str) -> None:
+def test_invalid_atoms_are_rejected(frame: Frame, problem: str) -> None:
     received = NamesReceived()
     received.learn(atom(1, b"first"))
     with pytest.raises(NameRefused, match=problem):
@@ -83,7 +83,7 @@ def test_a_peer_cannot_give_numbers_against_the_rules(frame: Frame, problem: str
     assert received.name(1) == "first"
 
 
-def test_a_table_takes_no_more_than_it_has_room_for() -> None:
+def test_name_table_is_bounded() -> None:
     received = NamesReceived(most=1)
     received.learn(atom(1, b"a"))
     with pytest.raises(NameRefused, match="limited to 1"):

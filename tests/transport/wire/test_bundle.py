@@ -1,4 +1,4 @@
-"""What crosses in one message of a websocket comes out as it went in, or the message is refused as a whole."""
+"""Bundle encoding, and the rejection of invalid bundles."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ items = st.lists(st.tuples(st.integers(0, 15), st.binary(max_size=60)), max_size
 
 
 @given(items)
-def test_frames_and_what_is_the_links_come_out_in_order_and_what_may_be_unknown_is_left_out(
+def test_bundle_keeps_order_and_skips_optional_records(
     parts: list[tuple[int, bytes]],
 ) -> None:
     frames, others = read_bundle(BEGIN + b"".join(item(kind, content) for kind, content in parts))
@@ -27,7 +27,7 @@ def test_the_layout_of_a_bundle() -> None:
 
 
 @given(items, st.data())
-def test_a_message_that_was_cut_is_refused(parts: list[tuple[int, bytes]], data: st.DataObject) -> None:
+def test_truncated_bundle_is_rejected(parts: list[tuple[int, bytes]], data: st.DataObject) -> None:
     message, ends = BEGIN, {1}
     for kind, content in parts:
         message += item(kind, content)
@@ -41,7 +41,7 @@ def test_a_message_that_was_cut_is_refused(parts: list[tuple[int, bytes]], data:
 
 
 @pytest.mark.parametrize("message", [b"", b"\x02", b"\x01\xff\xff\xff\xff", b"\x01\x01\0\0", b"\x01\x02\0\0\0a"])
-def test_what_is_no_bundle_is_refused(message: bytes) -> None:
+def test_invalid_bundle_is_rejected(message: bytes) -> None:
     with pytest.raises(BundleRefused, match="close the link"):
         read_bundle(message)
 

@@ -1,4 +1,4 @@
-"""The format on the wire: this version reads what the first one has written."""
+"""Compatibility with the released wire format."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Photo:
 
 
 def test_a_message_of_the_first_format_is_read() -> None:
-    """Written by the version that made the format, and never again."""
+    """The fixture was written by the first release. Never regenerate it."""
     assert BUNDLE_VERSION == 1
     messages, names = Messages(), NamesReceived()
     messages.add(Deposit, name="bank.Deposit", answer=int)

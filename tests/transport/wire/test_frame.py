@@ -1,4 +1,4 @@
-"""Frames: what is written is read, time left crosses instead of clocks, and nothing malformed passes."""
+"""Frame encoding, relative deadlines and malformed frames."""
 
 from __future__ import annotations
 
@@ -53,12 +53,12 @@ def test_a_frame_is_read_as_it_was_written(frame: Frame) -> None:
 
 
 @pytest.mark.parametrize("size", [65535, 65536, LONGEST_META])
-def test_a_long_meta_is_whole(size: int) -> None:
+def test_large_meta_round_trips(size: int) -> None:
     frame = Frame(Operation.TELL, target="/till", meta=b"m" * size, body=b"b")
     assert read(frame.write(0)) == frame
 
 
-def test_the_header_stands_where_the_format_says() -> None:
+def test_frame_header_layout() -> None:
     frame = Frame(Operation.ASK, 2, 3, 4, 100.25, b"meta", b"body")
     assert frame.write(100) == struct.pack("<BBHQIII", 3, 0, 4, 2, 3, 4, 250) + b"metabody"
 
@@ -74,7 +74,7 @@ def test_a_long_body_is_not_copied() -> None:
 # ---------------------------------------------------------------- the deadline
 
 
-def test_the_time_left_is_taken_when_the_frame_is_written_and_counts_from_when_it_was_sent() -> None:
+def test_frame_deadline_is_relative_to_send_time() -> None:
     frame = Frame(Operation.ASK, deadline=1010.0)
     assert read(frame.write(1000.0), now=50.0).deadline == 60.0
     assert read(frame.write(1009.0), now=50.0).deadline == 51.0
@@ -84,7 +84,7 @@ def test_the_time_left_is_taken_when_the_frame_is_written_and_counts_from_when_i
     ("deadline", "left"),
     [(math.inf, math.inf), (10.0, 0), (9.0, 0), (9.5, 0), (-math.inf, 0), (10.0001, 0.001), (1e12, (2**32 - 2) / 1000)],
 )
-def test_the_least_and_the_most_time_that_crosses(deadline: float, left: float) -> None:
+def test_frame_deadline_is_clamped(deadline: float, left: float) -> None:
     assert read(Frame(Operation.ASK, deadline=deadline).write(10.0)).deadline == left
 
 
@@ -137,7 +137,7 @@ def test_a_frame_that_cannot_be_read_is_not_written(frame: Frame) -> None:
         frame.write(0)
 
 
-def test_a_meta_that_is_too_long_is_told_where_to_go() -> None:
+def test_oversized_meta_error_suggests_bytes_field() -> None:
     with pytest.raises(FrameUnfit, match="put large data into a field of bytes"):
         Frame(3, meta=b"m" * (LONGEST_META + 1)).write(0)
 

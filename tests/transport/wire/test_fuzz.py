@@ -1,4 +1,4 @@
-"""Whatever a peer sends is a value or one typed error, in bounded time and memory."""
+"""Arbitrary input decodes to a value or raises `Refused`, in bounded time and memory."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ def test_a_hundred_thousand_levels_are_refused(packed: bytes) -> None:
             read(cls, packed)
 
 
-def test_what_is_too_deep_is_not_sent() -> None:
+def test_deeply_nested_message_is_not_sent() -> None:
     deep = Item("a")
     for _ in range(100_000):
         deep = Item("a", parts=(deep,))
@@ -143,14 +143,14 @@ def test_what_is_too_deep_is_not_sent() -> None:
         with pytest.raises(MessageUnfit):
             MESSAGES.write(deep, SENT)
     finally:
-        while deep.parts:  # level by level: the interpreter would free them in one go, as deep as they are
+        while deep.parts:  # Free iteratively, to avoid deep recursion.
             (deep,) = deep.parts
 
 
 @pytest.mark.parametrize(
     "lie", [b"\xdd", b"\xdf", b"\xc6", b"\xdb", b"\xc9"], ids=["array", "map", "bytes", "text", "extension"]
 )
-def test_a_length_that_lies_takes_no_memory(lie: bytes) -> None:
+def test_false_length_allocates_no_memory(lie: bytes) -> None:
     tracemalloc.start()
     try:
         for cls in NUMBERS:

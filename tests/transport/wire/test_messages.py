@@ -1,4 +1,4 @@
-"""Objects cross a link as they are, or are refused where the mistake is: when a class is added, sent, or received."""
+"""Message round trips, schema evolution and serialization errors."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ pack = msgspec.msgpack.encode
 
 
 class Request(Generic[R]):
-    """What messages with an answer derive from elsewhere."""
+    """A substitute for `actors.Request`."""
 
     __slots__ = ()
 
@@ -83,7 +83,7 @@ def messages(*classes: type[Any], name: str | None = None) -> Messages:
     return made
 
 
-# ---------------------------------------------------------------- there and back
+# ---------------------------------------------------------------- round trips
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ def test_a_message_arrives_as_it_was_sent(message: object, most: int) -> None:
         assert link.carry(message) == message
 
 
-def test_the_name_of_a_class_crosses_once() -> None:
+def test_class_name_is_sent_once() -> None:
     link = Link(messages(Deposit))
     first, second = (link.here.write(Deposit(amount), link.sent)[0] for amount in (1, 2))
     assert msgspec.msgpack.decode(first) == [1, {"amount": 1, "note": ""}]
@@ -111,14 +111,14 @@ def test_the_name_of_a_class_crosses_once() -> None:
     assert link.received.name(1) == f"{__name__}.Deposit"
 
 
-def test_the_second_message_of_a_class_is_known_by_how_it_begins() -> None:
+def test_message_prefix_is_cached() -> None:
     link = Link(messages(Deposit))
     link.carry(Deposit(1))
     assert link.received.heads == {b"\x92\xce\0\0\0\x01": f"{__name__}.Deposit"}
     assert link.here.write(Deposit(1), link.sent)[0].startswith(b"\x92\xce\0\0\0\x01")
 
 
-def test_large_bytes_go_beside_the_packed_fields_and_are_the_same_object_until_they_leave() -> None:
+def test_bytes_field_is_sent_as_body_without_copy() -> None:
     link, job = Link(messages(Put)), b"x" * 100_000
     meta, body = link.here.write(Put("thumbs", job), link.sent)
     assert body is job
@@ -196,20 +196,20 @@ def test_versions_of_a_class_understand_each_other() -> None:
     assert back.carry(NewDeposit(5, "USD")) == Deposit(5)
 
 
-def test_bytes_find_their_field_in_another_version() -> None:
+def test_body_field_survives_schema_change() -> None:
     forward, back = between(Put, NewPut)
     assert forward.carry(Put("a", b"job", b"label")) == NewPut(tube="a", job=b"job")
     assert back.carry(NewPut(b"thumb", "a", b"job")) == Put("a", b"job")
 
 
-def test_a_new_field_without_a_default_is_missed_by_name() -> None:
+def test_missing_required_field_is_named() -> None:
     forward, back = between(Deposit, StrictDeposit)
     with pytest.raises(MessageRefused, match="missing required field `currency`"):
         forward.carry(Deposit(5))
     assert back.carry(StrictDeposit(5, "USD")) == Deposit(5)
 
 
-# ---------------------------------------------------------------- mistakes of the sender
+# ---------------------------------------------------------------- sender errors
 
 
 class Colour(enum.Enum):
@@ -266,7 +266,7 @@ def test_a_class_that_was_not_added_is_not_sent() -> None:
         messages(Deposit).write_answer(Put, 5)
 
 
-def test_a_name_is_for_one_class() -> None:
+def test_wire_names_are_unique() -> None:
     made = messages(Deposit, name="one")
     for cls, name in ((Put, "one"), (Deposit, "two")):
         with pytest.raises(ClassUnfit, match="taken"):
@@ -283,10 +283,10 @@ def test_only_attrs_classes_and_dataclasses_are_messages(cls: type[Any]) -> None
         Messages().add(cls)
 
 
-# ---------------------------------------------------------------- mistakes of a peer
+# ---------------------------------------------------------------- invalid input
 
 
-def test_an_unknown_class_costs_its_message_and_no_other() -> None:
+def test_unknown_class_affects_one_message() -> None:
     link = Link(messages(Deposit, Put), messages(Deposit))
     assert link.carry(Deposit(1)) == Deposit(1)
     for _ in range(2):
@@ -332,7 +332,7 @@ def test_the_last_of_several_fields_with_one_name_counts() -> None:
 
 
 @pytest.mark.parametrize("meta", [b"", b"\x92", b"\x92\xce\0\0\0\x01", b"\x93\x01\x80\x80", b"\x92\xc0\x80", b"\x05"])
-def test_a_meta_that_is_no_message_is_refused(meta: bytes) -> None:
+def test_invalid_meta_is_rejected(meta: bytes) -> None:
     link = Link(messages(Deposit))
     link.carry(Deposit(1))
     with pytest.raises(MessageRefused):

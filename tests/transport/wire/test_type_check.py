@@ -1,4 +1,4 @@
-"""Which types a field may have: each crosses as it was, or is refused when its class is added."""
+"""Supported field types round-trip, and all others are rejected at registration."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class IntBox(Box[int]):
 
 @attrs.frozen
 class Tree:
-    """Holds itself."""
+    """A recursive class."""
 
     name: str
     branches: tuple[Tree, ...] = ()
@@ -82,7 +82,7 @@ class Tree:
 
 @attrs.frozen
 class Marked:
-    """Holds itself by way of another class, and has a converter."""
+    """An indirectly recursive class with a converter."""
 
     mark: str = attrs.field(converter=str.upper)
     pair: Pair | None = None
@@ -241,7 +241,7 @@ class Keywords:
 
 @dataclasses.dataclass(slots=True)
 class Even:
-    """With an `__init__` that somebody wrote."""
+    """A class with a custom `__init__`."""
 
     value: int
 
@@ -253,7 +253,7 @@ class Even:
 
 @attrs.frozen
 class Names:
-    """Fields that are called like what the code has names for."""
+    """A class whose field names match variables in generated code."""
 
     kind: bytes
     bodies: int = 1
@@ -286,11 +286,11 @@ class Cached:
         Tree("a"),
     ],
 )
-def test_a_class_is_made_as_it_makes_itself(message: Any) -> None:
+def test_decoding_uses_class_constructor(message: Any) -> None:
     assert Link(messages(type(message))).carry(message) == message
 
 
-def test_an_init_that_somebody_wrote_is_called() -> None:
+def test_decoding_calls_custom_init() -> None:
     made = messages(Even)
     with pytest.raises(MessageRefused, match="odd"):
         made.read(msgspec.msgpack.encode([f"{__name__}.Even", {"value": 3}]), b"", NamesReceived())
@@ -317,7 +317,7 @@ class Converter:
     [
         (WithInitVar, "InitVar"),
         (Unresolved, "'Fraction' is not defined"),
-        (Converter, "field 'converter': .* reserved by cattrs"),
+        (Converter, "field 'converter' of .* reserved by cattrs"),
     ],
 )
 def test_a_class_whose_fields_cannot_be_known_is_refused(cls: type[Any], problem: str) -> None:
@@ -347,7 +347,7 @@ class NewDrawing:
     shape: Circle | Square
 
 
-def test_a_field_may_later_be_of_more_classes() -> None:
+def test_field_can_widen_to_union() -> None:
     old, new = messages(Drawing, name="drawing"), messages(NewDrawing, name="drawing")
     assert Link(old, new).carry(Drawing(Circle(1.5))) == NewDrawing(Circle(1.5))
     back = Link(new, old)

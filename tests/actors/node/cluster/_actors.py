@@ -1,4 +1,4 @@
-"""The actors that nodes of a cluster look up in each other."""
+"""Actors for the cluster tests."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from actors import Actor, Request, Terminated, handles
 
 @attrs.frozen
 class Echo(Request[str]):
-    """Answered with the name of the node and the text."""
+    """A request for the node's name and the text."""
 
     text: str
 
 
 class Speaker(Actor[Echo]):
-    """Answers, and remembers what it was asked."""
+    """An echo actor that records its requests."""
 
     def __init__(self, node: str, heard: list[str]) -> None:
         self.node = node
@@ -30,7 +30,7 @@ class Speaker(Actor[Echo]):
 
 
 class Watcher(Actor[Terminated]):
-    """Writes down the ends that it is told of."""
+    """An actor that records termination notices."""
 
     def __init__(self, ends: list[tuple[str, str]], *refs: Any) -> None:
         self.ends = ends

@@ -1,4 +1,4 @@
-"""Hosts of their own on one machine: network namespaces around a switch, with faults by nftables and delay by VDE."""
+"""Simulated hosts: bridged network namespaces, with packet loss from nftables and latency from VDE."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TOOLS = {"ip": "iproute2", "nft": "nftables", "vde_switch": "vde-switch", "wiref
 
 
 class Network:
-    """Named hosts that reach each other. Removed at the end of the block, with all that it is made of."""
+    """A network of named hosts, removed on exit."""
 
     def __init__(self, *hosts: str) -> None:
         missing = [package for tool, package in TOOLS.items() if shutil.which(tool) is None]
@@ -34,11 +34,11 @@ class Network:
         self._delays = ExitStack()
 
     def space(self, host: str) -> str:
-        """The namespace of a host."""
+        """Return a host's namespace."""
         return f"{self._mark}-{host}"
 
     def address(self, host: str) -> str:
-        """Its IP address."""
+        """Return a host's IP address."""
         return f"10.77.0.{self.hosts.index(host) + 1}"
 
     def __enter__(self) -> Self:
@@ -68,8 +68,7 @@ class Network:
             subprocess.run(["ip", "netns", "del", self.space(host)], capture_output=True, check=False)
 
     async def spoil(self, host: str, *, comes: str = "accept", leaves: str = "accept") -> None:
-        """Have this host `drop` packets that come to it, or that leave it, or only some of them: nftables' words. Takes
-        the place of what was said before."""
+        """Replace a host's nftables rules for incoming and outgoing packets."""
         rules = f"""
             table inet faults
             delete table inet faults
@@ -81,10 +80,9 @@ class Network:
         await trio.run_process(command, stdin=rules.encode())
 
     def delay(self, host: str, milliseconds: int, jitter: int = 0) -> None:
-        """Let packets take this long to the host, and from it, give or take the jitter: from now on.
+        """Add latency and jitter to a host in both directions.
 
-        The kernel's own way (netem) is missing on many machines. So the host's port goes to a bridge of its own, and a
-        program takes the packets from there to the switch.
+        Many kernels lack netem, so a user-space relay connects the host's own bridge to the switch.
         """
         number, switch = self.hosts.index(host), self.space("switch")
         near, far, bridge = f"near{number}", f"far{number}", f"br{number + 1}"
@@ -102,7 +100,7 @@ class Network:
         _ip("-n", switch, "link", "set", f"port{number}", "master", bridge)
 
     def _run(self, *command: str) -> None:
-        """A program among the wires, until the network is removed. It ends when its input does."""
+        """Run a helper program until the network is removed, which closes its standard input."""
         command = ("ip", "netns", "exec", self.space("switch"), *command)
         quiet = subprocess.DEVNULL
         process = self._delays.enter_context(

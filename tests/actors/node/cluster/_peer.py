@@ -1,7 +1,7 @@
-"""A process with a node, that does what it is told: `python -m tests.actors.node.cluster._peer '{"name": "a", ...}'`.
+"""A scriptable node process: `python -m tests.actors.node.cluster._peer '{"name": "a", ...}'`.
 
-It says what happens on its output, an object of JSON a line, and reads its orders from its input, one a line, with the
-name of another node: *watch b* (its speaker, whose end is told), *ask b TEXT*, *tell b TEXT* (by the ref that it has).
+It prints events as JSON lines and reads one command per line: `watch b`, `ask b TEXT` or `tell b TEXT`. Each addresses
+the speaker on node `b`; `tell` uses the cached ref.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def say(**what: object) -> None:
 
 
 class Lines(list[Any]):
-    """Says what is appended to it."""
+    """A list that prints each appended item as an event."""
 
     def __init__(self, key: str) -> None:
         super().__init__()
@@ -60,7 +60,7 @@ async def obey(system: System, node: Node) -> None:
         async for data in orders:
             *lines, rest = (rest + data).split(b"\n")
             for line in lines:
-                if line.startswith(b"tell"):  # at once: it is to be what the process does first when it goes on
+                if line.startswith(b"tell"):  # Must be the first action after a resume.
                     await do(line.decode())
                 else:
                     nursery.start_soon(do, line.decode())
@@ -68,7 +68,7 @@ async def obey(system: System, node: Node) -> None:
 
 
 async def show(node: Node) -> None:
-    """Say who is linked, whenever that changes."""
+    """Print the connected peers after each change."""
     last: tuple[str, ...] | None = None
     while True:
         change = node.change

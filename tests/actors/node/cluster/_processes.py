@@ -1,4 +1,4 @@
-"""Starts `_peer` processes, gives them orders, and keeps what they say."""
+"""Start and control `_peer` processes, and collect their events."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping
 
 START = 60.0
-"""Seconds for a process to start, on a machine that has much to do."""
+"""The startup timeout in seconds, generous for loaded machines."""
 
 LINKS = {"beat": 0.3, "suspect": 1.0, "dead": 1.5}
-"""Settings of links that notice soon."""
+"""Link settings for fast failure detection."""
 
 
 class Peer:
@@ -40,22 +40,22 @@ class Peer:
             self.said += [json.loads(line) for line in whole]
 
     async def ready(self) -> str:
-        """Wait until it listens, and is a member if it is to be one. Where it listens."""
+        """Wait until the node listens and has joined its cluster, if any. Return its address."""
         (addresses,) = await eventually(lambda: self.all("ready"), START)
         return str(addresses[0]) if addresses else ""
 
     def all(self, key: str) -> list[Any]:
-        """All that it said of this."""
+        """Return all events of one kind."""
         return [line[key] for line in self.said if key in line]
 
     @property
     def others(self) -> list[str]:
-        """Who is linked to it now."""
+        """The currently connected peers."""
         return (self.all("others") or [[]])[-1]  # type: ignore[no-any-return]
 
     @property
     def ends(self) -> list[str]:
-        """The ends of actors that it was told of: whose, and how."""
+        """The reported actor exits and their reasons."""
         return [f"{path.split('/')[2]} {kind}" for path, kind in self.all("ended")]
 
     async def order(self, line: str) -> None:
@@ -63,7 +63,7 @@ class Peer:
         await self._running.stdin.send_all(line.encode() + b"\n")
 
     async def do(self, line: str, within: float = START) -> str:
-        """Give an order and wait for its outcome."""
+        """Send a command and wait for its result."""
         before = len(self.outcomes(line))
         await self.order(line)
         found: list[str] = await eventually(lambda: self.outcomes(line)[before:], within)
@@ -80,7 +80,7 @@ class Peer:
 async def peer(
     name: str, *prefix: str, environment: Mapping[str, str] | None = None, **settings: Any
 ) -> AsyncGenerator[Peer]:
-    """One that is starting; killed at the end. `prefix` is what its command begins with."""
+    """Start a node process, and kill it on exit. `prefix` is prepended to its command line."""
     what = json.dumps({"name": name, "links": LINKS, **settings})
     command = [*prefix, sys.executable, "-m", "tests.actors.node.cluster._peer", what]
     async with running(command, {**os.environ, **(environment or {})}) as process:

@@ -1,4 +1,4 @@
-"""Certificates for nodes, by an authority of the test's own."""
+"""Node certificates from a test CA."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def tls(authority: trustme.CA, *names: str) -> dict[str, Any]:
-    """For `NodeSettings`: what a node with these names in its certificate needs to listen and to dial."""
+    """Return the TLS arguments of `NodeSettings` for a certificate with these names."""
     certificate = authority.issue_cert(*names)
     server = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     server.verify_mode = ssl.CERT_REQUIRED

@@ -1,5 +1,4 @@
-"""Nodes of one cluster in one process, each with a system and a client of the embedded store of its own, on a virtual
-clock: they meet over unix sockets, which are as fast as the test."""
+"""An in-process cluster on a virtual clock. Each node has its own system, store client and Unix socket."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ TTL = 10
 
 @attrs.frozen
 class Member:
-    """One of them."""
+    """A running cluster member."""
 
     system: System
     node: Node
@@ -34,14 +33,14 @@ class Member:
     heard: list[str]
 
     async def watch(self, *refs: Any) -> list[tuple[str, str]]:
-        """The ends that an actor of this member is told of, from now on."""
+        """Watch an actor from this member, and collect its termination notices."""
         ends: list[tuple[str, str]] = []
         await self.system.spawn(Watcher, ends, *refs)
         return ends
 
 
 class Place:
-    """Where they meet."""
+    """The store and socket directory that the members share."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -50,7 +49,7 @@ class Place:
 
     @asynccontextmanager
     async def member(self, name: str, **options: Any) -> AsyncGenerator[Member]:
-        """A node for the length of a block. `options` are those of `Cluster`."""
+        """Run a member. `options` are passed to `Cluster`."""
         self._lives += 1
         settings = NodeSettings(name, listen=[f"unix:{self.folder}/{name}{self._lives}"])
         async with (
@@ -66,7 +65,7 @@ class Place:
 
     @asynccontextmanager
     async def members(self, *names: str) -> AsyncGenerator[list[Member]]:
-        """Several, linked to each other."""
+        """Run several members, and wait until they are connected."""
         async with AsyncExitStack() as stack:
             found = [await stack.enter_async_context(self.member(name)) for name in names]
             for member in found:

@@ -1,4 +1,4 @@
-"""A member that is stopped for longer than its TTL, by real processes on a real etcd."""
+"""Fencing of a member that is paused past its TTL, with real processes and etcd."""
 
 from __future__ import annotations
 
@@ -19,8 +19,7 @@ TTL = 5
 
 
 async def test_a_member_that_was_stopped_past_its_ttl_is_fenced_in_both_directions(etcd_default: EtcdServer) -> None:
-    """The links would have held: only the lease says that it is lost. What it says late is not taken, nor does it do
-    what was asked of it before the others gave it up."""
+    """Only the lease expires, not the link. Both late messages and buffered requests must be dropped."""
     settings = {
         "store": etcd_default.url("fencing"),
         "ttl": TTL,
@@ -31,15 +30,15 @@ async def test_a_member_that_was_stopped_past_its_ttl_is_fenced_in_both_directio
         for one, other in ((a, b), (b, a), (b, c), (c, a)):
             assert await one.do(f"watch {other.name}") == "done"
         a.signal(signal.SIGSTOP)
-        await b.order("tell a buffered")  # it waits in the sockets of the one that does not run
+        await b.order("tell a buffered")  # Buffered in the paused node's socket.
         await eventually(lambda: b.ends == ["a lost"], START)
         await eventually(lambda: c.ends == ["a lost"], START)
         assert "c" in b.others
-        await a.order("tell b late")  # by the ref that it has; it is the first that it reads
+        await a.order("tell b late")  # Uses the stale ref immediately after the resume.
         a.signal(signal.SIGCONT)
         await eventually(lambda: a.outcomes("tell b late"), START)
         await eventually(lambda: a.ends == ["b lost"], START)
-        for one in (a, b, c):  # it has joined anew
+        for one in (a, b, c):  # It has rejoined.
             await eventually(lambda: len(one.others) == 2, START)  # noqa: B023
         assert await b.do("ask a hello") == "a: hello"
         assert await a.do("ask b hello") == "b: hello"

@@ -28,7 +28,7 @@ def place(tmp_path: Path) -> Place:
 
 @attrs.frozen
 class Job(Request[str]):
-    """Takes its seconds, and is answered with the path of who did it."""
+    """A request that sleeps and returns the worker's path."""
 
     key: int = 0
     seconds: float = 0.0
@@ -52,7 +52,7 @@ class Foreman(Worker):
 
 
 async def hire(*members: Member, name: str = "worker") -> dict[str, list[int]]:
-    """A worker on each node, in the group of all; what each has done."""
+    """Add a worker on each node to the shared group, and return their job logs."""
     done: dict[str, list[int]] = {member.node.name: [] for member in members}
     for member in members:
         ref = await member.system.spawn(Worker, done[member.node.name], name=name)
@@ -69,7 +69,7 @@ async def seen(member: Member, count: int) -> Group[Job]:
 
 
 def identities(member: Member) -> set[str]:
-    """The members of the group, as every node calls them."""
+    """Return node-independent identifiers of the group's members."""
     paths = [ref.path for ref in member.node.group("workers", Worker).members]
     return {path if path.startswith("//") else f"//{member.node.name}{path}" for path in paths}
 
@@ -88,7 +88,7 @@ async def test_every_node_sees_the_same_members_live(place: Place, autojump_cloc
         await ended.stop()
         for member in members:
             await seen(member, 1)
-        async with place.member("d") as late:  # sees those who joined before it came
+        async with place.member("d") as late:  # A late node sees the existing members.
             assert (await seen(late, 1)).members[0].path == "//c/worker"
             assert await (await seen(late, 1)).round_robin().ask(Job()) == "/worker"
 
@@ -104,12 +104,12 @@ async def test_members_of_a_node_that_is_lost_leave_by_themselves(place: Place, 
         await seen(b, 2)
 
 
-async def test_a_link_that_is_renewed_tells_what_was_missed(place: Place, autojump_clock: MockClock) -> None:
+async def test_reconnect_resynchronizes_group_members(place: Place, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, b):
         await hire(a, b)
         group = a.node.group("workers", Worker)
         stays = next(ref for ref in group.members if ref.path == "//b/worker")
-        for link in a.node._board.links:
+        for link in a.node._sessions.links:
             link.cut(Why.BROKEN)
         await eventually(lambda: not a.node.others, poll=0)
         other = await b.system.spawn(Worker, [], name="other")
@@ -120,7 +120,7 @@ async def test_a_link_that_is_renewed_tells_what_was_missed(place: Place, autoju
         assert stays.alive, stays.box_.cell.exit
 
 
-async def test_a_key_is_taken_to_the_same_member_from_every_node(place: Place, autojump_clock: MockClock) -> None:
+async def test_hash_routing_agrees_across_nodes(place: Place, autojump_clock: MockClock) -> None:
     async with place.members("a", "b", "c") as members:
         done = await hire(*members)
         for member in members:
@@ -155,15 +155,15 @@ async def test_routers_take_members_of_all_nodes(place: Place, autojump_clock: M
         assert min(map(len, done.values())) >= least
 
 
-async def test_the_least_loaded_member_is_known_whoever_loads_it(place: Place, autojump_clock: MockClock) -> None:
+async def test_least_loaded_counts_load_from_all_senders(place: Place, autojump_clock: MockClock) -> None:
     async with place.members("a", "b", "c") as (a, b, c):
         done = await hire(a, b, c)
         router = (await seen(a, 3)).least_loaded()
-        for member in (a, b):  # those have much to do, by others
+        for member in (a, b):  # Loaded by other senders.
             for _ in range(50):
                 member.system.find("/worker", Worker).tell(Job(-1, 0.1))
         for number in range(3):
-            router.tell(Job(number))  # each is tried, and then known
+            router.tell(Job(number))  # The first use subscribes to load reports.
         await trio.sleep(0.1)
         began = trio.current_time()
         for number in range(10, 30):
@@ -172,7 +172,7 @@ async def test_the_least_loaded_member_is_known_whoever_loads_it(place: Place, a
         assert set(range(10, 30)) <= set(done["c"])
 
 
-async def test_only_what_fits_may_join(
+async def test_group_rejects_wrong_actor_type(
     place: Place, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with place.members("a", "b") as (a, b):

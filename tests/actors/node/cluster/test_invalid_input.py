@@ -1,5 +1,4 @@
-"""Bad input to a node that runs, by real sockets: whoever brings it gets a typed error and is counted, and the link
-beside it notices nothing."""
+"""Invalid input to a running node is rejected and counted, and does not affect other links."""
 
 from __future__ import annotations
 
@@ -48,14 +47,14 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
 WITHIN = 60.0
-"""Seconds for whatever must happen, on a machine that has much to do."""
+"""The timeout in seconds, generous for loaded machines."""
 
 TOKEN = b"a token for tests"  # that of `Raw` too
 
 
 @attrs.frozen
 class Bank:
-    """The node that strangers come to."""
+    """The node under test."""
 
     node: Node
     address: TcpAddress
@@ -64,7 +63,7 @@ class Bank:
 
 @asynccontextmanager
 async def bank(settings: NodeSettings, friend: NodeSettings) -> AsyncGenerator[Bank]:
-    """It runs, and a friend asks it all the time: not one answer may fail, and the ref must live to the end."""
+    """Run the node with a healthy peer whose continuous requests must all succeed."""
     async with open_system(shutdown_within=5) as system, open_system(shutdown_within=5) as other:
         heard: list[str] = []
         node = Node(settings)
@@ -99,7 +98,7 @@ async def bank(settings: NodeSettings, friend: NodeSettings) -> AsyncGenerator[B
 
 @asynccontextmanager
 async def loopback() -> AsyncGenerator[Bank]:
-    """One that is protected by a token."""
+    """Run the node on loopback with a token."""
     settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN, fingerprint="v1")
     async with bank(settings, NodeSettings("friend", token=TOKEN, fingerprint="v1")) as found:
         yield found
@@ -115,7 +114,7 @@ async def loopback() -> AsyncGenerator[Bank]:
         ({"versions": (7, 9)}, WrongVersion),
     ],
 )
-async def test_who_does_not_belong_there_is_told_why(wrong: dict[str, Any], error: type[Exception]) -> None:
+async def test_rejected_peer_receives_reason(wrong: dict[str, Any], error: type[Exception]) -> None:
     async with loopback() as there, trio.open_nursery() as nursery:
         me = Identity(**{"node": "stranger", "token": TOKEN, "fingerprint": "v1", **wrong})
         links = Links(attrs.evolve(me, token=TOKEN), lambda *_: None)
@@ -128,7 +127,7 @@ async def test_who_does_not_belong_there_is_told_why(wrong: dict[str, Any], erro
         nursery.cancel_scope.cancel()
 
 
-async def test_with_certificates_a_node_is_who_its_certificate_says_and_has_those_grants() -> None:
+async def test_certificate_determines_node_name_and_grants() -> None:
     authority = trustme.CA()
     settings = secured(authority, "bank", listen=["tcp://127.0.0.1:0"], grants={"admin": {"stop"}})
     async with bank(settings, secured(authority, "friend")) as there, trio.open_nursery() as nursery:
@@ -181,7 +180,7 @@ async def test_garbage_in_the_handshake_and_after_it() -> None:
             raw = Raw(stream, dials=True)
             if is_linked:
                 await raw.greet()
-                await eventually(lambda: len(there.node._board.links) == 2, WITHIN)
+                await eventually(lambda: len(there.node._sessions.links) == 2, WITHIN)
             else:
                 await raw.upgrade()
             await raw.send(BytesMessage(data=b"\x01\xff\xff\xff\xff no bundle"))
@@ -194,7 +193,7 @@ async def test_garbage_in_the_handshake_and_after_it() -> None:
 
 
 class Rogue:
-    """A node that has the token, and says what it likes."""
+    """An authenticated peer that sends arbitrary frames."""
 
     def __init__(self, there: Bank) -> None:
         self.links = Links(Identity("rogue", token=TOKEN, fingerprint="v1"), self._receive)
@@ -214,7 +213,7 @@ class Rogue:
         return link
 
     async def answer(self, operation: Operation, id: int = 0) -> Frame:
-        """Wait for what is said with that id."""
+        """Wait for the frame with this ID."""
         found: list[Frame] = await eventually(
             lambda: [frame for frame in self.came if (frame.operation, frame.id) == (operation, id)], WITHIN
         )
@@ -226,7 +225,7 @@ class Rogue:
         return msgspec.msgpack.decode((await self.answer(Operation.REPLY, 1)).meta, type=Found).address
 
 
-async def test_frames_without_sense_cost_themselves_and_many_of_them_the_link() -> None:
+async def test_invalid_frames_are_dropped_until_link_is_aborted() -> None:
     async with loopback() as there, trio.open_nursery() as nursery:
         rogue = Rogue(there)
         nursery.start_soon(rogue.dialer.run)
@@ -256,7 +255,7 @@ async def test_frames_without_sense_cost_themselves_and_many_of_them_the_link() 
 
 
 @pytest.mark.parametrize("what", ["frame", "message"])
-async def test_more_than_the_limit_ends_the_link_that_brings_it(what: str) -> None:
+async def test_oversized_input_closes_only_its_link(what: str) -> None:
     links = LinkSettings(bulk_frame=1 << 20)
     settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN, fingerprint="v1", links=links)
     async with bank(settings, NodeSettings("friend", token=TOKEN, fingerprint="v1")) as there:
@@ -281,12 +280,12 @@ async def test_more_than_the_limit_ends_the_link_that_brings_it(what: str) -> No
         await eventually(lambda: there.node.others == ("friend",), WITHIN)
 
 
-async def test_a_flood_of_connections_that_prove_nothing() -> None:
+async def test_node_survives_unauthenticated_connection_flood() -> None:
     links = LinkSettings(handshake=1.0, close=0.1)
     settings = NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=TOKEN, links=links)
     async with bank(settings, NodeSettings("friend", token=TOKEN)) as there:
         strangers = [await trio.open_tcp_stream("127.0.0.1", there.address.port) for _ in range(100)]
-        # Sixteen may come from one address, and one is a friend. Where the machine is slow, some have had their time
+        # The limit is 16 per address, including the healthy peer. On a slow machine, some time out
         # before the last ones come.
         await eventually(lambda: there.node.refused.total() == 100, WITHIN)
         found = take_snapshot(there.node).strangers

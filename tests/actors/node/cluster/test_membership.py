@@ -1,4 +1,4 @@
-"""Who is a member, and what becomes of the links when somebody is one no more. In virtual time, but for the sockets."""
+"""Joining, leaving and lease loss, and their effect on links. Uses a virtual clock and real sockets."""
 
 from __future__ import annotations
 
@@ -38,9 +38,7 @@ async def test_nodes_that_join_find_each_other(place: Place, autojump_clock: Moc
         assert await speaker.ask(Echo("hello")) == "c: hello"
 
 
-async def test_a_member_that_has_lost_its_lease_is_lost_for_all_and_they_for_it_until_it_has_joined_anew(
-    place: Place, autojump_clock: MockClock
-) -> None:
+async def test_lease_loss_isolates_member_until_it_rejoins(place: Place, autojump_clock: MockClock) -> None:
     async with place.members("a", "b", "c") as (a, b, _):
         there = await b.node.find("speaker", Speaker, at="a")
         back = await a.node.find("speaker", Speaker, at="b")
@@ -63,9 +61,7 @@ async def test_a_member_that_has_lost_its_lease_is_lost_for_all_and_they_for_it_
         assert len(seen_by_a) == len(seen_by_b) == 1
 
 
-async def test_a_member_that_leaves_is_gone_at_once_and_what_it_said_last_arrives(
-    place: Place, autojump_clock: MockClock
-) -> None:
+async def test_graceful_leave_delivers_queued_messages(place: Place, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, b):
         async with place.member("c") as c:
             await b.cluster.until(lambda members: len(members) == 3 and all(member.is_linked for member in members))
@@ -82,9 +78,7 @@ async def test_a_member_that_leaves_is_gone_at_once_and_what_it_said_last_arrive
         assert (await place.store.range("members/")).count == 2
 
 
-async def test_the_earlier_run_of_a_name_is_refused_and_a_new_one_is_taken_at_once(
-    place: Place, autojump_clock: MockClock
-) -> None:
+async def test_new_incarnation_replaces_stale_member(place: Place, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, _), place.member("c") as old:
         await a.cluster.until(lambda members: len(members) == 3 and members[2].is_linked)
         ends = await a.watch(await a.node.find("speaker", Speaker, at="c"))
@@ -93,7 +87,7 @@ async def test_the_earlier_run_of_a_name_is_refused_and_a_new_one_is_taken_at_on
             await a.cluster.until(lambda members: members[2].is_linked)
             assert ends == [("//c/speaker", "lost")]
             assert not old.cluster.has_joined
-            await trio.sleep(5 * TTL)  # nor do they take turns
+            await trio.sleep(5 * TTL)  # The two do not keep displacing each other.
             assert not old.cluster.has_joined
             assert old.node.others == ()
             assert await (await a.node.find("speaker", Speaker, at="c")).ask(Echo("new")) == "c: new"
@@ -101,9 +95,7 @@ async def test_the_earlier_run_of_a_name_is_refused_and_a_new_one_is_taken_at_on
         await old.cluster.until(lambda members: len(members) == 3)
 
 
-async def test_a_node_that_starts_anew_is_linked_again_where_it_listens_then(
-    place: Place, autojump_clock: MockClock
-) -> None:
+async def test_restarted_node_is_reached_at_new_address(place: Place, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, b):
         b.node.settings = attrs.evolve(b.node.settings, listen=[f"unix:{place.folder}/elsewhere"])
         assert b.node._nursery is not None
@@ -112,7 +104,7 @@ async def test_a_node_that_starts_anew_is_linked_again_where_it_listens_then(
         assert await (await a.node.find("speaker", Speaker, at="b")).ask(Echo("there")) == "b: there"
 
 
-async def test_who_looks_for_an_actor_goes_on_when_its_node_is_lost_meanwhile(
+async def test_find_retries_after_node_loss(
     place: Place, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with place.members("a", "b") as (a, b):
@@ -126,7 +118,7 @@ async def test_who_looks_for_an_actor_goes_on_when_its_node_is_lost_meanwhile(
                 a.node.give_up("b", "for a test")
 
 
-async def test_members_tell_what_they_can_do(place: Place, autojump_clock: MockClock) -> None:
+async def test_members_publish_capabilities(place: Place, autojump_clock: MockClock) -> None:
     async with place.members("a") as (a,), place.member("b", capabilities={"gpu"}, metadata={"rack": "7"}) as b:
         await a.cluster.until(lambda members: len(members) == 2)
         assert (a.cluster.members[1].capabilities, a.cluster.members[1].metadata) == ({"gpu"}, {"rack": "7"})
@@ -136,7 +128,7 @@ async def test_members_tell_what_they_can_do(place: Place, autojump_clock: MockC
         await a.cluster.until(lambda members: members[1].is_linked)
 
 
-async def test_the_store_may_be_away_for_less_than_the_ttl(place: Place, autojump_clock: MockClock) -> None:
+async def test_cluster_survives_store_outage_shorter_than_ttl(place: Place, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, b):
         ends = await a.watch(await a.node.find("speaker", Speaker, at="b"))
         for member in (a, b):

@@ -1,4 +1,4 @@
-"""Nodes on hosts of their own, and what they notice when the network or a process fails."""
+"""Failure detection under network partitions, packet loss and process pauses."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SOME = "numgen random mod 100 < 10 drop"
 
 FAULTS: dict[str, tuple[float, dict[str, str]]] = {
     "well": (0, {}),
-    "distant": (0, {}),  # a fifth of a second away, and less or more
+    "distant": (0, {}),  # 0.2 s of latency, with jitter
     "brief": (0.7, {"comes": "drop", "leaves": "drop"}),  # shorter than the silence that ends a link
     "short": (2.5, {"comes": "drop", "leaves": "drop"}),  # the link ends, and another one comes in time
     "long": (8, {"comes": "drop", "leaves": "drop"}),
@@ -34,7 +34,7 @@ FAULTS: dict[str, tuple[float, dict[str, str]]] = {
     "stopped": (8, {}),
     "lossy": (8, {"comes": SOME, "leaves": SOME}),
 }
-"""What is wrong with the host of this name, for how many seconds: in all directions, or in one."""
+"""The fault and its duration in seconds, by host."""
 
 
 async def test_each_fault_is_noticed_once_by_both_sides_and_by_nobody_else() -> None:
@@ -82,7 +82,7 @@ async def test_each_fault_is_noticed_once_by_both_sides_and_by_nobody_else() -> 
 
 
 STRICT = {"patience": 0, "links": {"beat": 0.3, "suspect": 2, "dead": 4}}
-"""Settings of a node that gives others up after four seconds of silence."""
+"""Settings that declare a peer lost after four seconds of silence."""
 
 
 @asynccontextmanager
@@ -95,8 +95,8 @@ async def pair(first: dict[str, Any], second: dict[str, Any]) -> AsyncGenerator[
         yield a, b
 
 
-async def test_a_process_that_was_paused_does_not_give_others_up() -> None:
-    """The others are patient with it, and it is not with them: but it was not they who were silent."""
+async def test_paused_node_keeps_its_peers() -> None:
+    """The paused node has the shorter timeout, but must not count its own pause against its peers."""
     patient = {"beat": 0.3, "suspect": 30, "dead": 60}
     async with pair({"links": patient}, STRICT) as (a, b):
         b.signal(signal.SIGSTOP)

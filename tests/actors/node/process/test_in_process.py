@@ -1,4 +1,4 @@
-"""Guarantees: an actor in a process of its own has the same ref, mailbox and supervisor as any other."""
+"""Messaging, cancellation and supervision of actors in child processes."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def test_a_function_runs_in_a_process_until_it_returns() -> None:
         assert (await ref.wait_stopped()).kind == "finished"
 
 
-async def test_what_comes_up_while_it_starts_is_told_to_the_spawner() -> None:
+async def test_child_startup_error_reaches_spawner() -> None:
     async with open_long() as system:
         with pytest.raises(StartFailed) as failed:
             await system.spawn(in_process(Worker), "", name="worker")
@@ -89,12 +89,12 @@ async def test_a_cancelled_start_leaves_no_process_behind() -> None:
 
 
 async def next_after(killed: int) -> int:
-    """The process that takes the place of a killed one, as soon as it is there."""
+    """Wait for the replacement of a killed process."""
     await eventually(lambda: children_of(os.getpid()).get("worker", killed) != killed, within=LONG)
     return children_of(os.getpid())["worker"]
 
 
-async def test_one_that_is_killed_while_it_starts_is_started_again(tmp_path: Path) -> None:
+async def test_child_killed_during_startup_is_restarted(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system:
         ref = await supervised(system, log)
@@ -105,7 +105,7 @@ async def test_one_that_is_killed_while_it_starts_is_started_again(tmp_path: Pat
         assert ref.generation == 3
 
 
-async def test_told_to_stop_it_does_not_wait_for_its_start(tmp_path: Path) -> None:
+async def test_stop_interrupts_child_startup(tmp_path: Path) -> None:
     async with open_long() as system:
         ref = await supervised(system)
         killed = await ref.ask(WhoAreYou())
@@ -128,7 +128,7 @@ async def test_a_crash_keeps_the_ref_and_the_mailbox_and_brings_a_fresh_process(
         assert system.dead_letters.by_reason == {"crashed": 1}
 
 
-async def test_a_killed_process_answers_as_a_crash_and_loses_only_the_message_in_hand(tmp_path: Path) -> None:
+async def test_killed_child_loses_only_message_in_flight(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system, trio.open_nursery() as nursery:
         ref = await supervised(system, log)
@@ -163,7 +163,7 @@ async def test_an_actor_that_stops_itself_ends_its_process_healthily() -> None:
         assert has_ended(pid)
 
 
-async def test_a_process_that_is_busy_for_an_asker_who_has_gone_is_killed(tmp_path: Path) -> None:
+async def test_child_is_killed_after_overrun(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system:
         ref = await supervised(system, log, overrun=0.2)
@@ -207,7 +207,7 @@ async def test_cancelling_reaches_the_handler_and_the_process_goes_on(tmp_path: 
         assert ref.generation == 1
 
 
-async def test_the_next_message_waits_for_a_shielded_one_whose_asker_has_gone(tmp_path: Path) -> None:
+async def test_abandoned_shielded_request_blocks_next_message(tmp_path: Path) -> None:
     log, go = tmp_path / "log", tmp_path / "go"
     async with open_long() as system:
         ref = await supervised(system, log, overrun=LONG)
@@ -222,7 +222,7 @@ async def test_the_next_message_waits_for_a_shielded_one_whose_asker_has_gone(tm
         assert ref.generation == 1
 
 
-async def test_a_message_that_nobody_waits_for_any_more_never_reaches_the_process(tmp_path: Path) -> None:
+async def test_abandoned_request_is_not_forwarded(tmp_path: Path) -> None:
     log, go = tmp_path / "log", tmp_path / "go"
     async with open_long() as system, trio.open_nursery() as nursery:
         ref = await supervised(system, log)
@@ -235,7 +235,7 @@ async def test_a_message_that_nobody_waits_for_any_more_never_reaches_the_proces
         assert lines(log) == ["spins"]
 
 
-async def test_more_messages_may_be_there_at_a_time() -> None:
+async def test_ahead_allows_several_messages_in_flight() -> None:
     async with open_long() as system, trio.open_nursery() as nursery:
         ref = await system.spawn(in_process(late, ahead=2))
         answers: list[int] = []
@@ -249,7 +249,7 @@ async def test_more_messages_may_be_there_at_a_time() -> None:
         assert 0 in answers
 
 
-async def test_what_is_in_its_mailbox_there_comes_back_when_it_crashes(tmp_path: Path) -> None:
+async def test_forwarded_messages_are_requeued_after_crash(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system:
         ref = await supervised(system, log, ahead=50)
@@ -273,7 +273,7 @@ async def test_a_pool_of_processes_shares_the_work() -> None:
         await eventually(lambda: len(pids) == 2, within=LONG)
 
 
-async def test_what_cannot_cross_is_refused_and_the_process_goes_on() -> None:
+async def test_unserializable_message_does_not_stop_child() -> None:
     async with open_long() as system:
         ref: Any = await system.spawn(in_process(echo), 1)
         with pytest.raises(NotPortable):
@@ -285,7 +285,7 @@ async def test_what_cannot_cross_is_refused_and_the_process_goes_on() -> None:
         assert system.dead_letters.by_reason["refused"] >= 1
 
 
-async def test_a_kill_ends_what_the_process_has_started_too(tmp_path: Path) -> None:
+async def test_kill_includes_subprocesses_of_child(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system:
         ref = await system.spawn(in_process(Worker), str(log))
@@ -310,6 +310,6 @@ def test_a_body_that_another_process_cannot_import_is_refused(body: Any) -> None
 
 
 @pytest.mark.parametrize("options", [{"ahead": 0}, {"ahead": True}, {"ahead": 1.5}, {"overrun": -1}])
-def test_options_that_make_no_sense_are_refused(options: Any) -> None:
+def test_in_process_rejects_invalid_options(options: Any) -> None:
     with pytest.raises(InvalidSetting):
         in_process(Worker, **options)

@@ -1,4 +1,4 @@
-"""Guarantees: a process ends with the program, within its deadline, and its report is a part of the program's."""
+"""A child process shares its parent's lifetime, shutdown deadline and shutdown report."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def lines(log: Path) -> list[str]:
     return log.read_text().splitlines() if log.exists() else []
 
 
-async def test_its_shutdown_report_is_a_child_of_the_actor(tmp_path: Path) -> None:
+async def test_child_report_is_nested_in_actor_report(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_system(shutdown_within=LONG) as system:
         ref = await system.spawn(in_process(Worker), str(log), name="worker")
@@ -40,7 +40,7 @@ async def test_its_shutdown_report_is_a_child_of_the_actor(tmp_path: Path) -> No
     assert lines(log) == ["the last one", "ends: drained"]
 
 
-async def test_one_that_does_not_report_in_time_is_killed_and_the_report_says_so(tmp_path: Path) -> None:
+async def test_unresponsive_child_is_killed_and_reported(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_system(shutdown_within=1) as system:
         ref = await system.spawn(in_process(Worker), str(log), name="worker")
@@ -51,13 +51,13 @@ async def test_one_that_does_not_report_in_time_is_killed_and_the_report_says_so
     report = system.report
     assert report is not None
     assert not report.is_healthy()
-    assert report.outcome == "completed"  # nothing here ran on
+    assert report.outcome == "completed"  # No local task overran.
     (process,) = [node for node in report.walk() if node.name == f"process-{pid}"]
     assert process.outcome == "killed"
     assert "/worker sent no shutdown report in time" in process.annotations[0]
 
 
-async def test_the_deadline_of_the_program_is_that_of_the_process(tmp_path: Path) -> None:
+async def test_child_inherits_shutdown_deadline(tmp_path: Path) -> None:
     """A handler that waits there is cancelled in time for the clean-up and for the report."""
     log = tmp_path / "log"
     async with open_system(shutdown_within=2) as system:
@@ -73,7 +73,7 @@ async def test_the_deadline_of_the_program_is_that_of_the_process(tmp_path: Path
 
 
 @pytest.mark.parametrize("busy", [False, True], ids=["a busy process", "a busy program"])
-async def test_a_killed_program_takes_its_processes_along(tmp_path: Path, busy: bool) -> None:
+async def test_children_exit_when_parent_is_killed(tmp_path: Path, busy: bool) -> None:
     log = tmp_path / "log"
     command = [sys.executable, "-m", "tests.actors.node._bodies", str(log), *(["busy"] if busy else [])]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as program:  # noqa: ASYNC220
@@ -86,7 +86,7 @@ async def test_a_killed_program_takes_its_processes_along(tmp_path: Path, busy: 
         await eventually(lambda: all(map(has_ended, pids)), within=LONG)
 
 
-def test_where_no_signal_does_it_a_thread_ends_the_process_with_the_program() -> None:
+def test_child_exits_with_parent_without_setsig() -> None:
     code = (
         "import fcntl, sys; from actors.node._process._boot import end_with; vars(fcntl).pop('F_SETSIG', None)\n"
         "end_with(int(sys.argv[1]))\nwhile True: pass"
@@ -98,7 +98,7 @@ def test_where_no_signal_does_it_a_thread_ends_the_process_with_the_program() ->
     assert process.wait(LONG) == -signal.SIGKILL
 
 
-async def test_signals_that_a_terminal_or_a_service_manager_sends_do_not_end_it() -> None:
+async def test_child_ignores_termination_signals() -> None:
     async with open_system(shutdown_within=LONG) as system:
         ref = await system.spawn(in_process(Worker), "/dev/null")
         pid = await ref.ask(WhoAreYou())
@@ -108,7 +108,7 @@ async def test_signals_that_a_terminal_or_a_service_manager_sends_do_not_end_it(
         assert await ref.ask(Square(2)) == 4
 
 
-async def test_what_it_prints_and_logs_goes_where_the_program_does(
+async def test_child_inherits_output_and_logging(
     capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     handler = logging.StreamHandler()
@@ -125,7 +125,7 @@ async def test_what_it_prints_and_logs_goes_where_the_program_does(
     assert "LOG WARNING a.logger logged in the process\n" in errors
 
 
-async def test_ending_it_while_the_program_lives_has_no_deadline(tmp_path: Path) -> None:
+async def test_child_stop_outside_shutdown_has_no_deadline(tmp_path: Path) -> None:
     log, go = tmp_path / "log", tmp_path / "go"
     async with open_system(shutdown_within=0.5) as system, trio.open_nursery() as nursery:
         ref = await system.spawn(in_process(Worker), str(log))

@@ -1,4 +1,4 @@
-"""Guarantees: a ref works the same when its actor lives in another process."""
+"""Remote refs behave like local refs."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ from tests.actors.node._pair import (
 
 
 async def recorder(pair: Pair, log: list[Any], **options: Any) -> Ref[Any]:
-    """A recorder on the other node, as this one sees it."""
+    """Return a remote ref to a new recorder."""
     ref = await pair.there.spawn(Recorder, log, name="recorder", **options)
     pair.b.export(ref, "recorder")
     found: Ref[Any] = await pair.find("recorder", Recorder)
@@ -82,7 +82,7 @@ async def test_the_same_actor_has_one_ref(autojump_clock: trio.abc.Clock) -> Non
         assert await recorder(pair, []) is await pair.find("recorder", Recorder)
 
 
-async def test_a_request_whose_asker_has_gone_is_not_handled(autojump_clock: trio.abc.Clock) -> None:
+async def test_abandoned_remote_request_is_not_handled(autojump_clock: trio.abc.Clock) -> None:
     log: list[Any] = []
     async with open_pair() as pair:
         ref = await recorder(pair, log)
@@ -107,7 +107,7 @@ async def test_cancelling_an_ask_cancels_its_handler(autojump_clock: trio.abc.Cl
         assert log == [1, 2]
 
 
-async def test_errors_are_those_of_an_actor_nearby(autojump_clock: trio.abc.Clock) -> None:
+async def test_remote_errors_match_local_errors(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(unread_failures=True) as pair:
         supervision = await pair.there.supervise(one_for_one(), Child(Recorder, [], name="recorder"))
         pair.b.export(supervision.child("recorder", Recorder), "recorder")
@@ -122,7 +122,7 @@ async def test_errors_are_those_of_an_actor_nearby(autojump_clock: trio.abc.Cloc
         assert await ref.ask(Ask(1)) == 1  # it was restarted, and the ref is good
 
 
-async def test_an_answer_that_cannot_be_sent_is_an_error_for_the_asker_alone(autojump_clock: trio.abc.Clock) -> None:
+async def test_unserializable_reply_fails_only_its_request(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         ref = await recorder(pair, [])
         with pytest.raises(NotPortable, match="reply"):
@@ -130,7 +130,7 @@ async def test_an_answer_that_cannot_be_sent_is_an_error_for_the_asker_alone(aut
         assert await ref.ask(Ask(1)) == 1
 
 
-async def test_a_message_that_cannot_be_sent_is_refused_where_it_is_sent(autojump_clock: trio.abc.Clock) -> None:
+async def test_unserializable_message_raises_at_sender(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         doer = await pair.there.spawn(Doer, name="doer")
         pair.b.export(doer, "doer")
@@ -141,7 +141,7 @@ async def test_a_message_that_cannot_be_sent_is_refused_where_it_is_sent(autojum
             await ref.ask(DoNow(print))
 
 
-async def test_a_full_mailbox_there_makes_senders_here_wait(autojump_clock: trio.abc.Clock) -> None:
+async def test_full_remote_mailbox_applies_backpressure(autojump_clock: trio.abc.Clock) -> None:
     log: list[Any] = []
     async with open_pair() as pair:
         ref = await recorder(pair, log, mailbox=Mailbox(limit=10))
@@ -163,8 +163,8 @@ async def test_a_full_mailbox_there_makes_senders_here_wait(autojump_clock: trio
         assert log == [1, -1, *range(2, WINDOW + 2), -5]
 
 
-async def test_requests_that_are_given_up_take_no_room(autojump_clock: trio.abc.Clock) -> None:
-    """Neither there, behind a full mailbox, nor on the way: more of them than may be on their way at a time."""
+async def test_abandoned_requests_release_credit(autojump_clock: trio.abc.Clock) -> None:
+    """Abandon more requests than the window holds, both behind a full mailbox and in flight."""
     async with open_pair() as pair:
         ref = await recorder(pair, [], mailbox=Mailbox(limit=1))
         async with trio.open_nursery() as nursery:
@@ -179,7 +179,7 @@ async def test_requests_that_are_given_up_take_no_room(autojump_clock: trio.abc.
             assert await ref.ask(Ask(5)) == 5
 
 
-async def test_the_policy_of_the_mailbox_there_holds(autojump_clock: trio.abc.Clock) -> None:
+async def test_remote_mailbox_overflow_policy_applies(autojump_clock: trio.abc.Clock) -> None:
     log: list[Any] = []
     async with open_pair() as pair:
         rejecting = await recorder(pair, log, mailbox=Mailbox(limit=1, policy="reject"))
@@ -200,7 +200,7 @@ async def test_the_policy_of_the_mailbox_there_holds(autojump_clock: trio.abc.Cl
             assert {type(outcome) for outcome in outcomes} == {int, error}
 
 
-async def test_an_actor_that_has_ended_takes_nothing(autojump_clock: trio.abc.Clock) -> None:
+async def test_stopped_remote_actor_rejects_messages(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         ref = await recorder(pair, [])
         await pair.there.find("/recorder", Recorder).stop()
@@ -214,7 +214,7 @@ async def test_an_actor_that_has_ended_takes_nothing(autojump_clock: trio.abc.Cl
             await pair.find("recorder", Recorder)
 
 
-async def test_a_lookup_names_what_the_actor_is_made_from(autojump_clock: trio.abc.Clock) -> None:
+async def test_find_checks_actor_type(autojump_clock: trio.abc.Clock) -> None:
     async def other(inbox: Inbox[Note]) -> None: ...
 
     async with open_pair() as pair:
@@ -223,7 +223,7 @@ async def test_a_lookup_names_what_the_actor_is_made_from(autojump_clock: trio.a
             await pair.find("recorder", other)
 
 
-async def test_only_what_is_named_may_come_from_outside(autojump_clock: trio.abc.Clock) -> None:
+async def test_export_restricts_message_classes(autojump_clock: trio.abc.Clock) -> None:
     log: list[Any] = []
     async with open_pair() as pair:
         local = await pair.there.spawn(Recorder, log)
@@ -235,7 +235,7 @@ async def test_only_what_is_named_may_come_from_outside(autojump_clock: trio.abc
 
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])
-async def test_an_actor_elsewhere_is_ended_by_who_may(mode: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_remote_stop_with_grant(mode: str, autojump_clock: trio.abc.Clock) -> None:
     log: list[Any] = []
     async with open_pair(b_grants={"a": ["stop"]}) as pair:
         ref = await recorder(pair, log)
@@ -247,7 +247,7 @@ async def test_an_actor_elsewhere_is_ended_by_who_may(mode: str, autojump_clock:
         assert log == {"stop": [1, -1], "drain": [1, -1, 2], "kill": [1]}[mode]
 
 
-async def test_nobody_is_ended_by_who_may_not(autojump_clock: trio.abc.Clock) -> None:
+async def test_remote_stop_without_grant_is_rejected(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(b_grants={"c": ["stop"]}) as pair:
         ref = await recorder(pair, [])
         with pytest.raises(NotGranted):
@@ -290,7 +290,7 @@ async def test_a_sender_can_be_watched_from_another_node(autojump_clock: trio.ab
 
 @attrs.frozen
 class Parcel(Request[bool]):
-    """Answered with whether it is undamaged."""
+    """A request that returns whether its payload is intact."""
 
     hash: int
     data: bytes
@@ -307,7 +307,7 @@ class Depot(Actor[Parcel]):
 
 
 async def test_cancelling_senders_damages_no_message() -> None:
-    """A storm of it, while large and small messages leave by a narrow socket."""
+    """Cancel repeatedly while messages of mixed sizes pass through a small socket buffer."""
     rng, sound = random.Random(5), list[bool]()
     async with open_pair(sockets=True) as pair:
         pair.b.export(await pair.there.spawn(Depot, sound, name="depot"), "depot")
@@ -327,7 +327,7 @@ async def test_cancelling_senders_damages_no_message() -> None:
     assert len(sound) > 50
 
 
-async def test_who_has_only_sent_takes_nothing_until_it_is_exported(autojump_clock: trio.abc.Clock) -> None:
+async def test_unexported_sender_rejects_messages(autojump_clock: trio.abc.Clock) -> None:
     log: list[int] = []
 
     async def front(inbox: Inbox[Note], ref: Ref[Any]) -> None:
@@ -347,5 +347,5 @@ async def test_who_has_only_sent_takes_nothing_until_it_is_exported(autojump_clo
         assert log == [5, 6, 7]
 
 
-def test_a_crash_is_told_by_its_class() -> None:
+def test_remote_failure_names_exception_class() -> None:
     assert str(RemoteFailure(Crash.__qualname__, "so", "")) == "Crash: so"

@@ -1,4 +1,4 @@
-"""Guarantees: what a link that breaks, and a node that is lost, mean for refs, requests and watches."""
+"""The effect of disconnects and lost nodes on refs, requests and watches."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def exported(pair: Pair, log: list[Any], name: str = "recorder") -> Ref[An
     return ref
 
 
-async def test_refs_and_watches_outlive_a_link_that_is_renewed(autojump_clock: trio.abc.Clock) -> None:
+async def test_refs_and_watches_survive_reconnect(autojump_clock: trio.abc.Clock) -> None:
     log: list[Any] = []
     seen: list[Any] = []
     async with open_pair() as pair:
@@ -43,7 +43,7 @@ async def test_refs_and_watches_outlive_a_link_that_is_renewed(autojump_clock: t
         assert seen == [(ref, Exit("stopped"))]
 
 
-async def test_an_end_while_there_was_no_link_is_told_by_the_next(autojump_clock: trio.abc.Clock) -> None:
+async def test_missed_exit_is_replayed_after_reconnect(autojump_clock: trio.abc.Clock) -> None:
     seen: list[Any] = []
     async with open_pair() as pair:
         ref = await exported(pair, [])
@@ -78,7 +78,7 @@ async def test_a_request_on_a_broken_link_has_an_unknown_outcome(autojump_clock:
         assert log == [1, 2]  # nobody waited any more: the handler was cancelled
 
 
-async def test_a_request_that_has_not_left_was_not_delivered(autojump_clock: trio.abc.Clock) -> None:
+async def test_unsent_request_raises_not_delivered(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         ref = await exported(pair, [])
         outcomes: list[Any] = []
@@ -93,7 +93,7 @@ async def test_a_request_that_has_not_left_was_not_delivered(autojump_clock: tri
         assert isinstance(outcomes[0], (NotDelivered, DeliveryUnknown))
 
 
-async def test_a_node_that_stays_away_is_lost_once_and_for_both(autojump_clock: trio.abc.Clock) -> None:
+async def test_reconnect_timeout_notifies_both_sides_once(autojump_clock: trio.abc.Clock) -> None:
     log: list[Any] = []
     seen: list[Any] = []
     async with open_pair() as pair:
@@ -122,7 +122,7 @@ async def test_a_node_that_stays_away_is_lost_once_and_for_both(autojump_clock: 
         assert len(seen) == 1
 
 
-async def test_each_break_is_waited_for_anew(autojump_clock: trio.abc.Clock) -> None:
+async def test_each_disconnect_restarts_reconnect_timeout(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         ref = await exported(pair, [])
         for _ in range(4):
@@ -134,8 +134,8 @@ async def test_each_break_is_waited_for_anew(autojump_clock: trio.abc.Clock) -> 
         assert await ref.ask(Ask(1)) == 1
 
 
-async def test_what_one_side_has_given_up_is_over_for_the_other(autojump_clock: trio.abc.Clock) -> None:
-    """One side may miss the other earlier: after that neither goes on with the old refs."""
+async def test_discarded_session_ends_on_both_sides(autojump_clock: trio.abc.Clock) -> None:
+    """One side may time out first. The old refs must then be invalid on both."""
     async with open_pair(b_patience=0.1, a_patience=5.0) as pair:
         ref = await exported(pair, [])
         pair.cable.cut()
@@ -146,7 +146,9 @@ async def test_what_one_side_has_given_up_is_over_for_the_other(autojump_clock: 
         assert await (await pair.find("recorder", Recorder)).ask(Ask(1)) == 1
 
 
-async def test_a_node_that_leaves_is_lost_at_once(autojump_clock: trio.abc.Clock) -> None:
+async def test_a_node_that_leaves_is_lost_at_once(
+    autojump_clock: trio.abc.Clock, caplog: pytest.LogCaptureFixture
+) -> None:
     async with open_pair() as pair:
         ref = await exported(pair, [])
         started = trio.current_time()
@@ -154,9 +156,12 @@ async def test_a_node_that_leaves_is_lost_at_once(autojump_clock: trio.abc.Clock
         exit_ = await ref.wait_stopped()
         assert exit_.kind in ("lost", "stopped")
         assert trio.current_time() - started < 0.5
+        await trio.sleep(10)
+        assert pair.a.others == ()
+        assert "Disconnected from node" not in caplog.text
 
 
-async def test_a_second_connection_takes_over_without_losing_or_turning_anything(
+async def test_link_handover_preserves_messages_and_order(
     autojump_clock: trio.abc.Clock,
 ) -> None:
     log: list[Any] = []
@@ -184,8 +189,8 @@ async def test_a_second_connection_takes_over_without_losing_or_turning_anything
         assert len(log) > 100
 
 
-async def test_a_node_may_be_run_again(autojump_clock: trio.abc.Clock) -> None:
-    """Its keeper has crashed: what was exported and found is good still."""
+async def test_node_survives_keeper_restart(autojump_clock: trio.abc.Clock) -> None:
+    """Exports and remote refs survive a crash of the keeper."""
     async with open_pair(unread_failures=True) as pair:
         ref = await exported(pair, [])
         keeper = pair.there.find("/net/node", NodeKeeper)
@@ -209,7 +214,7 @@ async def test_a_node_that_cannot_listen_does_not_start() -> None:
             await node.find("recorder", Recorder, at="b")
 
 
-async def test_terminated_of_a_lost_actor_says_so(autojump_clock: trio.abc.Clock) -> None:
+async def test_terminated_reports_lost_actor(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         ref = await exported(pair, [])
         pair.cable.cut()

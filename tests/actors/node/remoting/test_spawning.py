@@ -1,4 +1,4 @@
-"""Guarantees: actors that are started on another node, and how long they live."""
+"""Remote spawning and the lifetime of spawned actors."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Add(Request[int]):
 
 @attrs.frozen
 class Start:
-    """Where a counter begins."""
+    """A counter's initial value."""
 
     at: int
     steps: tuple[int, ...] = ()
@@ -61,7 +61,7 @@ async def test_an_actor_is_started_on_another_node_with_its_arguments(autojump_c
         assert await ref.stop() == Exit("stopped")
 
 
-async def test_what_goes_wrong_at_the_start_is_told(autojump_clock: trio.abc.Clock) -> None:
+async def test_remote_spawn_reports_startup_errors(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(**GRANTED) as pair:
         with pytest.raises(NotABody):
             await pair.a.spawn_on("b", Counter, Start(1))
@@ -77,14 +77,14 @@ async def test_what_goes_wrong_at_the_start_is_told(autojump_clock: trio.abc.Clo
             await pair.a.spawn_on("b", Counter, Start(1), name="one")
 
 
-async def test_who_has_no_right_starts_nothing(autojump_clock: trio.abc.Clock) -> None:
+async def test_remote_spawn_requires_grant(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         pair.b.allow(Counter)
         with pytest.raises(NotGranted):
             await pair.a.spawn_on("b", Counter, Start(1))
 
 
-async def test_its_failure_is_told_and_harms_nobody_else(autojump_clock: trio.abc.Clock) -> None:
+async def test_spawned_actor_failure_is_isolated(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(unread_failures=True, **GRANTED) as pair:
         pair.b.allow(Counter)
         one = await pair.a.spawn_on("b", Counter, Start(1))
@@ -96,7 +96,7 @@ async def test_its_failure_is_told_and_harms_nobody_else(autojump_clock: trio.ab
         assert await two.ask(Add(1)) == 2
 
 
-async def test_it_ends_with_the_node_that_has_started_it(autojump_clock: trio.abc.Clock) -> None:
+async def test_spawned_actor_stops_with_session(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(**GRANTED) as pair:
         pair.b.allow(Counter)
         await pair.a.spawn_on("b", Counter, Start(1), name="counter")

@@ -1,4 +1,4 @@
-"""Traces go on over links: one trace over both nodes, each span below the one that caused it."""
+"""Trace propagation and span parentage across nodes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Relay(Request[int]):
 
 
 class Relays(Actor[Relay]):
-    """Stands between a caller here and an actor there."""
+    """An actor between a local caller and a remote actor."""
 
     def __init__(self, there: Any) -> None:
         self.there = there
@@ -67,7 +67,7 @@ async def relayed(pair: Pair, log: list[Any]) -> None:
     assert log == [7, 8]
 
 
-async def test_a_trace_goes_on_at_another_node(autojump_clock: MockClock, spans: Spans) -> None:
+async def test_trace_propagates_across_nodes(autojump_clock: MockClock, spans: Spans) -> None:
     async with open_pair(tracer=spans.tracer) as pair:
         await relayed(pair, [])
     found = spans.ended()
@@ -84,7 +84,7 @@ async def test_a_trace_goes_on_at_another_node(autojump_clock: MockClock, spans:
 
 
 @pytest.mark.parametrize("traced", ["here", "there"])
-async def test_a_node_without_a_tracer_just_goes_on(autojump_clock: MockClock, spans: Spans, traced: str) -> None:
+async def test_node_without_tracer_interoperates(autojump_clock: MockClock, spans: Spans, traced: str) -> None:
     async with open_pair(**{f"{traced}_tracer": spans.tracer}) as pair:
         await relayed(pair, [])
     found = spans.ended()
@@ -95,7 +95,7 @@ async def test_a_node_without_a_tracer_just_goes_on(autojump_clock: MockClock, s
         assert found["handle Ask /far"].parent is None
 
 
-async def test_an_answer_that_is_told_goes_on_too(autojump_clock: MockClock, spans: Spans) -> None:
+async def test_trace_propagates_in_tell_to_sender(autojump_clock: MockClock, spans: Spans) -> None:
     class Teller(Recorder):
         @handles(Ask)
         def answer(self, msg: Ask) -> int:
@@ -118,9 +118,9 @@ async def test_an_answer_that_is_told_goes_on_too(autojump_clock: MockClock, spa
 
 
 @pytest.mark.parametrize("traceparent", ["", "00", "no-hex-at-all", "00-12-34-56", "00-" + 32 * "é" + "-12-01"])
-async def test_what_is_no_traceparent_does_not_leave(autojump_clock: MockClock, spans: Spans, traceparent: str) -> None:
+async def test_invalid_traceparent_is_not_sent(autojump_clock: MockClock, spans: Spans, traceparent: str) -> None:
     class Odd:
-        """A tracer of somebody else."""
+        """A third-party tracer."""
 
         async def traced(self, ask: Any, answer: Any, /) -> Any:
             ask.traceparent = traceparent
