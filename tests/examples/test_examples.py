@@ -57,7 +57,9 @@ def test_dashboard_example_starts_and_stops() -> None:
 
 def test_remote_asks_watches_and_finds_again() -> None:
     status, output, errors = python("-m", "examples.remote")
-    assert (status, errors) == (0, "")
+    assert status == 0
+    # The first bank is killed, which warns. The second one shuts down gracefully, which must not.
+    assert errors == "Disconnected from node 'bank' (the connection broke). Messages in flight may be lost.\n"
     lines = output.splitlines()
     assert lines[:6] == [
         "found //bank/alice",
