@@ -559,6 +559,11 @@ def _class_of(message: object) -> str:
     return _named(type(message))
 
 
+def combine_failures(causes: list[Exception]) -> Exception:
+    """Return the only failure, or an exception group if there are several."""
+    return causes[0] if len(causes) == 1 else ExceptionGroup("multiple failures in an actor and its children", causes)
+
+
 def describe_error(cause: BaseException) -> str:
     """Return the exception's class name and the first 200 characters of its message."""
     # A broken __str__ must not hide the original failure.

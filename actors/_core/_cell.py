@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from actors._errors import ActorCrashed, ActorStopped, MessageRefused, WrongThread
+from actors._errors import ActorCrashed, ActorStopped, MessageRefused, WrongThread, combine_failures
 from actors._mailbox._queue import (
     INLINE,
     NO_HANDLERS,
@@ -29,7 +29,8 @@ from actors._mailbox._queue import (
 from lifecycle import TaskRecord
 
 from ._asks import PendingAsks
-from ._cell_state import TRANSITIONS
+from ._cell_extras import CellExtras
+from ._cell_state import STOP_SEVERITY, TRANSITIONS
 from ._message import Exit
 from ._ref import Ref
 
@@ -44,7 +45,6 @@ if TYPE_CHECKING:
 
     from ._actor import Actor
     from ._body import Body
-    from ._cell_extras import CellExtras
     from ._cell_state import (
         InstanceState,
         LoopSignal,
@@ -62,8 +62,6 @@ if TYPE_CHECKING:
 
 UNAVAILABLE_LOAD = 1_000_000
 """The load penalty for an actor that is not running, so that routers choose it last."""
-
-STOP_SEVERITY = {"drain": 1, "stop": 2, "kill": 3}
 
 
 class Cell(TaskRecord):
@@ -177,7 +175,7 @@ class Cell(TaskRecord):
 
     def reset_signal(self) -> None:
         """Prepare to enter the message loop. Only a request to leave carries over."""
-        self.signal = "leave" if self.leave else None
+        self.signal = "leave" if self.supervision == "halting" or self.failures else None
 
     def end_inbox(self) -> None:
         """Record that the body has read its inbox to the end."""
@@ -228,17 +226,13 @@ class Cell(TaskRecord):
     def context(self) -> ActorContext[Any]:
         """The actor's context, created on first use to save memory."""
         if self._context is None:
-            from ._context import ActorContext
-
-            self._context = ActorContext(self)
+            self._context = self.system.new_context_(self)
         return self._context
 
     @property
     def extras(self) -> CellExtras:
         """The rarely used state (watches, timers, stash, dependents), created on first use."""
         if self._extras is None:
-            from ._cell_extras import CellExtras
-
             self._extras = CellExtras(self)
         return self._extras
 
@@ -654,7 +648,7 @@ class Cell(TaskRecord):
             if self.scope is not None and (mode == "kill" or self.body.interrupt_on_stop or self.state == "restarting"):
                 self.signal = "leave"
                 self.scope.cancel()
-        if self.stop_requested:
+        if self.state == "restarting" and self.stop_requested:
             self.decide("end")
             self.changed()
         self.box.wake()
@@ -698,8 +692,10 @@ class Cell(TaskRecord):
     def discard_current(self, cause: Exception | None = None) -> None:
         """Discard the message whose handler was cancelled. `cause` is given if a restart cancelled it."""
         item, self.current = self.current, None
-        message, sender, ask = item or NO_ITEM
-        if item is not None and sender is not INLINE:
+        if item is None:
+            return
+        message, sender, ask = item
+        if sender is not INLINE:
             if cause is not None and ask is not None:
                 ask.fail(ActorCrashed(self.path, message, cause))
             self.discard(item, "killed")
@@ -731,11 +727,6 @@ class Cell(TaskRecord):
     def on_later_dropped(self, ask: Ask) -> None:
         """Handle a `Later` that was garbage collected without a reply."""
         self.extras.on_later_dropped(ask)
-
-
-def combine_failures(causes: list[Exception]) -> Exception:
-    """Return the only failure, or an exception group if there are several."""
-    return causes[0] if len(causes) == 1 else ExceptionGroup("multiple failures in an actor and its children", causes)
 
 
 def create_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:

@@ -23,12 +23,13 @@ from actors._errors import (
     NotInHand,
     StashFull,
     WrongThread,
+    combine_failures,
     describe_error,
 )
 from actors._mailbox._queue import INLINE, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_abandoned, uncharge
 
 from ._actor import Actor
-from ._cell import STOP_SEVERITY, combine_failures
+from ._cell_state import STOP_SEVERITY
 from ._current import CURRENT
 from ._message import Terminated
 from ._namespace import ChildNamespace

@@ -78,3 +78,6 @@ Shortfall = Literal[
     "cleanup_timed_out",  # -> messages_left
     "messages_left",  # Final. A drain discarded accepted messages.
 ]
+
+STOP_SEVERITY: Final = {"drain": 1, "stop": 2, "kill": 3}
+"""A stop request overrides an earlier one only if it is more severe."""

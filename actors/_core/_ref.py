@@ -220,8 +220,6 @@ class Ref(Generic[M_contra]):
 
     async def _wait_ended(self, operation: str) -> Exit:
         cell = self.box_.cell
-        if current_cell() is None:
-            return await cell.wait_ended()
         try:
             with Wait(lambda: stop_edges(cell)):
                 return await cell.wait_ended()
@@ -229,10 +227,12 @@ class Ref(Generic[M_contra]):
             raise WouldDeadlock(self.path, operation) from cycle
 
     async def _end(self, mode: Any) -> Exit:
-        self._refuse_deadlock(f"{mode}()")
+        operation = f"{mode}()"
+        self._refuse_deadlock(operation)
         cell = self.box_.cell
         cell.end(mode)
-        exit_ = await self._wait_ended(f"{mode}()")
+        # Only an actor can be part of a deadlock.
+        exit_ = await (cell.wait_ended() if current_cell() is None else self._wait_ended(operation))
         self.box_.slice.renew()
         return exit_
 

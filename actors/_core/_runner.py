@@ -258,9 +258,7 @@ def _drain_overruled(cell: Cell) -> bool:
 
 def _check_drained(cell: Cell, exit_: Exit) -> Exit:
     """Report the messages that a drain is about to discard. Return the exit, which is then not *drained*."""
-    draining = cell.ending == "drain" or (
-        cell.ending is None and cell.supervisor is not None and cell.supervisor.is_draining_
-    )
+    draining = cell.ending == "drain" or (cell.supervisor is not None and cell.supervisor.is_draining_)
     if draining and cell.is_ready and not cell.body.interrupt_on_stop and (unprocessed := cell.backlog()):
         if exit_.kind != "killed":
             cell.drain_failed(unprocessed)
@@ -296,7 +294,8 @@ async def _clear(cell: Cell, exit_: Exit) -> Exit:
 async def _finish(cell: Cell, exit_: Exit) -> Exit:
     """Stop the children, then call the `stopping` hook. Runs even if the task is being cancelled."""
     cell.enter("stopping")
-    exit_ = _check_drained(cell, exit_)
+    if cell.ending in (None, "drain"):
+        exit_ = _check_drained(cell, exit_)
     cell.close_box()
     cell.discard_current()
     cell.box.flush("stopped")
@@ -310,7 +309,7 @@ async def _finish(cell: Cell, exit_: Exit) -> Exit:
     finally:
         exit_ = cell.exit_with_failures(exit_)
         instance = cell.original_instance
-        if instance is not None and cell.has_instance:
+        if instance is not None and "stopping" in instance.hooks_ and cell.has_instance:
             failure = await _call_hook(cell, instance, "stopping", exit_)  # noqa: ASYNC102 (shielded inside)
             if failure is not None:
                 cell.failures = [*(cell.failures or ()), failure]

@@ -111,7 +111,15 @@ def _log_failed_start(cell: Cell) -> None:
         cell.system.log_(cell, logging.ERROR, "failed to start: %r", cell.exit.cause, error=cell.exit.cause)
 
 
-async def spawn(node: ChildNamespace, what: Any, args: tuple[Any, ...], **options: Any) -> Ref[Any]:
+async def spawn(
+    node: ChildNamespace,
+    what: Any,
+    args: tuple[Any, ...],
+    name: str | None,
+    mailbox: Mailbox | None,
+    inline: bool | None,
+    needs: Iterable[AnyRef],
+) -> Ref[Any]:
     """Start an actor in `node`, and return its ref when it is ready. See `Spawner.spawn`."""
     slice_ = node.system.slice
     slice_.left -= 1
@@ -120,7 +128,7 @@ async def spawn(node: ChildNamespace, what: Any, args: tuple[Any, ...], **option
         slice_.renew()
     else:
         await trio.lowlevel.checkpoint_if_cancelled()
-    cell = start_cell(node, what, args, **options)
+    cell = start_cell(node, what, args, name, mailbox, inline, needs)
     if not cell.is_ready:
         await await_ready(cell)
         slice_.renew()

@@ -67,7 +67,7 @@ class Spawner:
         Also raises `NameTaken`, `NameInvalid`, `NotABody`, `SystemStopped` or `ActorStopped`. Always checks for
         cancellation, and yields at least once per time slice. Cancellation kills the partly started actor.
         """
-        return await spawn(self.node_(), body, args, name=name, mailbox=mailbox, inline=inline, needs=tuple(needs))
+        return await spawn(self.node_(), body, args, name, mailbox, inline, tuple(needs))
 
     async def supervise(
         self, strategy: Strategy, /, *children: AnyChild, name: str | None = None, needs: Iterable[AnyRef] = ()

@@ -18,7 +18,8 @@ from lifecycle._util._exceptions import interrupted_error
 
 from ._asks import CancellationQueue
 from ._body import accepted_types
-from ._cell import STOP_SEVERITY
+from ._cell_state import STOP_SEVERITY
+from ._context import ActorContext
 from ._current import current_cell
 from ._deadline import can_read_deadlines
 from ._message import ControlTypes
@@ -101,6 +102,10 @@ class System(Spawner):
 
     def __repr__(self) -> str:
         return f"<System {self.name} {self.group.state}>"
+
+    def new_context_(self, cell: Cell) -> ActorContext[Any]:
+        """Create an actor's context. `Cell` cannot import the class, because contexts create cells."""
+        return ActorContext(cell)
 
     def node_(self) -> ChildNamespace:
         return self.root

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 
+from actors._core._current import current_cell
 from actors._errors import NoMembers
 
 from ._backpressure import GroupBackpressure
@@ -117,6 +118,11 @@ class Router(Generic[M]):
         if not members:
             raise NoMembers(self.group.name)
         ref = self._route.pick(msg, members)
+        return ref if ref.box_.is_available and not ref.box_.closed else self._pick_alternative(ref, msg)
+
+    def _pick_alternative(self, ref: Ref[M], msg: object) -> Ref[M]:
+        """Return the best replacement for the unavailable member `ref`, or `ref` if there is none."""
+        members = self.group.members
         if self._may_skip and not ref.box_.is_available:
             others = tuple(member for member in members if member.box_.is_available) or tuple(
                 member for member in members if member.box_.has_space
@@ -139,10 +145,16 @@ class Router(Generic[M]):
 
     async def send(self, msg: M, /) -> None:
         """See `Ref.send`."""
-        ref = self.pick(msg)
-        if not ref.box_.is_available and self._should_wait(ref, msg):
-            ref = await self.group.backpressure_.wait_for_member() or ref
-        await ref.send(msg)
+        # This is `pick`, inlined so that the common case checks availability only once.
+        members = self.group.members
+        if not members:
+            raise NoMembers(self.group.name)
+        ref = self._route.pick(msg, members)
+        if not ref.box_.is_available or ref.box_.closed:
+            ref = self._pick_alternative(ref, msg)
+            if not ref.box_.is_available and self._should_wait(ref, msg):
+                ref = await self.group.backpressure_.wait_for_member() or ref
+        await ref.box_.send((msg, current_cell(), None))  # `Ref.send`, inlined to save a coroutine
 
     async def ask(self, msg: Asked[M, R], /) -> R:
         """See `Ref.ask`."""
