@@ -1,4 +1,4 @@
-"""An actor, as a class and as a function, that takes messages of every kind, and notes what becomes of each."""
+"""A class actor and a function actor that record the outcome of every message."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ._systems import Crash
 
 @attrs.frozen
 class Message(Request[int]):
-    """The number says who sent it: sender * 1000 + serial."""
+    """A message whose number is `sender * 1000 + serial`."""
 
     n: int
 
@@ -52,8 +52,8 @@ class CrashingSlowly(Message):
     pass
 
 
-class Aside(Message):
-    """Put aside the first time."""
+class StashOnce(Message):
+    """A message that is stashed on first delivery."""
 
 
 class Unstash(Message):
@@ -61,7 +61,7 @@ class Unstash(Message):
 
 
 class Promise(Message):
-    """Answered by the next `Keep`."""
+    """A request whose reply is deferred until the next `Keep`."""
 
 
 class Keep(Message):
@@ -77,29 +77,29 @@ KINDS = [
     Shielded,
     Crashing,
     CrashingSlowly,
-    Aside,
+    StashOnce,
     Unstash,
     Promise,
     Keep,
 ]
-Protocol = Plain | Urgent | Slow | Crashing | CrashingSlowly | Aside | Unstash | Promise | Keep
+Protocol = Plain | Urgent | Slow | Crashing | CrashingSlowly | StashOnce | Unstash | Promise | Keep
 
 
 @attrs.define(eq=False)
 class World:
-    """What has happened."""
+    """The record of one run."""
 
     taken: list[int] = attrs.Factory(list)
-    """At the first time that each message is in hand."""
+    """The first delivery of each message."""
     started: Counter[int] = attrs.Factory(Counter)
-    """Every time, but when it is put aside."""
+    """Every delivery, except those that stash the message."""
     completed: Counter[int] = attrs.Factory(Counter)
     dead: defaultdict[int, list[str]] = attrs.Factory(lambda: defaultdict(list))
     outcomes: dict[int, tuple[str, Any]] = attrs.Factory(dict)
-    """How it was sent, and what came of that for the sender."""
+    """The send method and the sender's outcome for each message."""
     controls: set[int] = attrs.Factory(set)
     aside: list[int] = attrs.Factory(list)
-    """In the order in which they were handled in the end."""
+    """The messages in final processing order."""
     put_aside: set[int] = attrs.Factory(set)
     started_at: dict[int, float] = attrs.Factory(dict)
     gone_at: dict[int, float] = attrs.Factory(dict)
@@ -107,7 +107,7 @@ class World:
     interruptible: set[int] = attrs.Factory(set)
 
     def take(self, msg: Message) -> bool:
-        """Whether this is the first time."""
+        """Record a delivery, and return whether it is the first."""
         first = msg.n not in self.taken
         if first:
             self.taken.append(msg.n)
@@ -171,8 +171,8 @@ class Target(Actor[Protocol]):
         await trio.sleep(1)
         raise Crash
 
-    @handles(Aside)
-    def aside(self, msg: Aside) -> int:
+    @handles(StashOnce)
+    def aside(self, msg: StashOnce) -> int:
         if self.world.take(msg) and put_aside(self.context, self.world, msg):
             return 0
         self.world.start(msg)
@@ -204,10 +204,10 @@ class Target(Actor[Protocol]):
 
 
 async def function_target(inbox: Inbox[Protocol], world: World) -> None:
-    """The same as a function."""
+    """Behave like the class actor, as a function actor."""
     promises: list[tuple[Message, Later[int]]] = []
     async for msg in inbox:
-        if isinstance(msg, Aside) and world.take(msg) and put_aside(inbox.context, world, msg):
+        if isinstance(msg, StashOnce) and world.take(msg) and put_aside(inbox.context, world, msg):
             continue
         world.start(msg)
         if isinstance(msg, (Slow, CrashingSlowly)):

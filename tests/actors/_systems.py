@@ -1,4 +1,4 @@
-"""What many tests of the actor model need: messages, a recording actor, a supervised one."""
+"""Shared messages, actors and helpers for tests of the actor model."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Crash(Exception):
-    """What a test lets a handler raise."""
+    """The exception that test handlers raise."""
 
 
 @attrs.frozen
@@ -28,7 +28,7 @@ class Note:
 
 @attrs.frozen
 class Urgent:
-    """The same, ahead of data."""
+    """A `Note` in the control lane."""
 
     control = True
     n: int
@@ -58,7 +58,7 @@ class Hold:
 
 @attrs.frozen
 class Break(Request[int]):
-    """Raises `Crash` in a plain handler."""
+    """A request that raises `Crash` in a synchronous handler."""
 
     n: int = 0
 
@@ -74,7 +74,7 @@ Said = Note | Urgent | Ask | AskSlowly | Hold | Break | BreakSlowly
 
 
 class Recorder(Actor[Said]):
-    """Writes down what it handles, in a list that outlives its restarts."""
+    """An actor that records its messages in a list that survives restarts."""
 
     def __init__(self, log: list[int]) -> None:
         self.log = log
@@ -117,20 +117,20 @@ class Recorder(Actor[Said]):
 
 @attrs.frozen
 class Do(Request[Any]):
-    """Answered with what `fn(actor)` returns, which may be a coroutine."""
+    """A request to return `await fn(actor)`."""
 
     fn: Any
 
 
 @attrs.frozen
 class DoNow(Request[Any]):
-    """The same in a plain handler."""
+    """A request to return `fn(actor)` from a synchronous handler."""
 
     fn: Any
 
 
 class Doer(Actor[Do | DoNow]):
-    """Does what it is told, as an actor."""
+    """An actor that runs the function in each message."""
 
     @handles(Do)
     async def do(self, msg: Do) -> Any:
@@ -144,7 +144,7 @@ class Doer(Actor[Do | DoNow]):
 async def supervised(
     system: System, body: Any, *args: Any, restart: Any = "permanent", mailbox: Mailbox | None = None, **strategy: Any
 ) -> Ref[Any]:
-    """An actor that is restarted as often as it takes."""
+    """Start an actor under a supervisor with a high restart limit."""
     strategy.setdefault("max_restarts", 1000)
     child = Child(body, *args, name="child", restart=restart, mailbox=mailbox)
     supervision = await system.supervise(one_for_one(**strategy), child, name="supervisor")
@@ -160,12 +160,12 @@ async def busy(ref: Ref[Any]) -> trio.Event:
 
 
 def cell_of(ref: Ref[Any]) -> Cell:
-    """The inside of an actor, for its counters."""
+    """Return the actor's internal state."""
     return ref.box_.cell
 
 
 async def outcome_of(call: Any, *args: Any) -> Any:
-    """What `await call(*args)` returns, or the exception that it raises."""
+    """Return the result or the exception of `await call(*args)`."""
     try:
         return await call(*args)
     except Exception as exc:

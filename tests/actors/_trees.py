@@ -1,4 +1,4 @@
-"""What the tests of the tree need: members that keep a journal, and calls that they are told to make."""
+"""Helpers for tests of actor trees: actors that log their lifecycle, and messages that control them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class Member(Doer):
-    """Does what it is told, and notes in a journal what happens to it. `restarting` and `stopping` take `takes` s."""
+    """An actor that runs functions and logs its lifecycle. `restarting` and `stopping` last `takes` seconds."""
 
     def __init__(self, journal: list[str], takes: float = 0.0) -> None:
         self.journal = journal
@@ -41,7 +41,7 @@ class Member(Doer):
 
 
 def raises(exc: Exception | None = None) -> DoNow:
-    """Crash in a plain handler."""
+    """Return a message that crashes a synchronous handler."""
 
     def fn(_: object) -> None:
         raise Crash if exc is None else exc
@@ -50,7 +50,7 @@ def raises(exc: Exception | None = None) -> DoNow:
 
 
 def sleeps(seconds: float) -> Do:
-    """Be busy for so long."""
+    """Return a message whose handler sleeps."""
 
     async def fn(_: object) -> None:
         await trio.sleep(seconds)
@@ -59,7 +59,7 @@ def sleeps(seconds: float) -> Do:
 
 
 def deaf(seconds: float) -> Do:
-    """Be busy for so long, whatever is cancelled."""
+    """Return a message whose handler sleeps, shielded from cancellation."""
 
     async def fn(_: object) -> None:
         with trio.CancelScope(shield=True):
@@ -87,36 +87,36 @@ def supervises(*args: Any, **options: Any) -> Do:
 
 
 def calls(fn: Callable[[Any], object]) -> DoNow:
-    """Answered with `fn(actor)`."""
+    """Return a request for the result of `fn(actor)`."""
     return DoNow(fn)
 
 
 async def settled(seconds: float = 0.0) -> None:
-    """Let everything happen that needs no more than `seconds`."""
+    """Wait `seconds`, then until all tasks are blocked."""
     if seconds:
         await trio.sleep(seconds)
     await wait_all_tasks_blocked()
 
 
 async def crash(ref: Ref[Any], exc: Exception | None = None) -> None:
-    """Let the actor crash, and whatever follows at once follow."""
+    """Crash the actor, and wait for the immediate effects."""
     ref.tell(raises(exc))
     await settled()
 
 
 async def until_ended(ref: Ref[Any], mode: str, exits: list[tuple[float, Exit]]) -> None:
-    """Tell the actor to end, and note when and how it did."""
+    """Stop the actor, and record the time and the exit."""
     exit_ = await getattr(ref, mode)()
     exits.append((trio.current_time(), exit_))
 
 
 def state_of(ref: Ref[Any]) -> str:
-    """The actor's state, as the dump names it."""
+    """Return the actor's state as shown in a dump."""
     return cell_of(ref).state
 
 
 def virtual(test: Callable[..., Awaitable[T]]) -> Callable[..., T]:
-    """A test that opens its systems itself, on a virtual clock from 0 and with a seeded scheduler."""
+    """Run a test that opens its own systems, with a virtual clock and a seeded scheduler."""
 
     @functools.wraps(test)
     def run(**fixtures: Any) -> T:
@@ -126,11 +126,11 @@ def virtual(test: Callable[..., Awaitable[T]]) -> Callable[..., T]:
 
 
 def small_system(context: Any = None, *, shutdown_within: float = 10.0, **options: Any) -> Any:
-    """`open_system` for such a test. By default D is 10 s after the request, and W a second before."""
+    """Open a system. By default, the shutdown deadline is 10 s and the work deadline is 9 s."""
     return open_system(context, shutdown_within=shutdown_within, slices="count", seed=0, **options)
 
 
 def kinds(system: System) -> dict[str, int]:
-    """The outcomes in the report, those that are not 0."""
+    """Return the nonzero outcome counts of the report."""
     assert system.report is not None
     return system.report.totals().nonzero()

@@ -110,7 +110,7 @@ EXAMPLES: list[tuple[ActorError, list[str]]] = [
 
 
 @pytest.mark.parametrize(("error", "words"), EXAMPLES, ids=lambda value: type(value).__name__)
-def test_an_error_says_what_happened_to_what_and_what_to_do(error: ActorError, words: list[str]) -> None:
+def test_error_text_gives_subject_cause_and_remedy(error: ActorError, words: list[str]) -> None:
     for word in words:
         assert word in str(error)
     assert type(error).__name__ in traceback.format_exception_only(error)[0]
@@ -121,7 +121,7 @@ def test_every_error_class_has_an_example() -> None:
     assert classes == {type(error) for error, _ in EXAMPLES} | {ActorError, InvalidSetting}
 
 
-def test_errors_are_told_apart_by_identity_and_can_be_raised_with_a_cause() -> None:
+def test_errors_compare_by_identity_and_accept_a_cause() -> None:
     one, other = MailboxFull("/a", 3, 2), MailboxFull("/a", 3, 2)
     assert one != other
     assert len({one, other}) == 2
@@ -144,7 +144,7 @@ def test_a_message_is_named_by_its_class_not_shown() -> None:
     assert "str" in str(NoReply("/a", "secret"))
 
 
-def test_restart_limit_is_an_exception_group_whose_parts_keep_the_facts() -> None:
+def test_restart_limit_keeps_its_attributes_when_split() -> None:
     causes = [ValueError("a"), KeyError("b"), ValueError("c")]
     error = RestartLimitExceeded("/sup", 2, 5.0, causes, omitted=4)
     assert error.exceptions == tuple(causes)
@@ -192,12 +192,12 @@ def test_restart_limit_derived_with_foreign_members_stays_a_group() -> None:
     assert group.message == error.message
 
 
-def test_restart_limit_without_causes_is_a_mistake() -> None:
+def test_restart_limit_requires_a_cause() -> None:
     with pytest.raises(ValueError, match="non-empty"):
         RestartLimitExceeded("/sup", 1, 5.0, [])
 
 
-def test_flat_takes_nested_limits_apart_and_leaves_other_groups_whole() -> None:
+def test_flat_unwraps_only_nested_restart_limits() -> None:
     one, two, three, four, five = ValueError(1), KeyError(2), OSError(3), TypeError(4), RuntimeError(5)
     whole = ExceptionGroup("of the user", [three])
     inner = RestartLimitExceeded.flat("/a/b", 1, 2.0, [one, two])
@@ -207,7 +207,7 @@ def test_flat_takes_nested_limits_apart_and_leaves_other_groups_whole() -> None:
     assert (error.supervisor, error.omitted) == ("/a", 0)
 
 
-def test_flat_takes_a_chain_apart_that_is_deeper_than_the_stack() -> None:
+def test_flat_handles_nesting_beyond_the_recursion_limit() -> None:
     error = RestartLimitExceeded("/0", 0, 1.0, [ValueError("deep")])
     for level in range(1, 4096):
         error = RestartLimitExceeded(f"/{level}", 0, 1.0, [error])

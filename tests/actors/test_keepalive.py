@@ -29,7 +29,7 @@ from ._trees import kinds, raises, settled, sleeps, small_system, virtual
 
 
 class Holder(Doer):
-    """Has a lease of two seconds, and a key under it. At its end it deletes that, and needs the lease for a time."""
+    """An actor with a key on a two-second lease, which it still needs during its cleanup."""
 
     def __init__(self, store: MemoryStore, manager: LeaseManager, takes: float, ends: list[str]) -> None:
         self.store = store
@@ -69,7 +69,7 @@ async def supervised(system: System, body: Any, one: Any, **strategy: Any) -> Re
 
 
 def crashing(body: Any, message: type[object]) -> Any:
-    """The same actor, which crashes at the first of these messages."""
+    """Return a variant of the actor that crashes on the first such message."""
     return FaultPlan(1, crash=1.0, only=(message,), limit=1).wrap(body)
 
 
@@ -94,7 +94,7 @@ async def test_leases_live_while_their_handles_are_held_and_the_actor_runs() -> 
 
 
 @virtual
-async def test_a_crash_loses_no_lease_that_the_restart_is_in_time_for() -> None:
+async def test_leases_survive_a_timely_restart() -> None:
     store, manager = MemoryStore(), LeaseManager(seed=1)
     async with small_system() as system:
         ref = await supervised(system, crashing(LeaseKeepalive, GetSnapshot), manager, backoff=Backoff(1))
@@ -134,7 +134,7 @@ async def test_a_manager_that_fails_is_a_crash_of_its_actor() -> None:
 
 
 @virtual
-async def test_what_was_lost_between_two_lives_is_announced_at_the_restart() -> None:
+async def test_leases_lost_during_downtime_are_reported_at_restart() -> None:
     store, manager = MemoryStore(), LeaseManager()
     told: list[tuple[str, float]] = []
     async with small_system() as system:
@@ -160,7 +160,7 @@ LEASES = {"short": 5, "asked": 3, "revoked": 9, "long": 12}
 
 
 @virtual
-async def test_a_manager_has_one_actor_and_one_that_is_closed_gets_none() -> None:
+async def test_running_or_closed_manager_fails_the_start() -> None:
     store, manager = MemoryStore(), LeaseManager()
     async with small_system() as system:
         ref = await system.spawn(LeaseKeepalive, manager)
@@ -182,8 +182,8 @@ async def test_a_manager_has_one_actor_and_one_that_is_closed_gets_none() -> Non
 
 @pytest.mark.parametrize("order", ["none", "needs", "supervised"])
 @virtual
-async def test_those_that_are_ending_have_their_leases_until_then(order: str) -> None:
-    """Also if that takes most of the time, and whether or not it was said who needs whom."""
+async def test_stopping_actors_keep_their_leases(order: str) -> None:
+    """Holds even if cleanup takes most of the timeout, with or without `needs`."""
     store, manager = MemoryStore(), LeaseManager()
     ends: list[str] = []
     async with small_system(shutdown_within=30) as system:
@@ -202,7 +202,7 @@ async def test_those_that_are_ending_have_their_leases_until_then(order: str) ->
 
 @pytest.mark.parametrize("end", ["kill", "deadline"])
 @virtual
-async def test_those_that_are_cut_short_can_still_give_back_what_they_hold(end: str) -> None:
+async def test_cancelled_actors_can_still_release_their_claims(end: str) -> None:
     store, manager = MemoryStore(), LeaseManager()
     hub = WatchHub(store)
     ends: list[str] = []
@@ -229,7 +229,7 @@ async def test_those_that_are_cut_short_can_still_give_back_what_they_hold(end: 
 
 
 @virtual
-async def test_clean_up_that_never_ends_makes_nobody_else_overdue() -> None:
+async def test_hanging_cleanup_makes_no_other_actor_overdue() -> None:
     store, manager = MemoryStore(), LeaseManager()
     async with small_system() as system:
         leases = await system.spawn(LeaseKeepalive, manager)
@@ -242,7 +242,7 @@ async def test_clean_up_that_never_ends_makes_nobody_else_overdue() -> None:
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
 @virtual
-async def test_what_is_held_when_the_actor_has_ended_is_lost(end: str) -> None:
+async def test_remaining_leases_are_lost_at_termination(end: str) -> None:
     store, manager = MemoryStore(), LeaseManager()
     async with small_system() as system:
         ref = await system.spawn(LeaseKeepalive, manager)
@@ -259,8 +259,8 @@ async def test_what_is_held_when_the_actor_has_ended_is_lost(end: str) -> None:
 
 
 @virtual
-async def test_a_handle_that_is_forgotten_holds_up_no_shutdown() -> None:
-    """However many wait for one another's end."""
+async def test_leaked_handle_does_not_delay_shutdown() -> None:
+    """Holds for any number of keepalive actors."""
     store, forgotten = MemoryStore(), list[LeaseHandle]()
     async with small_system() as system:
         for _ in range(2):
@@ -273,7 +273,7 @@ async def test_a_handle_that_is_forgotten_holds_up_no_shutdown() -> None:
 
 
 @virtual
-async def test_nobody_is_waited_for_who_holds_no_lease() -> None:
+async def test_keepalive_does_not_wait_without_leases() -> None:
     manager, hub = LeaseManager(), WatchHub(MemoryStore())
     ended: list[float] = []
     async with small_system() as system:
@@ -309,8 +309,8 @@ async def test_an_actor_may_have_its_own_keepalive_below_it() -> None:
 
 
 @virtual
-async def test_nobody_is_forgotten_who_is_told_to_end_later(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The ranks of a supervisor end one after the other, each at a moment at which the keepalive looks."""
+async def test_keepalive_waits_for_actors_that_stop_later(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A supervisor's children stop one at a time, each exactly when the keepalive actor polls."""
     monkeypatch.setattr("actors._core._shutdown_order.SHUTDOWN_POLL_INTERVAL", 0.25)
     store, manager = MemoryStore(), LeaseManager()
     ends: list[str] = []
@@ -326,7 +326,7 @@ async def test_nobody_is_forgotten_who_is_told_to_end_later(monkeypatch: pytest.
 
 
 @virtual
-async def test_views_go_on_after_a_crash_with_what_they_have_missed() -> None:
+async def test_views_catch_up_after_a_crash() -> None:
     store = MemoryStore()
     hub = WatchHub(store, seed=1)
     async with small_system() as system:
@@ -351,7 +351,7 @@ async def test_views_go_on_after_a_crash_with_what_they_have_missed() -> None:
 
 
 @virtual
-async def test_those_that_are_ending_see_changes_until_then() -> None:
+async def test_stopping_actors_still_see_changes() -> None:
     store = MemoryStore()
     hub = WatchHub(store)
     seen: list[float] = []

@@ -45,7 +45,7 @@ async def submit(ref: Ref[Any], *args: Any, **options: Any) -> MetadataReceipt:
     return accepted(await ref.ask(Submit(write(*args, **options))))
 
 
-async def test_a_content_is_accepted_and_later_durable(actor_system: System, tmp_path: Path) -> None:
+async def test_write_is_accepted_and_becomes_durable(actor_system: System, tmp_path: Path) -> None:
     one = MetadataWriter("metadata", MetadataTargets(), store=FileStore())
     ref = await supervised(actor_system, one)
     path = tmp_path / "state"
@@ -60,7 +60,7 @@ async def test_a_content_is_accepted_and_later_durable(actor_system: System, tmp
     assert [(view.resource, view.durable) for view in snapshot.resources] == [("state", receipt.generation)]
 
 
-async def test_accepted_is_not_durable_and_a_wait_does_not_keep_the_actor() -> None:
+async def test_await_durable_does_not_block_the_actor() -> None:
     store = Store()
     store.hold("a")
     async with open_system() as system:
@@ -113,7 +113,7 @@ async def test_a_refusal_is_answered_and_crashes_nothing(caplog: pytest.LogCaptu
         assert (await ref.ask(GetSnapshot())).waiters == 0
 
 
-async def test_a_failure_is_the_answer_of_the_wait(actor_system: System) -> None:
+async def test_await_durable_raises_the_write_error(actor_system: System) -> None:
     store = Store()
     store.failures = {("a", 1): disk_full, ("b", 1): commit_unknown}
     ref = await supervised(actor_system, writer(store))
@@ -127,7 +127,7 @@ async def test_a_failure_is_the_answer_of_the_wait(actor_system: System) -> None
     assert ref.generation == 1
 
 
-async def test_waits_whose_askers_have_gone_do_not_pile_up() -> None:
+async def test_abandoned_waits_are_purged() -> None:
     store = Store()
     store.hold("a")
     async with open_system() as system:
@@ -186,7 +186,7 @@ async def test_a_crash_loses_nothing_that_was_accepted(caplog: pytest.LogCapture
     assert system.report.is_healthy()
 
 
-async def test_a_write_that_ends_between_two_lives_is_settled_as_it_ended() -> None:
+async def test_write_that_finishes_during_a_restart_keeps_its_outcome() -> None:
     store = Store()
     store.hold("a", "b")
     store.failures[("b", 1)] = commit_unknown
@@ -231,7 +231,7 @@ async def test_a_writer_that_breaks_is_a_crash_of_its_actor(monkeypatch: pytest.
 # -- the end
 
 
-async def test_the_end_of_the_system_writes_what_was_accepted() -> None:
+async def test_shutdown_flushes_accepted_writes() -> None:
     store = Store()
     store.hold("a")
     one = writer(store)
@@ -251,7 +251,7 @@ async def test_the_end_of_the_system_writes_what_was_accepted() -> None:
     assert system.report.is_healthy()
 
 
-async def test_what_is_not_written_by_the_deadline_is_said(caplog: pytest.LogCaptureFixture) -> None:
+async def test_writes_unfinished_at_the_deadline_are_reported(caplog: pytest.LogCaptureFixture) -> None:
     store = Store()
     store.hold("a")
     one = writer(store)

@@ -18,7 +18,7 @@ from ._trees import kinds, settled, small_system, virtual
 
 
 class Job:
-    """Takes `seconds`, and notes when it was started and when it ended. Raises at the runs in `fails`."""
+    """A job that runs for `seconds`, records its start and end, and raises on the runs in `fails`."""
 
     def __init__(self, seconds: float = 0.0, fails: tuple[int, ...] = ()) -> None:
         self.seconds = seconds
@@ -55,7 +55,7 @@ async def test_a_schedule_runs_while_its_actor_lives() -> None:
 
 
 @virtual
-async def test_a_crash_is_restarted_and_the_schedule_goes_on_with_its_grid_and_its_counts() -> None:
+async def test_schedule_keeps_timing_and_counters_across_a_restart() -> None:
     plan = FaultPlan(1, crash=1.0, only=(GetSnapshot,), limit=1)
     job = Job(3)
     schedule = Schedule("job", job, FixedRate(10))
@@ -161,7 +161,7 @@ async def test_a_job_that_stops_its_schedule_ends_a_transient_actor() -> None:
 
 
 @virtual
-async def test_told_to_end_it_starts_no_run_and_waits_for_those_in_hand() -> None:
+async def test_stop_waits_for_in_flight_runs_and_starts_none() -> None:
     job = Job(7)
     schedule = Schedule("job", job, FixedRate(5), missed="coalesce_latest")
     async with small_system() as system:
@@ -174,7 +174,7 @@ async def test_told_to_end_it_starts_no_run_and_waits_for_those_in_hand() -> Non
 
 
 @virtual
-async def test_at_the_work_deadline_a_run_in_hand_is_cancelled() -> None:
+async def test_in_flight_run_is_cancelled_at_the_work_deadline() -> None:
     job = Job(1000)
     async with small_system() as system:
         await system.spawn(ScheduledTask, Schedule("job", job, FixedRate(5)))

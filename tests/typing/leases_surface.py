@@ -1,4 +1,4 @@
-"""The public surface of `leases`, used as an application uses it: neither type checker may find anything here."""
+"""Valid uses of `leases`. Both type checkers must accept this file."""
 
 from __future__ import annotations
 

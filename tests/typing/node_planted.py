@@ -1,5 +1,4 @@
-"""Mistakes that the types of `actors.node` must catch. Each marked place is an error for either type checker, and no
-other place is."""
+"""Invalid uses of `actors.node`. Both type checkers must report exactly the marked lines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The public surface of `actors.node`, used as an application uses it: neither type checker may find anything here."""
+"""Valid uses of `actors.node`. Both type checkers must accept this file."""
 
 from __future__ import annotations
 

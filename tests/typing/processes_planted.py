@@ -1,4 +1,4 @@
-"""Mistakes with actors in other processes. Each marked place is an error for either type checker, and no other is."""
+"""Invalid uses of actors in other processes. Both type checkers must report exactly the marked lines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Actors in other processes, used as an application uses them: neither type checker may find anything here."""
+"""Valid uses of actors in other processes. Both type checkers must accept this file."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The public surface of `actors`, used as an application uses it: neither type checker may find anything here."""
+"""Valid uses of `actors`. Both type checkers must accept this file."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ class Savings(Account):
 
 
 class Shelf(Actor[Take | Note]):
-    """Answers at once, later, or one of the two; from plain and async handlers."""
+    """An actor with immediate, deferred and mixed replies, in sync and async handlers."""
 
     waiting: Later[bytes]
 

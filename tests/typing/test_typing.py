@@ -1,4 +1,4 @@
-"""Both type checkers, in strict mode, report exactly the mistakes that are marked."""
+"""Both type checkers, in strict mode, report exactly the marked errors."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ FILES = (
 MARK = re.compile(r"#\s*BAD\b")
 
 Place: TypeAlias = "tuple[str, int]"
-"""A file and the first line of a statement in it, or of its head: a decorator and its `def` are one place."""
+"""A file and the first line of a statement. A decorator and its `def` count as one location."""
 
 
 def places(name: str) -> list[int]:
-    """For each line of the file, from 1 on, the first line of the place that it belongs to."""
+    """Map each line number, from 1, to the first line of its statement."""
     text = (HERE / name).read_text(encoding="utf-8")
     found = list(range(len(text.splitlines()) + 1))
     for node in ast.walk(ast.parse(text)):  # outer ones first
@@ -57,7 +57,7 @@ def marked() -> set[Place]:
 
 
 def run(*command: str) -> str:
-    """The standard output of a checker. It fails where it finds something."""
+    """Run a type checker and return its output. It exits with a nonzero status if it finds errors."""
     paths = [str(HERE.relative_to(ROOT) / name) for name in FILES]
     done = subprocess.run([*command, *paths], cwd=ROOT, capture_output=True, text=True, timeout=100, check=False)
     assert done.returncode == 1, done.stdout + done.stderr
@@ -65,7 +65,7 @@ def run(*command: str) -> str:
 
 
 def compare(messages: list[tuple[str, int, str]]) -> None:
-    """Raises with what was reported without a mark, and with the marks where nothing was reported."""
+    """Assert that the reported errors match the marked ones."""
     place_of = {name: places(name) for name in FILES}
     reported: dict[Place, str] = {}
     for name, line, text in messages:

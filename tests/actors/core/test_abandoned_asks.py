@@ -1,4 +1,4 @@
-"""Guarantees: what becomes of a request whose asker has gone."""
+"""Asks whose caller is cancelled or times out."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ def system(actor_system_both: System) -> System:
     return actor_system_both
 
 
-async def give_up(ref: Ref[Any], message: Any, after: float = 0.5) -> None:
-    """Ask, and go after a while."""
+async def ask_with_timeout(ref: Ref[Any], message: Any, after: float = 0.5) -> None:
+    """Ask with a timeout."""
     start = trio.current_time()
     with trio.move_on_after(after) as scope:
         await ref.ask(message)
@@ -31,8 +31,8 @@ async def test_an_abandoned_ask_is_never_handled(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log)
     release = await busy(target)
-    await give_up(target, Ask(1))
-    await give_up(target, AskSlowly(1))
+    await ask_with_timeout(target, Ask(1))
+    await ask_with_timeout(target, AskSlowly(1))
     target.tell(Note(2))
     release.set()
     await wait_all_tasks_blocked()
@@ -41,12 +41,12 @@ async def test_an_abandoned_ask_is_never_handled(system: System) -> None:
     assert system.dead_letters.count == 0
 
 
-async def test_an_ask_abandoned_while_it_waits_for_room_is_never_handled(system: System) -> None:
+async def test_ask_cancelled_while_blocked_is_never_handled(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=1))
     release = await busy(target)
     target.tell(Note(1))
-    await give_up(target, Ask(2))
+    await ask_with_timeout(target, Ask(2))
     release.set()
     await wait_all_tasks_blocked()
     assert log == [1]
@@ -57,7 +57,7 @@ async def test_the_handler_of_an_abandoned_ask_is_cancelled(system: System) -> N
     log: list[int] = []
     target = await system.spawn(Recorder, log)
     target.tell(Note(1))
-    await give_up(target, AskSlowly(2))
+    await ask_with_timeout(target, AskSlowly(2))
     assert await target.ask(Ask(3)) == 3
     assert await target.ask(AskSlowly(4)) == 4
     assert log == [1, 2, 3, 4, -4]
@@ -70,7 +70,7 @@ async def test_messages_behind_an_abandoned_ask_are_not_harmed(system: System) -
     log: list[int] = []
     target = await system.spawn(Recorder, log)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(give_up, target, AskSlowly(1))
+        nursery.start_soon(ask_with_timeout, target, AskSlowly(1))
         await wait_all_tasks_blocked()
         for n in range(2, 6):
             target.tell(AskSlowly(n))
@@ -78,7 +78,7 @@ async def test_messages_behind_an_abandoned_ask_are_not_harmed(system: System) -
     assert log == [1, 2, -2, 3, -3, 4, -4, 5, -5, 6]
 
 
-async def test_giving_up_an_ask_waits_for_nobody(system: System) -> None:
+async def test_cancelling_an_ask_returns_immediately(system: System) -> None:
     class Stubborn(Actor[Ask]):
         @handles(Ask)
         async def ask(self, msg: Ask) -> int:
@@ -89,7 +89,7 @@ async def test_giving_up_an_ask_waits_for_nobody(system: System) -> None:
 
     log: list[int] = []
     target = await system.spawn(Stubborn)
-    await give_up(target, Ask(1))  # fails if it takes longer than half a second
+    await ask_with_timeout(target, Ask(1))  # fails if it takes longer than half a second
     assert log == []
     await trio.sleep(100)
     assert log == [1]
@@ -100,10 +100,10 @@ class Shielded(AskSlowly):
     shield = True
 
 
-async def test_a_shielded_message_is_handled_to_its_end(system: System) -> None:
+async def test_shielded_handler_runs_to_completion(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log)
-    await give_up(target, Shielded(1))
+    await ask_with_timeout(target, Shielded(1))
     await trio.sleep(1)
     assert log == [1, -1]
     assert cell_of(target).abandoned == 0
@@ -115,7 +115,7 @@ async def test_cancel_abandoned_false_shields_every_message(system: System) -> N
 
     log: list[int] = []
     target = await system.spawn(Careful, log)
-    await give_up(target, AskSlowly(1))
+    await ask_with_timeout(target, AskSlowly(1))
     await trio.sleep(1)
     assert log == [1, -1]
 
@@ -124,7 +124,7 @@ async def test_kill_cancels_a_shielded_message(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(give_up, target, Shielded(1, seconds=100))
+        nursery.start_soon(ask_with_timeout, target, Shielded(1, seconds=100))
         await trio.sleep(2)
         await target.kill()
     assert log == [1]
@@ -141,12 +141,12 @@ async def test_a_function_actor_is_not_cancelled_by_an_abandoned_ask(system: Sys
             inbox.reply(msg, msg.n)
 
     target = await system.spawn(body)
-    await give_up(target, AskSlowly(1))
+    await ask_with_timeout(target, AskSlowly(1))
     assert await target.ask(AskSlowly(2)) == 2
     assert log == [1, 2]
 
 
-async def test_a_class_with_a_body_of_its_own_is_not_cancelled_by_an_abandoned_ask(system: System) -> None:
+async def test_custom_loop_is_not_cancelled_by_an_abandoned_ask(system: System) -> None:
     log: list[int] = []
 
     class Own(Actor[AskSlowly]):
@@ -164,7 +164,7 @@ async def test_a_class_with_a_body_of_its_own_is_not_cancelled_by_an_abandoned_a
             await super().__call__(inbox)
 
     target = await system.spawn(Own)
-    await give_up(target, AskSlowly(1))
+    await ask_with_timeout(target, AskSlowly(1))
     assert await target.ask(AskSlowly(2)) == 2
     assert log == [-2, -1, 1, 2]
 
@@ -173,7 +173,7 @@ async def test_an_abandoned_ask_does_not_cut_a_drain_short(system: System) -> No
     log: list[int] = []
     target = await system.spawn(Recorder, log)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(give_up, target, AskSlowly(1))
+        nursery.start_soon(ask_with_timeout, target, AskSlowly(1))
         await wait_all_tasks_blocked()
         for n in range(2, 5):
             target.tell(Note(n))
@@ -183,7 +183,7 @@ async def test_an_abandoned_ask_does_not_cut_a_drain_short(system: System) -> No
     assert system.dead_letters.count == 0
 
 
-async def test_a_plain_handler_may_cancel_its_asker(system: System) -> None:
+async def test_sync_handler_may_cancel_its_caller(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Doer)
     recorder = await system.spawn(Recorder, log)
@@ -217,7 +217,7 @@ async def test_a_plain_handler_may_cancel_its_asker(system: System) -> None:
 
 @attrs.frozen
 class Down(Request[int]):
-    """Is passed on to the next in a chain, whose last one never answers."""
+    """A request that is forwarded along a chain whose last actor never replies."""
 
 
 class Link(Actor[Down]):
@@ -244,7 +244,7 @@ async def test_abandonment_goes_down_a_chain_of_asks(system: System) -> None:
     for _ in range(1000):
         ref = await system.spawn(Link, ref, gone)
     assert ref is not None
-    await give_up(ref, Down())
+    await ask_with_timeout(ref, Down())
     await wait_all_tasks_blocked()
     assert len(gone) == 1000
 
@@ -267,14 +267,14 @@ async def test_an_ask_abandoned_in_the_stash_is_not_handled(system: System) -> N
 
     log: list[int] = []
     target = await system.spawn(Later)
-    await give_up(target, Ask(1))
+    await ask_with_timeout(target, Ask(1))
     target.tell(Note(0))
     assert await target.ask(Ask(2)) == 2
     assert log == [1, 2]
     assert cell_of(target).abandoned == 1
 
 
-async def test_a_handler_that_ends_as_its_asker_goes_is_not_cut(system: System) -> None:
+async def test_handler_that_finishes_as_its_caller_cancels_is_not_interrupted(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log)
     until = trio.Event()

@@ -1,4 +1,4 @@
-"""Guarantees: asks that would wait for themselves are found, and no others."""
+"""Deadlock detection for asks, without false positives."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ async def test_a_cycle_through_a_queued_ask_is_found(system: System) -> None:
     assert isinstance(error, AskCycle)
 
 
-async def test_one_of_several_asks_at_a_time_closes_a_cycle(system: System) -> None:
+async def test_concurrent_ask_can_close_a_cycle(system: System) -> None:
     a, b = [await system.spawn(Doer, name=name) for name in "ab"]
     other = await system.spawn(Recorder, [])
 
@@ -92,7 +92,7 @@ async def test_one_of_several_asks_at_a_time_closes_a_cycle(system: System) -> N
     assert sorted(type(outcome).__name__ for outcome in outcomes) == ["AskCycle", "int"]
 
 
-async def test_a_promised_answer_closes_no_cycle(system: System) -> None:
+async def test_deferred_reply_closes_no_cycle(system: System) -> None:
     a, b = [await system.spawn(Doer, name=name) for name in "ab"]
     laters: list[Later[Any]] = []
 
@@ -202,7 +202,7 @@ async def test_an_answered_ask_closes_no_cycle(system: System) -> None:
     assert trio.current_time() == 1
 
 
-async def test_a_cycle_in_hand_fails_the_handler_that_closes_it(system: System) -> None:
+async def test_cycle_fails_the_handler_that_closes_it(system: System) -> None:
     target = await supervised(system, Doer)
     error = await outcome_of(target.ask, Do(lambda actor: actor.context.ref.ask(Do(None))))
     assert isinstance(error, ActorCrashed)

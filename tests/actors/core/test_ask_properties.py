@@ -1,4 +1,4 @@
-"""Property test: actors that ask each other at random, at a time and one in another, never wait for themselves."""
+"""Property test: random concurrent and nested asks never hang."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ from typing import Any
 
 import attrs
 import trio
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from actors import AskCycle, Mailbox, open_system
 from actors.testing import run_virtual
@@ -18,7 +17,7 @@ ACTORS = 4
 
 @attrs.frozen
 class Call:
-    """Ask an actor, that then makes further calls: one after the other, or at a time."""
+    """An ask whose handler makes further asks, sequentially or concurrently."""
 
     target: int
     then: list[Call]
@@ -35,7 +34,7 @@ LINK = st.builds(Call, TARGET, st.lists(LEAF, max_size=2), st.booleans(), PAUSE,
 
 
 def nest(links: list[Call]) -> Call:
-    """Each link asks the next one, besides what else it asks."""
+    """Chain the calls, so that each also asks the next."""
     call = links[-1]
     for link in reversed(links[:-1]):
         call = attrs.evolve(link, then=[*link.then, call])

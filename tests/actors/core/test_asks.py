@@ -1,4 +1,4 @@
-"""Guarantees: asks, replies and their errors."""
+"""Asks, replies and their errors."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ async def test_an_ask_returns_the_reply(system: System) -> None:
         assert await function.ask(Ask(n)) == n
 
 
-async def test_a_crash_in_hand_raises_actor_crashed_at_the_asker(system: System) -> None:
+async def test_handler_crash_raises_actor_crashed_in_the_caller(system: System) -> None:
     target = await supervised(system, Recorder, [])
     release = await busy(target)
     errors: list[Any] = []
@@ -90,7 +90,7 @@ async def test_a_request_that_is_not_answered_raises_no_reply(system: System) ->
     assert (caught.value.path, caught.value.message) == (target.path, Ask(1))
 
 
-async def test_a_body_that_returns_with_a_request_in_hand_raises_no_reply(system: System) -> None:
+async def test_returning_during_a_request_raises_no_reply(system: System) -> None:
     async def once(inbox: Inbox[Ask]) -> None:
         async for _ in inbox:
             return
@@ -119,7 +119,7 @@ async def test_a_second_reply_raises_already_replied(system: System) -> None:
     assert errors == [Ask(0)] * 4 + [Ask(1)] * 4
 
 
-async def test_a_reply_to_a_message_not_in_hand_raises_not_in_hand(system: System) -> None:
+async def test_reply_to_a_finished_message_raises_not_in_hand(system: System) -> None:
     kept: list[Ask] = []
     errors: list[object] = []
 

@@ -1,4 +1,4 @@
-"""Guarantees: which calls are checkpoints, how long an actor runs at a time, and what a cancellation cannot lose."""
+"""Checkpoints, time slices and cancellation safety."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ BODIES: list[Any] = [Recorder, numbers]
 
 
 async def cancelled(call: Any, *args: Any) -> bool:
-    """Whether a call in a cancelled scope is cancelled."""
+    """Return whether the call raises `Cancelled` in a cancelled scope."""
     with trio.CancelScope() as scope:
         scope.cancel()
         await call(*args)
     return scope.cancelled_caught
 
 
-async def test_send_is_a_cancel_point_and_suspends_only_for_room(system: System) -> None:
+async def test_send_checks_cancellation_and_yields_only_when_full(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=5))
     for n in range(5):
@@ -62,7 +62,7 @@ class NoSchedulePoint:
         assert trio.lowlevel.current_task()._schedule_points == self._before
 
 
-async def test_tell_is_no_checkpoint(system: System) -> None:
+async def test_tell_is_not_a_checkpoint(system: System) -> None:
     target = await system.spawn(Recorder, [])
     with assert_no_checkpoints():
         for n in range(100):

@@ -1,4 +1,4 @@
-"""Guarantees: context variables, and what a context gives to the actor."""
+"""Context variables and the actor's service context."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ async def test_an_actor_has_the_context_variables_of_its_spawner(actor_system_bo
 
 
 @virtual
-async def test_those_that_are_spawned_at_once_have_their_own() -> None:
-    """Also the first of a parent, which wait for its nursery."""
+async def test_concurrently_spawned_actors_have_separate_contexts() -> None:
+    """Includes a parent's first children, which wait for its nursery."""
     async with small_system() as system:
         parent = await system.spawn(Doer)
         context = (await parent.ask(calls(lambda actor: [actor.context])))[0]
@@ -93,7 +93,7 @@ async def test_actors_of_two_systems_may_ask_each_other() -> None:
         assert await here.ask(Do(asks)) == ("two", here)
 
 
-async def test_components_below_an_actor_end_with_its_life(actor_system: System) -> None:
+async def test_child_components_stop_with_the_incarnation(actor_system: System) -> None:
     ended: list[str] = []
 
     async def serve(component: ServiceContext) -> None:

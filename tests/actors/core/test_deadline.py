@@ -1,4 +1,4 @@
-"""The deadline that can interrupt a task is the one that Trio says, however scopes lie around it."""
+"""The deadline read from a suspended task matches Trio's for any nesting of cancel scopes."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ from contextlib import ExitStack
 from math import inf
 
 import trio
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors._core._deadline import deadline_of
 from tests.actors._systems import Doer
@@ -17,7 +16,7 @@ scopes = st.lists(st.tuples(st.sampled_from([inf, 5.0, 50.0, 500.0]), st.boolean
 
 
 @given(scopes)
-def test_it_is_the_one_that_trio_says(scopes: list[tuple[float, bool, bool]]) -> None:
+def test_deadline_matches_trio(scopes: list[tuple[float, bool, bool]]) -> None:
     async def look() -> None:
         with ExitStack() as stack:
             for seconds, shield, cancelled in scopes:

@@ -1,4 +1,4 @@
-"""Guarantees: promised answers."""
+"""Deferred replies with `Later`."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ def system(actor_system_both: System) -> System:
     return actor_system_both
 
 
-class Promiser(Actor[Ask | Note | DoNow]):
-    """Answers when it is told a number, in the order of the asks."""
+class DeferringActor(Actor[Ask | Note | DoNow]):
+    """An actor that defers asks and answers the oldest with the number in each `Note`."""
 
     def __init__(self) -> None:
         self.open: list[Later[int]] = []
@@ -59,8 +59,8 @@ class Promiser(Actor[Ask | Note | DoNow]):
         return msg.fn(self)
 
 
-async def test_a_promised_answer_frees_the_actor(system: System) -> None:
-    target = await system.spawn(Promiser)
+async def test_deferred_reply_frees_the_actor(system: System) -> None:
+    target = await system.spawn(DeferringActor)
     answers: list[int] = []
 
     async def ask(n: int) -> None:
@@ -77,12 +77,12 @@ async def test_a_promised_answer_frees_the_actor(system: System) -> None:
     assert answers == [10, 11, 12]
 
 
-async def test_a_promise_is_kept_from_anywhere_in_the_actor(system: System) -> None:
-    async def soon(actor: Promiser) -> None:
+async def test_later_can_be_set_from_a_background_task(system: System) -> None:
+    async def soon(actor: DeferringActor) -> None:
         await trio.sleep(3)
         actor.open[0].set(7)
 
-    target = await system.spawn(Promiser)
+    target = await system.spawn(DeferringActor)
     async with trio.open_nursery() as nursery:
 
         async def ask() -> None:
@@ -94,8 +94,8 @@ async def test_a_promise_is_kept_from_anywhere_in_the_actor(system: System) -> N
         await target.ask(DoNow(lambda actor: actor.context.start_soon(soon, actor)))
 
 
-async def test_a_promise_is_kept_once(system: System) -> None:
-    target = await system.spawn(Promiser)
+async def test_later_can_be_set_only_once(system: System) -> None:
+    target = await system.spawn(DeferringActor)
     later: list[Later[int]] = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(target.ask, Ask(1))
@@ -108,8 +108,8 @@ async def test_a_promise_is_kept_once(system: System) -> None:
             call(ValueError())  # type: ignore[arg-type]
 
 
-async def test_a_promise_that_is_let_go_raises_no_reply(system: System) -> None:
-    target = await system.spawn(Promiser)
+async def test_dropped_later_raises_no_reply(system: System) -> None:
+    target = await system.spawn(DeferringActor)
     async with trio.open_nursery() as nursery:
 
         async def ask() -> None:
@@ -123,8 +123,8 @@ async def test_a_promise_that_is_let_go_raises_no_reply(system: System) -> None:
 
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])
-async def test_a_promise_left_at_the_end_raises_no_reply(system: System, mode: str) -> None:
-    target = await system.spawn(Promiser)
+async def test_pending_later_raises_no_reply_at_termination(system: System, mode: str) -> None:
+    target = await system.spawn(DeferringActor)
     async with trio.open_nursery() as nursery:
 
         async def ask() -> None:
@@ -135,10 +135,10 @@ async def test_a_promise_left_at_the_end_raises_no_reply(system: System, mode: s
         await getattr(target, mode)()
 
 
-async def test_a_promise_left_at_a_restart_raises_actor_crashed(system: System) -> None:
-    target = await supervised(system, Promiser)
+async def test_pending_later_raises_actor_crashed_at_restart(system: System) -> None:
+    target = await supervised(system, DeferringActor)
 
-    def crash(_: Promiser) -> None:
+    def crash(_: DeferringActor) -> None:
         raise Crash
 
     async with trio.open_nursery() as nursery:
@@ -154,8 +154,8 @@ async def test_a_promise_left_at_a_restart_raises_actor_crashed(system: System) 
         target.tell(DoNow(crash))
 
 
-async def test_a_promise_says_whether_its_asker_has_gone(system: System) -> None:
-    target = await system.spawn(Promiser)
+async def test_later_reports_a_cancelled_caller(system: System) -> None:
+    target = await system.spawn(DeferringActor)
     with trio.move_on_after(1):
         await target.ask(Ask(1))
     target.tell(Ask(2))
@@ -172,8 +172,8 @@ async def test_a_promise_says_whether_its_asker_has_gone(system: System) -> None
 
 
 @pytest.mark.actor_system(real_clock=True)
-async def test_a_promise_is_kept_in_the_actors_thread(system: System) -> None:
-    target = await system.spawn(Promiser)
+async def test_later_rejects_other_threads(system: System) -> None:
+    target = await system.spawn(DeferringActor)
     async with trio.open_nursery() as nursery:
 
         async def ask() -> None:
@@ -188,7 +188,7 @@ async def test_a_promise_is_kept_in_the_actors_thread(system: System) -> None:
         await trio.to_thread.run_sync(trio.from_thread.run_sync, later.set, 5)
 
 
-async def test_a_message_put_aside_before_a_crash_is_still_answered(system: System) -> None:
+async def test_message_stashed_before_a_crash_is_still_answered(system: System) -> None:
     lives: list[int] = []
 
     class Late(Actor[Ask]):
@@ -224,12 +224,12 @@ async def test_later_held_only_by_a_background_task_reports_the_crash(system, ba
             await target.ask(Ask(1))
         assert isinstance(raised.value.cause, Crash)
 
-    children = [Child(Promiser, name=name) for name in ("target", "sibling")]
+    children = [Child(DeferringActor, name=name) for name in ("target", "sibling")]
     await system.supervise(one_for_all(backoff=backoff), *children)
-    target = system.find("target", Promiser)
+    target = system.find("target", DeferringActor)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask)
         await wait_all_tasks_blocked()
         await target.ask(DoNow(move_to_task))
         await wait_all_tasks_blocked()
-        system.find(crashing, Promiser).tell(DoNow(crash))
+        system.find(crashing, DeferringActor).tell(DoNow(crash))

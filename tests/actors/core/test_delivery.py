@@ -1,4 +1,4 @@
-"""Guarantees: which messages are handled, how often, and what becomes of the others."""
+"""At-most-once delivery, and the outcome of undeliverable messages."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ async def test_the_mailbox_outlives_a_restart(system: System) -> None:
 
 
 @pytest.mark.parametrize("message", [Break(1), BreakSlowly(1)])
-async def test_the_message_in_hand_at_a_crash_is_not_handled_again(system: System, message: Any) -> None:
+async def test_message_that_caused_a_crash_is_not_redelivered(system: System, message: Any) -> None:
     log: list[int] = []
     target = await supervised(system, Recorder, log)
     target.tell(message)
@@ -166,7 +166,7 @@ async def test_a_function_actor_refuses_what_its_annotation_does_not_name(system
     assert system.dead_letters.by_reason == {"refused": 2}
 
 
-async def test_a_function_actor_may_refuse_a_message_in_hand(system: System) -> None:
+async def test_function_actor_may_refuse_the_current_message(system: System) -> None:
     async def body(inbox: Inbox[Ask]) -> None:
         async for msg in inbox:
             if msg.n < 0:
@@ -184,7 +184,7 @@ async def test_a_function_actor_may_refuse_a_message_in_hand(system: System) -> 
 
 
 @pytest.mark.parametrize("as_function", [False, True])
-async def test_a_restart_for_the_sake_of_others_keeps_the_mailbox(system: System, as_function: bool) -> None:
+async def test_sibling_restart_keeps_the_mailbox(system: System, as_function: bool) -> None:
     lives: list[list[int]] = []
 
     async def function(inbox: Inbox[Note]) -> None:

@@ -1,4 +1,4 @@
-"""Property tests: whatever is sent, cancelled, crashed and ended, every message has exactly one fate, in order."""
+"""Property test: under random cancellation, crashes and stops, messages keep their order and have one outcome."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import attrs
 import trio
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 from trio.testing import wait_all_tasks_blocked
 
 from actors import (
@@ -36,11 +35,11 @@ from actors import (
 from actors.testing import run_virtual
 from tests.actors._outcome_recorder import (
     KINDS,
-    Aside,
     Crashing,
     Message,
     Promise,
     Slow,
+    StashOnce,
     Target,
     World,
     function_target,
@@ -59,7 +58,7 @@ class Sibling(Actor[Crashing]):
 
 @attrs.frozen
 class Op:
-    """One message: how it is sent, after which pause, and for how long its sender waits (None: as long as it takes)."""
+    """One send, with its method, initial delay and timeout (None for no timeout)."""
 
     how: str
     kind: type[Message]
@@ -86,7 +85,7 @@ BURST = st.builds(Op, st.sampled_from(["tell", "tell", "send"]), st.sampled_from
 OTHER = st.builds(
     Op,
     how=st.sampled_from(["tell", "send", "ask", "ask"]),
-    kind=st.sampled_from([*KINDS, Slow, Promise, Aside]),
+    kind=st.sampled_from([*KINDS, Slow, Promise, StashOnce]),
     pause=st.sampled_from([0, 0, 0.1, 0.5]),
     patience=st.sampled_from([None, 0, 0.1, 0.1, 0.5, 1.0, 1.5]),
 )
@@ -227,7 +226,7 @@ def check_order(plan: Plan, world: World) -> None:
 
 @settings(max_examples=300)
 @given(PLANS)
-def test_every_message_has_one_fate(plan: Plan) -> None:
+def test_every_message_has_exactly_one_outcome(plan: Plan) -> None:
     async def main() -> None:
         await run_plan(plan)
 
@@ -237,7 +236,7 @@ def test_every_message_has_one_fate(plan: Plan) -> None:
 
 @contextmanager
 def quiet() -> Iterator[None]:
-    """Crashes are logged, and here there are thousands."""
+    """Suppress the logs of the many expected crashes."""
     logger = logging.getLogger("tenure")
     level = logger.level
     logger.setLevel(logging.CRITICAL)

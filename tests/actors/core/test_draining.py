@@ -1,4 +1,4 @@
-"""Guarantees: what a drain goes through with."""
+"""Draining despite crashes and abandoned asks."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def test_a_supervised_actor_that_crashes_while_it_drains_finishes_its_mail
     assert actor_system.dead_letters.by_reason == {"crashed": 3}
 
 
-async def test_a_crash_of_one_that_drains_is_no_matter_of_its_siblings(actor_system: System) -> None:
+async def test_crash_during_drain_does_not_restart_siblings(actor_system: System) -> None:
     journal: list[str] = []
     strategy = one_for_all(on={KeyError: "resume"})
     supervision = await actor_system.supervise(strategy, *(Child(Member, journal, name=name) for name in "ab"))
@@ -50,7 +50,7 @@ async def test_a_crash_of_one_that_drains_is_no_matter_of_its_siblings(actor_sys
     assert (b.alive, b.generation) == (True, 1)  # it is resumed
 
 
-async def test_a_stop_overrules_a_drain_between_two_lives(actor_system: System) -> None:
+async def test_stop_overrides_drain_during_a_restart(actor_system: System) -> None:
     journal: list[str] = []
     ref = await supervised(actor_system, Member, journal, 2.0)
     ref.tell(sleeps(1))

@@ -1,4 +1,4 @@
-"""Guarantees: when an ask runs the handler on the asker's stack, and that nothing else differs."""
+"""When asks run inline, and that they otherwise behave like queued asks."""
 
 from __future__ import annotations
 
@@ -182,8 +182,8 @@ async def test_an_inline_handler_that_ran_always_answers(system: System) -> None
     assert log == [2]
 
 
-async def test_a_message_put_aside_inline_is_answered_later(system: System) -> None:
-    class Putter(Actor[Ask | Note]):
+async def test_message_stashed_inline_is_answered_later(system: System) -> None:
+    class StashingActor(Actor[Ask | Note]):
         def __init__(self) -> None:
             self.laters: list[Later[int]] = []
             self.is_open = False
@@ -204,7 +204,7 @@ async def test_a_message_put_aside_inline_is_answered_later(system: System) -> N
             for later in self.laters:
                 later.set(msg.n)
 
-    target = await system.spawn(Putter)
+    target = await system.spawn(StashingActor)
     answers: dict[int, int] = {}
 
     async def ask(n: int) -> None:
@@ -219,7 +219,7 @@ async def test_a_message_put_aside_inline_is_answered_later(system: System) -> N
     assert answers == {0: 0, 1: 9, 2: 2, 3: 9}
 
 
-async def test_a_promise_that_an_inline_handler_lets_go_raises_no_reply(system: System) -> None:
+async def test_later_dropped_by_an_inline_handler_raises_no_reply(system: System) -> None:
     class Careless(Actor[Ask]):
         @handles(Ask)
         def ask(self, msg: Ask) -> Later[int]:
@@ -252,7 +252,7 @@ async def test_an_interrupted_actor_is_run_inline_again(system: System) -> None:
     assert cell_of(target).box.inline is cell_of(target).sync_handlers
 
 
-async def test_an_actor_that_is_told_to_end_is_not_run_inline(system: System) -> None:
+async def test_stopping_actor_is_not_run_inline(system: System) -> None:
     target = await system.spawn(Recorder, [])
     release = await busy(target)
     async with trio.open_nursery() as nursery:
@@ -263,7 +263,7 @@ async def test_an_actor_that_is_told_to_end_is_not_run_inline(system: System) ->
 
 
 async def script(ref: Ref[Said], log: list[int]) -> list[object]:
-    """A bit of everything, one after the other."""
+    """Run a sequence of mixed operations."""
     outcomes: list[object] = []
     for n in range(40):
         match n % 8:
@@ -295,7 +295,7 @@ async def test_inline_and_queued_asks_do_the_same(autojump_clock: trio.testing.M
     assert seen[0] == seen[1]
 
 
-async def test_what_is_no_exception_leaves_through_the_asker(system: System) -> None:
+async def test_base_exception_propagates_to_the_caller(system: System) -> None:
     class Abort(BaseException):
         pass
 

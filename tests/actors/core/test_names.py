@@ -1,4 +1,4 @@
-"""Guarantees: names."""
+"""Actor names, paths and lookup."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def listener(inbox: Inbox[Note]) -> None:
         pass
 
 
-async def test_find_takes_a_path_and_a_specimen(actor_system: System) -> None:
+async def test_find_takes_a_path_and_an_actor_type(actor_system: System) -> None:
     doer = await actor_system.spawn(Doer, name="doer")
     child = await doer.ask(spawns(listener, name="ear"))
     assert actor_system.find("/doer", Doer) is doer
@@ -36,12 +36,12 @@ async def test_find_takes_a_path_and_a_specimen(actor_system: System) -> None:
     assert await doer.ask(calls(lambda actor: actor.context.find("/doer", Doer))) is doer
 
 
-async def test_a_base_class_is_a_specimen_too(actor_system: System) -> None:
+async def test_find_accepts_a_base_class(actor_system: System) -> None:
     ref = await actor_system.spawn(Member, [], name="member")
     assert actor_system.find("/member", Doer) is ref
 
 
-async def test_a_lookup_of_another_body_raises(actor_system: System) -> None:
+async def test_find_with_the_wrong_type_raises(actor_system: System) -> None:
     await actor_system.spawn(Doer, name="doer")
     find: Any = actor_system.find
     for specimen in (Recorder, Member, listener):
@@ -50,7 +50,7 @@ async def test_a_lookup_of_another_body_raises(actor_system: System) -> None:
         assert raised.value.path == "/doer"
 
 
-async def test_a_lookup_of_nothing_raises(actor_system: System) -> None:
+async def test_find_with_an_unknown_path_raises(actor_system: System) -> None:
     ref = await actor_system.spawn(Doer, name="doer")
     for path in ("/nobody", "/doer/nobody", "/doer/x/y", "", "/"):
         with pytest.raises(NoSuchActor):
@@ -60,7 +60,7 @@ async def test_a_lookup_of_nothing_raises(actor_system: System) -> None:
         actor_system.find("/doer", Doer)
 
 
-async def test_a_name_is_taken_once_below_a_parent(actor_system: System) -> None:
+async def test_names_are_unique_among_siblings(actor_system: System) -> None:
     doer = await actor_system.spawn(Doer, name="x")
     with pytest.raises(NameTaken) as raised:
         await actor_system.spawn(Doer, name="x")
@@ -81,7 +81,7 @@ async def test_a_name_is_free_when_its_actor_has_ended(actor_system: System) -> 
         await ref.wait_stopped()
 
 
-async def test_names_without_a_wish_are_never_used_again(actor_system: System) -> None:
+async def test_generated_names_are_never_reused(actor_system: System) -> None:
     names: list[str] = []
     for _ in range(3):
         ref = await actor_system.spawn(Doer)
@@ -94,7 +94,7 @@ async def test_names_without_a_wish_are_never_used_again(actor_system: System) -
 
 
 @pytest.mark.parametrize("name", ["", " ", "a/b", "/", "x" * 201, "a\nb", "\x00", 7])
-async def test_a_name_that_cannot_be_one_is_refused(actor_system: System, name: Any) -> None:
+async def test_invalid_name_is_rejected(actor_system: System, name: Any) -> None:
     with pytest.raises(NameInvalid):
         await actor_system.spawn(Doer, name=name)
     with pytest.raises(NameInvalid):

@@ -1,4 +1,4 @@
-"""Guarantees: what leaves the block of a system, and the system in a runtime of somebody else."""
+"""Exception propagation from `open_system`, and systems nested in an existing runtime."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from tests.actors._trees import Member, calls, crash, deaf, kinds, raises, settl
 from tools.conformance import ROOT
 
 
-class AtTheEnd(Doer):
-    """Fails at its end."""
+class FailsOnStop(Doer):
+    """An actor that fails while stopping."""
 
     async def stopping(self, reason: Exit) -> None:
         raise Crash("at the end")
 
 
 @virtual
-async def test_a_failure_cancels_the_block_and_leaves_it_in_a_group() -> None:
+async def test_failure_cancels_the_block_and_raises_a_group() -> None:
     journal: list[str] = []
     error = Crash()
     with pytest.raises(ExceptionGroup) as raised:
@@ -43,11 +43,11 @@ async def test_a_failure_cancels_the_block_and_leaves_it_in_a_group() -> None:
 
 
 @virtual
-async def test_failures_while_the_block_ends_leave_it_too() -> None:
+async def test_failures_during_shutdown_propagate() -> None:
     with pytest.raises(ExceptionGroup) as raised:
         async with small_system() as system:
             for _ in range(2):
-                await system.spawn(AtTheEnd)
+                await system.spawn(FailsOnStop)
     assert [error.args for error in raised.value.exceptions] == [("at the end",)] * 2
 
 
@@ -56,7 +56,7 @@ async def test_nothing_that_the_body_raises_is_lost() -> None:
     for late in (False, True):
         with pytest.raises(ExceptionGroup) as raised:
             async with small_system() as system:
-                await system.spawn(AtTheEnd)
+                await system.spawn(FailsOnStop)
                 if late:
                     failing = await system.spawn(Doer)
                     failing.tell(raises())
@@ -67,7 +67,7 @@ async def test_nothing_that_the_body_raises_is_lost() -> None:
 
 
 @virtual
-async def test_an_ask_that_crashed_a_bare_actor_leaves_with_its_cause() -> None:
+async def test_crash_of_an_unsupervised_actor_propagates_with_its_cause() -> None:
     for inline in (True, False):
         with pytest.raises(ExceptionGroup) as raised:
             async with small_system(inline=inline) as system:
@@ -81,7 +81,7 @@ async def test_failures_are_not_lost_when_the_block_is_cancelled() -> None:
     with pytest.raises(ExceptionGroup) as raised:
         with trio.move_on_after(1) as scope:
             async with small_system() as system:
-                await system.spawn(AtTheEnd)
+                await system.spawn(FailsOnStop)
                 await trio.sleep_forever()
     assert scope.cancelled_caught
     (error,) = _leaves(raised.value)
@@ -94,7 +94,7 @@ def _leaves(group: BaseException) -> list[BaseException]:
 
 
 @virtual
-async def test_a_failure_beside_a_cancellation_is_not_lost() -> None:
+async def test_failure_concurrent_with_cancellation_is_not_lost() -> None:
     """A nursery in a handler raises both in one group when the host cancels everything."""
 
     async def both(_: Doer) -> None:
@@ -135,7 +135,7 @@ async def test_keyboard_interrupt_ends_the_tree_and_leaves_the_block() -> None:
 
 
 @virtual
-async def test_a_system_hangs_in_the_context_that_it_is_given() -> None:
+async def test_system_is_a_child_of_the_given_context() -> None:
     async with open_runtime(RuntimeConfig(name="host", shutdown_within=60, signals=False)) as root:
         service = root.component("shop")
         async with small_system(service, name="till") as system:
@@ -154,7 +154,7 @@ async def test_a_system_hangs_in_the_context_that_it_is_given() -> None:
 
 
 @virtual
-async def test_a_body_in_a_given_context_is_cancelled_at_w_too() -> None:
+async def test_nested_block_is_cancelled_at_the_work_deadline() -> None:
     async with open_runtime(RuntimeConfig(shutdown_within=60, signals=False)) as root:
         async with small_system(root) as system:
             ref = await system.spawn(Doer)
@@ -170,7 +170,7 @@ async def test_a_body_in_a_given_context_is_cancelled_at_w_too() -> None:
 
 
 @virtual
-async def test_the_shares_of_a_given_context_follow_the_systems_own_deadline() -> None:
+async def test_nested_system_uses_its_own_deadline_for_child_timeouts() -> None:
     times: list[float] = []
 
     class Timed(Doer):
@@ -215,7 +215,7 @@ async def test_the_shutdown_of_the_host_ends_the_system() -> None:
 
 
 @virtual
-async def test_a_failure_in_a_given_context_leaves_the_block_and_not_the_host() -> None:
+async def test_nested_system_failure_does_not_fail_the_runtime() -> None:
     async with open_runtime(RuntimeConfig(signals=False)) as root:
         with pytest.raises(ExceptionGroup) as raised:
             async with small_system(root) as system:
@@ -290,7 +290,7 @@ class SlowToStart(Member):
 
 @pytest.mark.parametrize("how", ["spawn", "pool", "supervise", "nursery"])
 @virtual
-async def test_a_body_that_spawns_in_a_system_told_to_end_leaves_the_block_like_any_other(how: str) -> None:
+async def test_spawn_during_shutdown_exits_the_block_normally(how: str) -> None:
     journal: list[str] = []
     async with small_system() as system:
         system.timers.call_after(0.5, system.drain)
@@ -314,7 +314,7 @@ async def spawn_two(system: System, journal: list[str]) -> None:
         await system.spawn(SlowToStart, journal)
 
 
-def test_a_signal_during_set_up_is_no_failure() -> None:
+def test_signal_during_startup_is_not_a_failure() -> None:
     async def main(context: ServiceContext) -> None:
         async with open_system(context, name="service") as system:
             context.runtime.request_shutdown("signal")
@@ -326,7 +326,7 @@ def test_a_signal_during_set_up_is_no_failure() -> None:
 
 
 @virtual
-async def test_another_systems_refusal_is_an_error_like_any_other() -> None:
+async def test_system_stopped_from_another_system_propagates() -> None:
     async with small_system() as first:
         pass
     with pytest.raises(SystemStopped):

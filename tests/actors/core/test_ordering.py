@@ -1,4 +1,4 @@
-"""Guarantees: in which order messages are handled."""
+"""Message ordering."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def system(actor_system_both: System) -> System:
 
 
 async def mixed(target: Ref[Any], first: int, count: int) -> None:
-    """Send numbers in every way there is."""
+    """Send numbers with every send method."""
     for n in range(first, first + count):
         if n % 3 == 0:
             target.tell(Note(n))
@@ -68,7 +68,7 @@ async def test_an_inline_ask_overtakes_nothing(system: System) -> None:
     assert log == list(range(300))
 
 
-async def test_those_that_wait_for_room_are_served_in_order(system: System) -> None:
+async def test_blocked_senders_are_served_in_order(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=1))
     release = await busy(target)
@@ -85,7 +85,7 @@ async def test_those_that_wait_for_room_are_served_in_order(system: System) -> N
     assert log == list(range(30))
 
 
-async def test_a_tell_does_not_overtake_those_that_wait_for_room(system: System) -> None:
+async def test_tell_does_not_overtake_blocked_senders(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=2))
 
@@ -137,7 +137,7 @@ class UrgentDerived(UrgentBase):
     pass
 
 
-async def test_a_derived_class_keeps_its_place(system: System) -> None:
+async def test_message_subclass_keeps_its_position(system: System) -> None:
     log: list[int] = []
 
     class Taker(Actor[Base | UrgentBase]):
@@ -169,7 +169,7 @@ class Open:
 
 
 class Door(Actor[Ask | Note | Urgent | Open]):
-    """Puts everything aside until it is opened."""
+    """An actor that stashes everything until it is opened."""
 
     def __init__(self, log: list[int]) -> None:
         self.log = log
@@ -217,7 +217,7 @@ async def test_unstashed_messages_go_first_in_their_order(system: System) -> Non
     assert log == [100, 0, 1, 2, 3, 4, 5, 6, 7]
 
 
-async def test_one_message_in_hand(system: System) -> None:
+async def test_class_actor_processes_one_message_at_a_time(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log)
     async with trio.open_nursery() as nursery:
@@ -231,7 +231,7 @@ async def test_one_message_in_hand(system: System) -> None:
         assert log.index(end) == log.index(start) + 1
 
 
-async def test_one_message_in_hand_of_a_function_actor(system: System) -> None:
+async def test_function_actor_processes_one_message_at_a_time(system: System) -> None:
     log: list[int] = []
 
     async def body(inbox: Inbox[AskSlowly]) -> None:

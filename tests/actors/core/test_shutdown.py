@@ -1,4 +1,4 @@
-"""Guarantees: shutdown and the deadline. D is 10 s after the request, W a second before it."""
+"""Graceful shutdown. The shutdown deadline (D) is 10 s after the request, and the work deadline (W) is 9 s."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.actors._trees import (
 
 
 class Cleaner(Member):
-    """Notes how long its clean-up got, of the time that it wants."""
+    """An actor that records how long its cleanup ran."""
 
     def __init__(self, journal: list[str], wants: float) -> None:
         super().__init__(journal)
@@ -85,7 +85,7 @@ async def test_the_block_may_be_cancelled_from_outside() -> None:
     [("drain", "drained", [1, 2]), ("stop", "stopped", []), ("kill", "killed", [])],
 )
 @virtual
-async def test_the_system_ends_as_an_actor_does(end: str, kind: str, log: list[int]) -> None:
+async def test_system_supports_stop_drain_and_kill(end: str, kind: str, log: list[int]) -> None:
     handled: list[int] = []
     body_went_on = False
     async with small_system() as system:
@@ -103,7 +103,7 @@ async def test_the_system_ends_as_an_actor_does(end: str, kind: str, log: list[i
 
 
 @virtual
-async def test_at_w_what_still_works_is_cancelled() -> None:
+async def test_handlers_are_cancelled_at_the_work_deadline() -> None:
     async with small_system() as system:
         slow = await system.spawn(Doer)
         quick = await system.spawn(Doer)
@@ -119,7 +119,7 @@ async def test_at_w_what_still_works_is_cancelled() -> None:
 
 
 @virtual
-async def test_clean_up_may_await_until_d() -> None:
+async def test_cleanup_may_await_until_the_shutdown_deadline() -> None:
     journal: list[str] = []
     async with small_system() as system:
         for name, wants in (("short", 0.5), ("long", 50.0)):
@@ -132,7 +132,7 @@ async def test_clean_up_may_await_until_d() -> None:
 
 
 @virtual
-async def test_clean_up_that_d_cuts_short_has_timed_out() -> None:
+async def test_cleanup_cancelled_by_the_deadline_counts_as_timed_out() -> None:
     journal: list[str] = []
     async with small_system() as system:
         await system.spawn(Cleaner, journal, 50.0, name="a")
@@ -141,7 +141,7 @@ async def test_clean_up_that_d_cuts_short_has_timed_out() -> None:
 
 
 @virtual
-async def test_clean_up_of_a_function_may_await_until_d() -> None:
+async def test_function_cleanup_may_await_until_the_shutdown_deadline() -> None:
     times: list[float] = []
 
     async def body(inbox: Inbox[Note]) -> None:
@@ -162,7 +162,7 @@ async def test_clean_up_of_a_function_may_await_until_d() -> None:
 
 
 @virtual
-async def test_clean_up_that_is_under_way_ends_at_d_too() -> None:
+async def test_running_cleanup_is_cancelled_at_the_shutdown_deadline() -> None:
     journal: list[str] = []
     async with small_system() as system:
         ref = await system.spawn(Cleaner, journal, 100.0, name="a")
@@ -173,7 +173,7 @@ async def test_clean_up_that_is_under_way_ends_at_d_too() -> None:
 
 
 @virtual
-async def test_an_overrun_is_reported_by_d_and_then_waited_for() -> None:
+async def test_overrun_is_reported_at_the_deadline_and_then_awaited() -> None:
     async with trio.open_nursery() as nursery:
         async with small_system() as system:
             ref = await system.spawn(Doer, name="top")
@@ -238,7 +238,7 @@ async def test_a_later_request_moves_the_deadline_only_earlier() -> None:
 
 
 @virtual
-async def test_top_level_actors_are_told_all_at_once() -> None:
+async def test_top_level_actors_stop_concurrently() -> None:
     journal: list[str] = []
     async with small_system() as system:
         for name in "abc":
@@ -248,7 +248,7 @@ async def test_top_level_actors_are_told_all_at_once() -> None:
 
 
 @virtual
-async def test_supervised_children_end_in_reverse_order_a_rank_at_a_time() -> None:
+async def test_supervised_children_stop_one_at_a_time_in_reverse_order() -> None:
     journal: list[str] = []
     async with small_system() as system:
         await system.supervise(one_for_one(), *(Child(Cleaner, journal, 1.0, name=name) for name in "abc"))
@@ -257,8 +257,8 @@ async def test_supervised_children_end_in_reverse_order_a_rank_at_a_time() -> No
 
 
 @virtual
-async def test_a_rank_that_uses_up_its_share_holds_up_nobody() -> None:
-    """Three ranks in 9 s, of which the first takes 3 at most; then two in 6 s, of which the next takes its own 1 s."""
+async def test_child_that_times_out_does_not_block_the_next() -> None:
+    """Three children share 9 s, so the first gets 3 s. Two then share 6 s, but the next has its own 1 s timeout."""
     told: list[tuple[str, float]] = []
 
     class Told(Doer):
@@ -283,7 +283,7 @@ async def test_a_rank_that_uses_up_its_share_holds_up_nobody() -> None:
 
 
 @virtual
-async def test_without_a_deadline_a_share_is_five_seconds_and_then_a_kill() -> None:
+async def test_child_is_killed_after_five_seconds_without_a_deadline() -> None:
     async with small_system() as system:
         children = [Child(Doer, name="a"), Child(Doer, name="b"), Child(Doer, name="c", shutdown=1.0)]
         supervision = await system.supervise(one_for_one(), *children)
@@ -297,7 +297,7 @@ async def test_without_a_deadline_a_share_is_five_seconds_and_then_a_kill() -> N
 
 
 @virtual
-async def test_what_is_needed_ends_after_those_that_need_it() -> None:
+async def test_dependency_stops_after_its_dependents() -> None:
     journal: list[str] = []
     async with small_system() as system:
         store = await system.spawn(Cleaner, journal, 1.0, name="store")
@@ -309,7 +309,7 @@ async def test_what_is_needed_ends_after_those_that_need_it() -> None:
 
 
 @virtual
-async def test_what_supervisors_and_pools_need_ends_after_all_their_children() -> None:
+async def test_dependency_of_a_supervisor_or_pool_stops_after_its_children() -> None:
     journal: list[str] = []
     async with small_system() as system:
         stores = await system.supervise(one_for_one(), Child(Cleaner, journal, 1.0, name="store"))
@@ -321,7 +321,7 @@ async def test_what_supervisors_and_pools_need_ends_after_all_their_children() -
 
 
 @virtual
-async def test_what_is_needed_waits_for_half_of_the_time() -> None:
+async def test_dependency_waits_at_most_half_the_remaining_time() -> None:
     async with small_system() as system:
         store = await system.spawn(Doer, name="store")
         user = await system.spawn(Doer, name="user", needs=[store])
@@ -340,7 +340,7 @@ async def test_what_is_needed_waits_for_half_of_the_time() -> None:
 
 
 @virtual
-async def test_a_request_that_waits_for_others_is_kept_as_the_strongest() -> None:
+async def test_postponed_stop_keeps_the_strongest_mode() -> None:
     async with small_system() as system:
         store = await system.spawn(Doer)
         user = await system.spawn(Doer, needs=[store])
@@ -356,7 +356,7 @@ async def test_a_request_that_waits_for_others_is_kept_as_the_strongest() -> Non
 
 @pytest.mark.parametrize("how", ["stop", "drain", "itself"])
 @virtual
-async def test_an_actor_that_is_stopped_alone_waits_for_nobody(how: str) -> None:
+async def test_direct_stop_does_not_wait_for_dependents(how: str) -> None:
     async with small_system() as system:
         store = await supervised(system, Doer, restart="temporary")
         user = await system.spawn(Doer, needs=[store])

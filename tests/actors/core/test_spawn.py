@@ -1,4 +1,4 @@
-"""Guarantees: spawning and readiness."""
+"""Spawning and readiness."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.actors._trees import Member, crash, kinds, settled, sleeps, small_sys
 
 
 class Slow(Doer):
-    """Starts in a second, and then fails if it is told so beforehand."""
+    """An actor that takes one second to start, and can be set to fail then."""
 
     def __init__(self, fails: bool = False, child: list[str] | None = None) -> None:
         self.fails = fails
@@ -89,7 +89,7 @@ async def test_a_failed_start_leaves_no_trace() -> None:
     assert system.report.is_healthy()
 
 
-async def test_a_failed_start_is_the_spawners_alone(actor_system: System) -> None:
+async def test_failed_start_affects_only_the_spawner(actor_system: System) -> None:
     async def tries(actor: Doer) -> str:
         with pytest.raises(StartFailed):
             await actor.context.spawn(Slow, True)
@@ -176,7 +176,7 @@ async def test_an_actor_that_has_ended_spawns_nothing() -> None:
     assert [type(error) for error in refused] == [ActorStopped, ActorStopped]
 
 
-async def test_an_actor_between_two_lives_spawns_nothing(actor_system: System) -> None:
+async def test_restarting_actor_cannot_spawn(actor_system: System) -> None:
     ref = await supervised(actor_system, Doer, backoff=Backoff(1))
     context = cell_of(ref).context
     await crash(ref)
@@ -246,7 +246,7 @@ async def test_supervise_starts_all_or_nothing(actor_system: System) -> None:
     assert actor_system.dump().actors == ()
 
 
-async def test_what_is_no_body_is_refused(actor_system: System) -> None:
+async def test_invalid_actor_body_is_rejected(actor_system: System) -> None:
     spawn: Any = actor_system.spawn
     for body in (7, "body", int, object()):
         with pytest.raises(NotABody):
@@ -259,18 +259,18 @@ async def test_what_is_no_body_is_refused(actor_system: System) -> None:
     assert actor_system.dump().actors == ()
 
 
-class Hasty(Recorder):
+class UsesContextInInit(Recorder):
     def __init__(self) -> None:
         super().__init__([])
         self.context.stop()
 
 
-async def test_usual_mistakes_of_a_body_get_a_note(actor_system: System) -> None:
+async def test_common_factory_errors_get_a_hint(actor_system: System) -> None:
     def plain(inbox: object) -> None:
         raise AssertionError
 
     spawn: Any = actor_system.spawn
-    for body, words in ((Hasty, "in started() or later"), (plain, "`async def`")):
+    for body, words in ((UsesContextInInit, "in started() or later"), (plain, "`async def`")):
         with pytest.raises(StartFailed) as raised:
             await spawn(body)
         assert raised.value.cause is not None

@@ -1,4 +1,4 @@
-"""Guarantees: messages put aside, and behaviours that take over."""
+"""Stashing messages, and switching behavior with `become`."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ def system(actor_system_both: System) -> System:
     return actor_system_both
 
 
-class Putter(Actor[Ask | Note | DoNow | Break | Hold]):
-    """Puts asks and notes aside until it is opened by a function."""
+class StashingActor(Actor[Ask | Note | DoNow | Break | Hold]):
+    """An actor that stashes asks and notes until it is opened."""
 
     def __init__(self, log: list[int], is_open: bool = False) -> None:
         self.log = log
@@ -63,14 +63,14 @@ class Putter(Actor[Ask | Note | DoNow | Break | Hold]):
         await msg.until.wait()
 
 
-def unstash(actor: Putter) -> int:
+def unstash(actor: StashingActor) -> int:
     actor.is_open = True
     return actor.context.unstash_all()
 
 
 async def test_a_stashed_ask_goes_on_waiting_for_its_answer(system: System) -> None:
     log: list[int] = []
-    target = await system.spawn(Putter, log)
+    target = await system.spawn(StashingActor, log)
     answers: list[int] = []
 
     async def ask() -> None:
@@ -86,12 +86,12 @@ async def test_a_stashed_ask_goes_on_waiting_for_its_answer(system: System) -> N
 
 
 async def test_the_stash_holds_as_many_messages_as_the_mailbox(system: System) -> None:
-    target = await system.spawn(Putter, [], mailbox=Mailbox(limit=2))
+    target = await system.spawn(StashingActor, [], mailbox=Mailbox(limit=2))
     for n in range(2):
         target.tell(Note(n))
         await wait_all_tasks_blocked()
 
-    def one_more(actor: Putter) -> object:
+    def one_more(actor: StashingActor) -> object:
         with pytest.raises(StashFull) as caught:
             actor.context.stash()
         return caught.value.limit
@@ -100,16 +100,16 @@ async def test_the_stash_holds_as_many_messages_as_the_mailbox(system: System) -
     assert await target.ask(DoNow(unstash)) == 2
 
 
-async def test_nothing_but_the_message_in_hand_is_stashed(system: System) -> None:
+async def test_only_the_current_message_can_be_stashed(system: System) -> None:
     errors: list[object] = []
 
-    def twice(actor: Putter) -> None:
+    def twice(actor: StashingActor) -> None:
         actor.context.stash()
         with pytest.raises(NotInHand) as caught:
             actor.context.stash()
         errors.append(caught.value)
 
-    target = await system.spawn(Putter, [])
+    target = await system.spawn(StashingActor, [])
     target.tell(DoNow(twice))
     await wait_all_tasks_blocked()
     assert len(errors) == 1
@@ -121,8 +121,8 @@ async def test_stashed_messages_outlive_a_restart(system: System) -> None:
     log: list[int] = []
     opened: list[bool] = []
 
-    def make() -> Putter:
-        return Putter(log, bool(opened))
+    def make() -> StashingActor:
+        return StashingActor(log, bool(opened))
 
     target = await supervised(system, make)
     for n in range(3):
@@ -138,8 +138,8 @@ async def test_stashed_messages_outlive_a_restart(system: System) -> None:
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])
 @pytest.mark.actor_system(unhealthy=True)
-async def test_stashed_messages_are_given_up_at_the_end(system: System, mode: str) -> None:
-    target = await system.spawn(Putter, [], name="target")
+async def test_stashed_messages_are_discarded_at_termination(system: System, mode: str) -> None:
+    target = await system.spawn(StashingActor, [], name="target")
     target.tell(Note(1))
     async with trio.open_nursery() as nursery:
 
@@ -154,7 +154,7 @@ async def test_stashed_messages_are_given_up_at_the_end(system: System, mode: st
 
 async def test_a_drain_handles_what_is_unstashed_in_it(system: System) -> None:
     log: list[int] = []
-    target = await system.spawn(Putter, log)
+    target = await system.spawn(StashingActor, log)
     answers: list[object] = []
 
     async def ask() -> None:
@@ -265,7 +265,7 @@ async def test_a_restart_goes_back_to_the_first_behaviour(system: System) -> Non
     assert not await target.ask(DoNow(lambda actor: actor.context.unbecome()))
 
 
-async def test_the_hooks_are_those_of_the_object_that_the_factory_made(system: System) -> None:
+async def test_hooks_run_on_the_original_instance(system: System) -> None:
     ends: list[str] = []
     target = await supervised(system, Locked, ends)
 

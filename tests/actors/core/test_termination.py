@@ -1,4 +1,4 @@
-"""Guarantees: how an actor ends."""
+"""Stopping, draining and killing actors."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from tests.actors._trees import (
 EXITS = {"stop": Exit("stopped"), "drain": Exit("drained"), "kill": Exit("killed")}
 
 
-async def test_stop_finishes_the_message_in_hand(actor_system: System) -> None:
+async def test_stop_finishes_the_current_message(actor_system: System) -> None:
     log: list[int] = []
     ref = await actor_system.spawn(Recorder, log)
     free = await busy(ref)
@@ -75,7 +75,7 @@ async def test_drain_finishes_the_mailbox(actor_system: System) -> None:
     assert log == list(range(200))
 
 
-async def test_kill_cancels_the_message_in_hand(actor_system: System) -> None:
+async def test_kill_cancels_the_current_message(actor_system: System) -> None:
     ref = await actor_system.spawn(Doer)
     ref.tell(sleeps(100))
     ref.tell(sleeps(100))
@@ -85,7 +85,7 @@ async def test_kill_cancels_the_message_in_hand(actor_system: System) -> None:
     assert actor_system.dead_letters.by_reason == {"killed": 2}
 
 
-async def test_an_end_returns_when_all_of_it_has_ended(actor_system: System) -> None:
+async def test_stop_returns_after_full_termination(actor_system: System) -> None:
     for mode, exit_ in EXITS.items():
         journal: list[str] = []
         ref = await actor_system.spawn(Member, journal, 1.0, name=mode)
@@ -127,7 +127,9 @@ async def test_context_stop_and_drain_are_requests(actor_system: System) -> None
     ("first", "then", "last"),
     [("drain", "stop", "stopped"), ("drain", "kill", "killed"), ("stop", "kill", "killed")],
 )
-async def test_a_stronger_end_overrules_a_weaker_one(actor_system: System, first: str, then: str, last: str) -> None:
+async def test_stronger_stop_mode_overrides_a_weaker_one(
+    actor_system: System, first: str, then: str, last: str
+) -> None:
     log: list[int] = []
     ref = await actor_system.spawn(Recorder, log)
     free = await busy(ref)
@@ -143,7 +145,7 @@ async def test_a_stronger_end_overrules_a_weaker_one(actor_system: System, first
 
 
 @pytest.mark.parametrize("supervised_too", [False, True])
-async def test_a_stronger_end_reaches_children_that_are_ending(actor_system: System, supervised_too: bool) -> None:
+async def test_stronger_stop_mode_reaches_stopping_children(actor_system: System, supervised_too: bool) -> None:
     journal: list[str] = []
     ref = await actor_system.spawn(Member, journal)
     if supervised_too:
@@ -166,7 +168,7 @@ async def test_a_stronger_end_reaches_children_that_are_ending(actor_system: Sys
     assert trio.current_time() == 2
 
 
-async def test_waiting_for_its_own_end_raises(actor_system: System) -> None:
+async def test_waiting_for_own_termination_raises(actor_system: System) -> None:
     errors: list[object] = []
 
     async def ends_itself(actor: Doer) -> None:
@@ -196,7 +198,7 @@ async def test_a_helper_may_wait_for_the_end_of_its_actor(actor_system: System) 
     assert await ref.wait_stopped() == Exit("stopped")
 
 
-async def test_cancelling_an_end_cancels_only_the_wait(actor_system: System) -> None:
+async def test_cancelling_stop_cancels_only_the_wait(actor_system: System) -> None:
     ref = await actor_system.spawn(Doer)
     ref.tell(sleeps(5))
     await settled()
@@ -208,7 +210,7 @@ async def test_cancelling_an_end_cancels_only_the_wait(actor_system: System) -> 
     assert trio.current_time() == 5
 
 
-async def test_children_are_told_to_end_when_their_parent_is_done(actor_system: System) -> None:
+async def test_children_stop_after_the_parent_finishes(actor_system: System) -> None:
     ref = await actor_system.spawn(Doer)
     child = await ref.ask(spawns(Doer))
 
@@ -266,7 +268,7 @@ async def test_stopping_is_called_when_mailbox_and_children_have_ended(actor_sys
     assert seen == [(Exit("stopped"), True, True)]
 
 
-async def test_every_watcher_is_told_of_the_end_once(actor_system: System) -> None:
+async def test_every_watcher_is_notified_once(actor_system: System) -> None:
     told: list[Exit] = []
 
     class Watcher(Doer):

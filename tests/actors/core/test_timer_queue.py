@@ -24,7 +24,7 @@ def payloads(entries: list[TimerEntry[str]]) -> list[str]:
     return [entry.payload for entry in entries]
 
 
-def test_timers_come_in_order_of_due_time_then_of_adding() -> None:
+def test_timers_are_ordered_by_due_time_then_insertion() -> None:
     queue = TimerQueue[str]()
     for due, payload in ((2.0, "c"), (1.0, "a"), (2.0, "d"), (1.5, "b"), (3.0, "e")):
         queue.add(due, payload)
@@ -35,14 +35,14 @@ def test_timers_come_in_order_of_due_time_then_of_adding() -> None:
     assert len(queue) == 1
 
 
-def test_an_empty_queue_is_due_never() -> None:
+def test_empty_queue_is_never_due() -> None:
     queue = TimerQueue[str]()
     assert queue.next_due() == math.inf
     assert queue.pop_due(math.inf) == []
     assert len(queue) == 0
 
 
-def test_a_cancelled_timer_never_comes() -> None:
+def test_cancelled_timer_never_fires() -> None:
     queue = TimerQueue[str]()
     first, second = queue.add(1.0, "a"), queue.add(2.0, "b")
     assert queue.cancel(first)
@@ -59,7 +59,7 @@ def test_a_timer_of_another_queue_is_not_cancelled() -> None:
     assert (len(queue), len(other)) == (1, 1)
 
 
-def test_a_timer_due_in_the_past_comes_at_once_and_one_at_infinity_never() -> None:
+def test_past_timer_fires_immediately_and_infinite_timer_never() -> None:
     queue = TimerQueue[str]()
     queue.add(math.inf, "never")
     queue.add(-1.0, "past")
@@ -126,7 +126,7 @@ test_timers_against_a_sorted_list = TimersAgainstASortedList.TestCase
 # Periodic timers
 
 
-def test_fixed_rate_stays_on_the_grid_and_counts_what_it_skips() -> None:
+def test_fixed_rate_does_not_drift_and_counts_skipped_ticks() -> None:
     assert fixed_rate(first=10.0, period=2.0, number=0, now=10.0) == Tick(number=1, due=12.0, missed=0)
     assert fixed_rate(first=10.0, period=2.0, number=0, now=11.5) == Tick(number=1, due=12.0, missed=0)
     assert fixed_rate(first=10.0, period=2.0, number=0, now=12.5) == Tick(number=2, due=14.0, missed=1)
@@ -137,7 +137,7 @@ def test_fixed_rate_does_not_miss_a_tick_that_is_due_now() -> None:
     assert fixed_rate(first=0.0, period=1.0, number=1, now=2.0) == Tick(number=2, due=2.0, missed=0)
 
 
-def test_fixed_rate_goes_on_when_it_is_asked_early() -> None:
+def test_fixed_rate_advances_when_called_early() -> None:
     assert fixed_rate(first=10.0, period=2.0, number=4, now=0.0) == Tick(number=5, due=20.0, missed=0)
 
 
@@ -179,18 +179,18 @@ def test_fixed_rate_accounts_for_every_tick(first: float, period: float, steps: 
 
 
 @pytest.mark.parametrize("value", [-1, -1e-9, math.nan, math.inf, True, None, "1"])
-def test_a_delay_that_cannot_work(value: Any) -> None:
+def test_invalid_delay_is_rejected(value: Any) -> None:
     with pytest.raises(TimerInvalid, match=r"delay must be a finite number of seconds, at least 0 \(got "):
         check_delay(value)
 
 
 @pytest.mark.parametrize("value", [-1, 0, 1e-7, math.nan, math.inf, False, None, "1"])
-def test_a_period_that_cannot_work(value: Any) -> None:
+def test_invalid_period_is_rejected(value: Any) -> None:
     with pytest.raises(TimerInvalid, match=r"period must be a finite number of seconds, at least 0\.000001 \(got "):
         check_period(value)
 
 
-def test_delays_and_periods_that_work() -> None:
+def test_valid_delays_and_periods_are_accepted() -> None:
     for delay in (0, 0.0, 1, 1e9):
         check_delay(delay)
     for period in (MIN_PERIOD, 1, 1e9):

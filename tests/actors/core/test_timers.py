@@ -1,4 +1,4 @@
-"""Guarantees: timers."""
+"""One-shot and periodic timers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.actors._trees import calls, crash, settled, small_system, virtual
 
 @attrs.frozen
 class Tick:
-    """A tick of a timer; the handler takes so long."""
+    """A tick that specifies the duration of its handler."""
 
     takes: float = 0.0
 
@@ -29,7 +29,7 @@ class Beat(Tick):
 
 
 class Clock(Actor[Tick | Do | DoNow]):
-    """Notes when it was told."""
+    """An actor that records the time of each message."""
 
     def __init__(self, times: list[float]) -> None:
         self.times = times
@@ -87,8 +87,8 @@ async def test_fixed_delay_counts_from_the_last_tick(actor_system: System) -> No
     [("fixed_delay", [1, 5.25, 6.25, 7.25]), ("fixed_rate", [1, 5.25, 6, 7])],
 )
 @virtual
-async def test_fixed_rate_stays_on_the_grid(mode: Any, expected: list[float]) -> None:
-    """Also when the whole thread was held up: then ticks are left out and counted, and the others are not moved."""
+async def test_fixed_rate_does_not_drift(mode: Any, expected: list[float]) -> None:
+    """If the thread blocks, missed ticks are skipped and counted, and later ticks keep their times."""
     times: list[float] = []
     clock = trio.lowlevel.current_clock()
     assert isinstance(clock, trio.testing.MockClock)
@@ -140,7 +140,7 @@ async def test_timers_end_with_their_actor(actor_system: System) -> None:
         context.send_after(1, Tick(), to=clock)
 
 
-async def test_timers_end_with_a_life(actor_system: System) -> None:
+async def test_restart_cancels_timers(actor_system: System) -> None:
     times: list[float] = []
     ref = await supervised(actor_system, Clock, times)
     await ticking(ref, 1, Tick())
@@ -164,7 +164,7 @@ async def test_a_tick_that_is_queued_outlives_its_timer(actor_system: System) ->
     assert log == [1]
 
 
-async def test_a_timer_to_an_actor_that_has_ended_ends(actor_system: System) -> None:
+async def test_timer_stops_when_its_recipient_terminates(actor_system: System) -> None:
     ref = await actor_system.spawn(Recorder, [], name="gone")
     doer = await actor_system.spawn(Doer)
     timer = await ticking(doer, 1, Note(1), to=ref)
@@ -174,7 +174,7 @@ async def test_a_timer_to_an_actor_that_has_ended_ends(actor_system: System) -> 
     assert [letter.recipient for letter in actor_system.dead_letters.recent] == ["/gone"]
 
 
-async def test_a_timer_that_cannot_work_is_refused(actor_system: System) -> None:
+async def test_invalid_timer_is_rejected(actor_system: System) -> None:
     ref = await actor_system.spawn(Doer)
 
     async def tries(actor: Doer) -> list[object]:

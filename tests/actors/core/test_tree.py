@@ -1,4 +1,4 @@
-"""Guarantees: children and trees."""
+"""Deep and wide actor trees, and background tasks."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ DEPTH = 4096
 
 @pytest.fixture(autouse=True)
 def rarely_collected() -> Iterator[None]:
-    """The garbage collector would go through a growing tree again and again."""
+    """Keep the garbage collector from repeatedly scanning a growing tree."""
     usual = gc.get_threshold()
     gc.set_threshold(20_000, 20, 20)
     yield
@@ -209,7 +209,7 @@ async def test_a_helper_asks_in_the_name_of_its_actor(actor_system: System) -> N
 
 
 @virtual
-async def test_what_a_report_has_no_room_for_is_counted_in_it() -> None:
+async def test_report_counts_omitted_entries() -> None:
     width = 600
     async with small_system() as system:
         for number in range(width):
@@ -238,7 +238,7 @@ async def test_a_report_of_very_many_groups_counts_all_that_still_run() -> None:
 
 @virtual
 async def test_every_actor_is_counted_once_in_the_report() -> None:
-    """Those that ended before the shutdown, those of restarted parents, and those that end with it."""
+    """Covers actors that stopped before the shutdown, during a parent's restart, and during the shutdown."""
     journal: list[str] = []
 
     class Parent(Member):

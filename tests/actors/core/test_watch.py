@@ -1,4 +1,4 @@
-"""Guarantees: an actor that watches another is told of its end exactly once."""
+"""A watcher is notified exactly once when an actor terminates."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def once(inbox: Inbox[Note]) -> None:
         return
 
 
-async def test_a_watcher_is_told_once_of_every_kind_of_end(system: System) -> None:
+async def test_watcher_is_notified_once_for_every_exit_kind(system: System) -> None:
     seen: list[Any] = []
     watcher = await system.spawn(Watcher, seen)
     stopped, drained, killed = [await system.spawn(Recorder, []) for _ in range(3)]
@@ -79,7 +79,7 @@ async def test_a_watcher_is_told_once_of_every_kind_of_end(system: System) -> No
     assert isinstance(reasons[failed].cause, Crash)
 
 
-async def test_an_actor_that_has_ended_already_is_told_of_at_once(system: System) -> None:
+async def test_watching_a_terminated_actor_notifies_immediately(system: System) -> None:
     seen: list[Any] = []
     watcher = await system.spawn(Watcher, seen)
     target = await system.spawn(Recorder, [])
@@ -89,7 +89,7 @@ async def test_an_actor_that_has_ended_already_is_told_of_at_once(system: System
     assert seen == [(target, Exit("stopped"))]
 
 
-async def test_watching_twice_tells_once(system: System) -> None:
+async def test_watching_twice_notifies_once(system: System) -> None:
     seen: list[Any] = []
     watcher = await system.spawn(Watcher, seen)
     target = await system.spawn(Recorder, [])
@@ -120,7 +120,7 @@ async def test_a_watch_may_name_its_message(system: System) -> None:
     assert seen == [Gone(2), Gone(1)]
 
 
-async def test_unwatch_is_told_nothing_any_more(system: System) -> None:
+async def test_unwatch_cancels_the_notification(system: System) -> None:
     seen: list[Any] = []
     watcher = await system.spawn(Watcher, seen)
     refs = [await system.spawn(Recorder, []) for _ in range(4)]
@@ -142,7 +142,7 @@ async def test_unwatch_is_told_nothing_any_more(system: System) -> None:
     assert seen == [Gone(0)]
 
 
-async def test_unwatch_takes_no_message_of_others(system: System) -> None:
+async def test_unwatch_keeps_other_messages(system: System) -> None:
     seen: list[Any] = []
     watcher = await system.spawn(Watcher, seen)
     first, second = [await system.spawn(Recorder, []) for _ in range(2)]
@@ -161,7 +161,7 @@ async def test_unwatch_takes_no_message_of_others(system: System) -> None:
     assert seen == [Gone(1), Gone(1)]
 
 
-async def test_a_restart_is_not_an_end(system: System) -> None:
+async def test_restart_does_not_notify_watchers(system: System) -> None:
     seen: list[Any] = []
     watcher = await system.spawn(Watcher, seen)
     target = await supervised(system, Recorder, [])
@@ -175,7 +175,7 @@ async def test_a_restart_is_not_an_end(system: System) -> None:
     assert seen == [(target, Exit("stopped"))]
 
 
-async def test_a_watch_ends_with_the_life_that_made_it(system: System) -> None:
+async def test_watcher_restart_cancels_its_watches(system: System) -> None:
     seen: list[Any] = []
     watcher = await supervised(system, Watcher, seen)
     first, second = [await system.spawn(Recorder, []) for _ in range(2)]
@@ -197,7 +197,7 @@ async def test_a_watch_ends_with_the_life_that_made_it(system: System) -> None:
 
 @pytest.mark.parametrize("how", ["unwatch", "restart"])
 async def test_a_notice_in_the_stash_is_taken_out_too(system: System, how: str) -> None:
-    class Putter(Watcher):
+    class StashingActor(Watcher):
         @handles(Terminated)
         def terminated(self, msg: Terminated) -> None:
             if how not in self.seen:
@@ -211,7 +211,7 @@ async def test_a_notice_in_the_stash_is_taken_out_too(system: System, how: str) 
         actor.context.unstash_all()
 
     seen: list[Any] = []
-    watcher = await supervised(system, Putter, seen)
+    watcher = await supervised(system, StashingActor, seen)
     target = await system.spawn(Recorder, [])
     await watch(watcher, target)
     await target.stop()
@@ -221,7 +221,7 @@ async def test_a_notice_in_the_stash_is_taken_out_too(system: System, how: str) 
     assert seen == [how]
 
 
-async def test_the_end_of_an_actor_is_told_ahead_of_data(system: System) -> None:
+async def test_termination_notice_precedes_data(system: System) -> None:
     seen: list[Any] = []
     watcher = await system.spawn(Watcher, seen)
     target = await system.spawn(Recorder, [])
@@ -259,7 +259,7 @@ async def attempt(context: Any, ref: Ref[Any]) -> None:
     context.watch(ref)
 
 
-async def test_all_is_true_before_a_watcher_is_told(system: System) -> None:
+async def test_termination_is_complete_before_watchers_are_notified(system: System) -> None:
     seen: list[Any] = []
 
     class Looker(Watcher):
@@ -281,7 +281,7 @@ async def test_all_is_true_before_a_watcher_is_told(system: System) -> None:
     await system.spawn(Recorder, [], name="target")
 
 
-async def test_notices_that_nobody_reads_are_no_dead_letters(system: System) -> None:
+async def test_unread_notices_are_not_dead_letters(system: System) -> None:
     watcher = await system.spawn(Watcher, [])
     target = await system.spawn(Recorder, [])
     await watch(watcher, target)

@@ -1,4 +1,4 @@
-"""Guarantees: mailboxes whose messages are charged to a budget."""
+"""Mailboxes that charge their messages to a budget."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def nothing_left(budget: Budget) -> bool:
 async def recorder(
     system: System, budget: Budget, policy: Any = "wait", limit: int = 100, **more: Any
 ) -> tuple[Ref[Any], list[int], trio.Event]:
-    """A busy actor; the message that it is busy with is charged, and counts no bytes."""
+    """Start a busy actor whose current message holds a permit of zero bytes."""
     log: list[int] = []
     mailbox = Mailbox(limit=limit, policy=policy, budget=budget, size=size, **more)
     target = await system.spawn(Recorder, log, name="target", mailbox=mailbox)
@@ -90,9 +90,7 @@ async def test_a_message_is_charged_until_it_has_been_handled(system: System) ->
     assert root.snapshot().admitted_count == 4
 
 
-async def test_a_message_in_hand_is_charged_and_the_next_one_is_not_its_holder(
-    system: System, autojump_clock: MockClock
-) -> None:
+async def test_current_message_holds_its_own_permit(system: System, autojump_clock: MockClock) -> None:
     budget = Budget.root("root", count=2)
     target, log, release = await recorder(system, budget)
     target.tell(AskSlowly(7))
@@ -105,7 +103,7 @@ async def test_a_message_in_hand_is_charged_and_the_next_one_is_not_its_holder(
 
 
 @pytest.mark.parametrize("policy", ["wait", "reject"])
-async def test_where_the_budget_is_full_tell_raises_and_names_it(system: System, policy: Any) -> None:
+async def test_tell_raises_and_names_the_exhausted_budget(system: System, policy: Any) -> None:
     root = Budget.root("root", bytes=50)
     budget = root.child("mailbox", count=2)
     target, log, release = await recorder(system, budget, policy)
@@ -192,7 +190,7 @@ async def test_a_message_does_not_pass_one_that_waits_for_the_same_budget_elsewh
     assert nothing_left(root)
 
 
-async def test_what_can_never_fit_and_a_closed_budget_do_not_make_anyone_wait(system: System) -> None:
+async def test_oversized_message_or_closed_budget_fails_immediately(system: System) -> None:
     root = Budget.root("root", bytes=100)
     key = root.key("tenant", bytes=10)
     target, _, release = await recorder(system, key.budget)
@@ -221,7 +219,7 @@ async def test_what_can_never_fit_and_a_closed_budget_do_not_make_anyone_wait(sy
     assert (await key.retire()).released
 
 
-async def test_those_that_give_up_waiting_for_the_budget_let_others_pass(system: System) -> None:
+async def test_cancelled_budget_wait_unblocks_later_senders(system: System) -> None:
     root = Budget.root("root", bytes=10)
     target, log, release = await recorder(system, root)
     async with trio.open_nursery() as nursery:
@@ -258,7 +256,7 @@ async def test_a_mailbox_waits_for_the_rate_of_its_budget(system: System, autoju
         target.tell(Note(5))
 
 
-async def test_drop_newest_drops_what_the_budget_has_no_room_for(system: System) -> None:
+async def test_drop_newest_drops_messages_over_budget(system: System) -> None:
     budget = Budget.root("root", bytes=10)
     target, log, release = await recorder(system, budget, "drop_newest")
     for number in (6, 5, 4, 1):
@@ -271,7 +269,7 @@ async def test_drop_newest_drops_what_the_budget_has_no_room_for(system: System)
     assert nothing_left(budget)
 
 
-async def test_drop_oldest_drops_as_few_as_it_takes_and_none_in_vain(system: System) -> None:
+async def test_drop_oldest_evicts_only_as_needed(system: System) -> None:
     root = Budget.root("root", bytes=20)
     budget = root.child("mailbox", bytes=10, count=6)
     target, log, release = await recorder(system, budget, "drop_oldest", limit=4)
@@ -297,7 +295,7 @@ async def test_drop_oldest_drops_as_few_as_it_takes_and_none_in_vain(system: Sys
     permit.release()
 
 
-async def test_coalesce_needs_room_for_the_difference_only(system: System) -> None:
+async def test_coalesce_charges_only_the_size_difference(system: System) -> None:
     budget = Budget.root("root", bytes=10)
     mailbox = Mailbox(policy=coalesce(lambda msg: msg.n % 10), budget=budget, size=lambda msg: int(msg.n) // 10)
     log: list[int] = []
@@ -391,7 +389,7 @@ async def test_abandoned_asks_give_their_charge_back(system: System, autojump_cl
 
 
 class Keeper(Actor[Note | Ask | Urgent]):
-    """Puts notes aside until it is told something urgent, and promises to answer what it is asked."""
+    """An actor that defers asks, and stashes notes until it receives `Urgent`."""
 
     def __init__(self, log: list[int]) -> None:
         self.log = log
@@ -420,7 +418,7 @@ class Keeper(Actor[Note | Ask | Urgent]):
         self.later.clear()
 
 
-async def test_what_is_stashed_stays_charged_and_what_is_promised_does_not(system: System) -> None:
+async def test_stash_keeps_the_permit_and_later_releases_it(system: System) -> None:
     budget = Budget.root("root")
     log: list[int] = []
     keeper = await system.spawn(Keeper, log, mailbox=Mailbox(budget=budget, size=size))
@@ -445,7 +443,7 @@ async def test_what_is_stashed_stays_charged_and_what_is_promised_does_not(syste
 
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])
-async def test_the_end_of_an_actor_gives_all_charges_back(system: System, mode: str) -> None:
+async def test_termination_releases_all_permits(system: System, mode: str) -> None:
     budget = Budget.root("root", count=4)
     target, _, release = await recorder(system, budget)
     target.tell(Note(1))
@@ -470,7 +468,7 @@ async def test_the_end_of_an_actor_gives_all_charges_back(system: System, mode: 
     assert nothing_left(budget)
 
 
-async def test_a_function_actor_that_promises_an_answer_has_no_charge_any_more(system: System) -> None:
+async def test_function_actor_releases_the_permit_on_later(system: System) -> None:
     budget = Budget.root("root")
     go = trio.Event()
 
@@ -489,7 +487,7 @@ async def test_a_function_actor_that_promises_an_answer_has_no_charge_any_more(s
     assert nothing_left(budget)
 
 
-async def test_the_charge_of_a_function_actor_ends_with_its_turn(system: System) -> None:
+async def test_function_actor_releases_the_permit_after_each_message(system: System) -> None:
     budget = Budget.root("root")
     steps: list[tuple[int, int]] = []
     go = trio.Event()
@@ -524,9 +522,7 @@ async def test_the_charge_of_a_function_actor_ends_with_its_turn(system: System)
 
 
 @pytest.mark.parametrize("fails", [False, True])
-async def test_a_function_actor_that_fails_or_is_killed_with_a_message_in_hand_leaves_no_charge(
-    system: System, fails: bool
-) -> None:
+async def test_function_actor_releases_the_permit_on_crash_or_kill(system: System, fails: bool) -> None:
     from tests.actors._systems import supervised
 
     budget = Budget.root("root")
@@ -622,6 +618,6 @@ async def test_a_message_that_has_no_size_counts_no_bytes(system: System) -> Non
 
 
 @pytest.mark.parametrize("settings", [{"budget": "root"}, {"size": len}, {"budget": Budget.root("root"), "size": 3}])
-def test_a_budget_that_is_none_is_refused(settings: dict[str, Any]) -> None:
+def test_invalid_budget_is_rejected(settings: dict[str, Any]) -> None:
     with pytest.raises(InvalidMailbox):
         Mailbox(**settings)

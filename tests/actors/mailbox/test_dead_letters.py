@@ -1,4 +1,4 @@
-"""Guarantees: messages that nobody will handle are counted, kept for a while and told."""
+"""Counting, retaining and publishing dead letters."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def test_every_dead_letter_is_counted_by_reason(system: System) -> None:
     assert system.dead_letters.count == 7
 
 
-async def test_a_dead_letter_tells_sender_recipient_and_reason(system: System) -> None:
+async def test_dead_letter_has_sender_recipient_and_reason(system: System) -> None:
     ended = await system.spawn(Recorder, [], name="ended")
     await ended.stop()
     sender = await system.spawn(Doer)
@@ -53,7 +53,7 @@ async def test_a_dead_letter_tells_sender_recipient_and_reason(system: System) -
     )
 
 
-async def test_a_class_that_is_not_taken_is_logged_once(system: System, caplog: pytest.LogCaptureFixture) -> None:
+async def test_refused_message_class_is_logged_once(system: System, caplog: pytest.LogCaptureFixture) -> None:
     target = await system.spawn(Recorder, [], name="target")
     wrong: Any = target
     for message in (1, 2, "three"):
@@ -66,7 +66,7 @@ async def test_a_class_that_is_not_taken_is_logged_once(system: System, caplog: 
     ]
 
 
-async def test_stop_and_kill_give_up_the_mailbox_in_order(system: System) -> None:
+async def test_stop_and_kill_discard_the_mailbox_in_order(system: System) -> None:
     for mode, reason in (("stop", "stopped"), ("kill", "killed")):
         target = await system.spawn(Recorder, [], name=mode)
         release = await busy(target)
@@ -84,7 +84,7 @@ async def test_stop_and_kill_give_up_the_mailbox_in_order(system: System) -> Non
         assert queued == [DeadLetter(Note(n), None, f"/{mode}", reason) for n in range(3)]  # type: ignore[arg-type]
 
 
-async def test_an_ask_is_never_a_dead_letter_but_when_it_is_refused(system: System) -> None:
+async def test_ask_is_a_dead_letter_only_when_refused(system: System) -> None:
     target = await supervised(system, Recorder, [], mailbox=Mailbox(limit=1, policy="drop_newest"))
     await outcome_of(target.ask, Break())
     release = await busy(target)
@@ -108,7 +108,7 @@ async def test_the_last_100_dead_letters_are_kept(system: System) -> None:
     assert system.dead_letters.count == 150
 
 
-async def test_subscribers_are_told_every_dead_letter(system: System) -> None:
+async def test_subscribers_receive_every_dead_letter(system: System) -> None:
     letters: list[DeadLetter] = []
     listener = await system.spawn(listen, letters)
     ended = await system.spawn(Recorder, [])
@@ -135,7 +135,7 @@ async def test_a_subscription_to_dead_letters_ends_with_its_actor(system: System
     assert system.dead_letters.count == 1
 
 
-async def test_a_dead_letter_about_a_dead_letter_is_told_to_nobody(system: System) -> None:
+async def test_dead_letter_about_a_dead_letter_is_not_published(system: System) -> None:
     seen: list[DeadLetter] = []
 
     class Fragile(Actor[DeadLetter]):
@@ -156,7 +156,7 @@ async def test_a_dead_letter_about_a_dead_letter_is_told_to_nobody(system: Syste
     assert system.dead_letters.by_reason == {"stopped": 4, "crashed": 3}
 
 
-async def test_a_subscriber_is_not_told_of_its_own_dead_letters(system: System) -> None:
+async def test_subscriber_does_not_receive_its_own_dead_letters(system: System) -> None:
     letters: list[DeadLetter] = []
     listener: Any = await system.spawn(listen, letters)
     system.dead_letters.subscribe(listener)
@@ -166,7 +166,7 @@ async def test_a_subscriber_is_not_told_of_its_own_dead_letters(system: System) 
     assert system.dead_letters.by_reason == {"refused": 1}
 
 
-async def test_a_subscriber_is_told_as_far_as_its_mailbox_takes_them(system: System) -> None:
+async def test_full_subscriber_mailbox_skips_dead_letters(system: System) -> None:
     letters: list[DeadLetter] = []
     listener = await system.spawn(listen, letters, mailbox=Mailbox(limit=2))
     ended = await system.spawn(Recorder, [])

@@ -1,4 +1,4 @@
-"""Guarantees: bounded mailboxes, and what happens when one is full."""
+"""Bounded mailboxes and backpressure."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ async def test_tell_to_a_full_mailbox_raises_mailbox_full(system: System) -> Non
     release.set()
 
 
-async def test_send_and_ask_wait_for_room(system: System) -> None:
+async def test_send_and_ask_block_while_the_mailbox_is_full(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=1))
     release = await busy(target)
@@ -87,7 +87,7 @@ async def test_send_and_ask_wait_for_room(system: System) -> None:
     assert log == [0, 1, 2]
 
 
-async def test_reject_makes_all_three_raise(system: System) -> None:
+async def test_reject_policy_raises_in_tell_send_and_ask(system: System) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=1, policy="reject"))
     release = await busy(target)
@@ -102,7 +102,7 @@ async def test_reject_makes_all_three_raise(system: System) -> None:
 
 
 @pytest.mark.parametrize("policy", ["wait", "reject", *DROPPING])
-async def test_the_control_lane_is_bounded_apart(system: System, policy: Any) -> None:
+async def test_control_lane_has_its_own_limit(system: System, policy: Any) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=1, policy=policy, control_limit=2))
     release = await busy(target)
@@ -132,7 +132,7 @@ async def test_control_is_never_displaced(system: System, policy: Any) -> None:
     assert log == [1, 2, 3 if policy == "drop_newest" else 5]
 
 
-async def test_notices_need_no_room(system: System) -> None:
+async def test_termination_notices_ignore_the_limit(system: System) -> None:
     class Watcher(Actor[Terminated | Urgent]):
         @handles(Terminated)
         def terminated(self, msg: Terminated) -> None:
@@ -176,7 +176,7 @@ async def test_a_cancelled_send_leaves_nothing(system: System) -> None:
 
 
 @pytest.mark.parametrize("policy", ["wait", "reject", "drop_oldest", *DROPPING[2:]])
-async def test_abandoned_asks_give_their_room_back(system: System, policy: Any) -> None:
+async def test_abandoned_asks_release_mailbox_space(system: System, policy: Any) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=3, policy=policy))
     release = await busy(target)
@@ -195,7 +195,7 @@ async def test_abandoned_asks_give_their_room_back(system: System, policy: Any) 
     assert cell_of(target).abandoned == 2
 
 
-async def test_those_that_gave_up_waiting_for_room_are_forgotten(system: System) -> None:
+async def test_cancelled_senders_are_purged(system: System) -> None:
     target = await system.spawn(Recorder, [], mailbox=Mailbox(limit=1))
     release = await busy(target)
     target.tell(Note(0))
@@ -243,7 +243,7 @@ def test_an_invalid_mailbox_is_refused_when_it_is_made(settings: dict[str, Any])
 
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])
-async def test_those_that_wait_for_room_fail_at_once_when_the_actor_is_told_to_end(system: System, mode: str) -> None:
+async def test_blocked_senders_fail_immediately_on_stop(system: System, mode: str) -> None:
     target = await system.spawn(Recorder, [], mailbox=Mailbox(limit=1))
     release = await busy(target)
     target.tell(Note(0))
@@ -262,7 +262,7 @@ async def test_those_that_wait_for_room_fail_at_once_when_the_actor_is_told_to_e
         release.set()
 
 
-async def test_those_that_wait_for_room_outlive_a_restart(system: System) -> None:
+async def test_blocked_senders_survive_a_restart(system: System) -> None:
     log: list[int] = []
     target = await supervised(system, Recorder, log, mailbox=Mailbox(limit=1))
     release = await busy(target)

@@ -1,4 +1,4 @@
-"""Guarantees: the policies of a mailbox that drop messages."""
+"""Mailbox policies that drop messages."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class Flush:
 
 
 class Board(Actor[Price | Note | Urgent | Flush]):
-    """Puts prices below 0 aside until it is told otherwise."""
+    """An actor that stashes negative prices until that is turned off."""
 
     def __init__(self, log: list[object], until: trio.Event) -> None:
         self.log = log

@@ -1,4 +1,4 @@
-"""Property test: what a mailbox keeps, and in which order, against a model of it in a list."""
+"""Property test: mailbox contents and order match a list-based model."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Item(Request[int]):
 
 @attrs.frozen
 class Early(Item):
-    """Put aside the first time."""
+    """A message that is stashed on first delivery."""
 
 
 class Keeper(Actor[Item | Early | Hold]):
@@ -61,7 +61,7 @@ class Entry:
 
 
 class Model:
-    """A mailbox as its documentation tells it."""
+    """A model of the documented mailbox behavior."""
 
     def __init__(self, policy: str, limit: int) -> None:
         self.policy = policy

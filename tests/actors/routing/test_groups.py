@@ -1,4 +1,4 @@
-"""Guarantees: groups, routers and pools while their members come and go."""
+"""Groups, routers and pools under membership changes."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def test_a_group_keeps_its_members_in_the_order_in_which_they_joined(syste
 
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])
-async def test_a_member_leaves_as_soon_as_it_is_told_to_end(system: System, mode: str) -> None:
+async def test_member_leaves_when_asked_to_stop(system: System, mode: str) -> None:
     group, refs, _ = await members(system, 2)
     other: Group[Said] = Group("others")
     other.join(refs[0])
@@ -55,7 +55,7 @@ async def test_a_member_leaves_as_soon_as_it_is_told_to_end(system: System, mode
     assert group.members == (refs[1],)
 
 
-async def test_a_member_that_fails_for_good_leaves(system: System) -> None:
+async def test_permanently_failed_member_leaves(system: System) -> None:
     group: Group[Said] = Group("workers")
     ref = await supervised(system, Recorder, [], restart="temporary")
     group.join(ref)
@@ -173,7 +173,7 @@ async def test_at_random_gives_each_member_the_same_chance(system: System) -> No
     assert min(picked.values()) > 70
 
 
-async def test_a_router_over_nobody_raises_no_members(system: System) -> None:
+async def test_empty_router_raises_no_members(system: System) -> None:
     group: Group[Said] = Group("workers")
     for router in (
         group.round_robin(),

@@ -24,7 +24,7 @@ def hash_by_itself() -> HashBy[Key, str]:
     return HashBy(by_itself, str)
 
 
-def test_without_members_there_is_no_choice() -> None:
+def test_empty_route_raises_no_members() -> None:
     routes: list[Route[str, str]] = [
         RoundRobin(),
         LeastLoaded[str](len),
@@ -51,7 +51,7 @@ def test_round_robin_is_even(members: tuple[str, ...], picks: int) -> None:
 
 
 @given(st.lists(MEMBERS, max_size=30))
-def test_round_robin_lives_with_members_that_come_and_go(changes: list[tuple[str, ...]]) -> None:
+def test_round_robin_tolerates_membership_changes(changes: list[tuple[str, ...]]) -> None:
     route = RoundRobin[str]()
     for members in changes:
         assert route.pick(None, members) in members
@@ -77,7 +77,7 @@ def test_least_loaded_looks_no_further_than_an_idle_member() -> None:
 
 
 @given(MEMBERS, st.lists(st.integers(0, 5), min_size=8, max_size=8), st.integers(0, 8))
-def test_least_loaded_never_takes_a_deeper_one(members: tuple[str, ...], depths: list[int], before: int) -> None:
+def test_least_loaded_picks_a_minimum_depth(members: tuple[str, ...], depths: list[int], before: int) -> None:
     depth = dict(zip(members, depths, strict=False))
     route = LeastLoaded[str](depth.__getitem__)
     for _ in range(before):
@@ -94,7 +94,7 @@ def test_least_loaded_is_even_when_it_fills_the_members_itself(members: tuple[st
     assert max(depths.values()) - min(depths.values()) <= 1
 
 
-def test_random_choice_repeats_with_its_seed_and_reaches_everybody() -> None:
+def test_random_choice_is_seeded_and_reaches_every_member() -> None:
     members = ("a", "b", "c")
     routes = [RandomChoice[str](random.Random(5)) for _ in range(2)]
     runs = [[route.pick(None, members) for _ in range(60)] for route in routes]
@@ -124,7 +124,7 @@ def test_a_leaving_member_moves_only_its_own_keys(members: tuple[str, ...], keys
     assert back == before
 
 
-def test_hash_by_spreads_the_keys_and_those_of_a_leaver() -> None:
+def test_hash_by_spreads_keys_evenly_after_a_member_leaves() -> None:
     members = tuple(f"/pool/{number}" for number in range(8))
     route = hash_by_itself()
     before = {key: route.pick(key, members) for key in range(8000)}

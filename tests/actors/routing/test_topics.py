@@ -1,4 +1,4 @@
-"""Guarantees: publish and subscribe."""
+"""Publish/subscribe topics."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ async def test_a_subscription_outlives_a_restart(system: System) -> None:
     assert log == [0, 1]
 
 
-async def test_publish_waits_for_nobody_and_counts_what_was_missed(system: System) -> None:
+async def test_publish_never_blocks_and_counts_missed_messages(system: System) -> None:
     topic: Topic[Note] = Topic("notes")
     logs: list[list[Any]] = [[], []]
     slow = await system.spawn(Reader, logs[0], mailbox=Mailbox(limit=2))
@@ -94,7 +94,7 @@ async def test_publish_waits_for_nobody_and_counts_what_was_missed(system: Syste
 
 
 @pytest.mark.parametrize("limit", [1, 2, 3, 5])
-async def test_a_lagging_subscriber_is_told_how_many_it_missed_and_where(system: System, limit: int) -> None:
+async def test_lagged_reports_the_number_and_position_of_missed_messages(system: System, limit: int) -> None:
     topic: Topic[Note] = Topic("notes")
     log: list[Any] = []
     reader: Ref[Any] = await system.spawn(Reader, log, mailbox=Mailbox(limit=limit))

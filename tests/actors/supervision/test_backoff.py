@@ -42,7 +42,7 @@ def backoffs(draw: st.DrawFn) -> Backoff:
 
 
 @pytest.mark.parametrize(("fields", "name"), BAD, ids=repr)
-def test_a_backoff_that_cannot_work_names_the_mistake(fields: dict[str, Any], name: str) -> None:
+def test_invalid_backoff_names_the_setting(fields: dict[str, Any], name: str) -> None:
     with pytest.raises(InvalidBackoff, match=f"^{name} must be a (finite )?number") as raised:
         Backoff(**fields)
     assert repr(fields.get(name, 60.0)) in str(raised.value)
@@ -75,7 +75,7 @@ def test_jitter_uses_the_whole_range() -> None:
     assert 9.8 < sum(delays) / len(delays) < 10.2
 
 
-def test_the_maximum_holds_after_the_draw() -> None:
+def test_maximum_applies_after_jitter() -> None:
     rng = random.Random(0)
     backoff = Backoff(10, max=10, jitter=1)
     delays = [backoff.delay(1, rng) for _ in range(100)]

@@ -1,4 +1,4 @@
-"""Supervision in many orders of events: what must hold however failures, asks and stops meet."""
+"""Supervision invariants under many interleavings of failures, asks and stops."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ NAMES = "abc"
 
 @attrs.frozen
 class Work(Request[int]):
-    """Answered with the number of the life, in two steps; or it ends that life."""
+    """A request that returns the incarnation number after a checkpoint, or crashes the actor."""
 
     fails: bool = False
 
 
 @attrs.define
-class Lives:
-    """Who lives at this moment, and how often each has been started and told of its end."""
+class IncarnationLog:
+    """The running actors, and the number of starts and stop hooks of each."""
 
     now: list[str] = attrs.field(factory=list[str])
     begun: dict[str, int] = attrs.field(factory=lambda: dict.fromkeys(NAMES, 0))
@@ -47,9 +47,9 @@ class Lives:
 
 
 class Worker(Actor[Work]):
-    """Checks at each start that those that are to have ended before have, and that the others live."""
+    """An actor that checks at each start which of its siblings are running."""
 
-    def __init__(self, lives: Lives, together: str) -> None:
+    def __init__(self, lives: IncarnationLog, together: str) -> None:
         self.lives = lives
         self.together = together
         self.number = 0
@@ -104,9 +104,9 @@ STRATEGIES = {
 
 @pytest.mark.parametrize("strategy", STRATEGIES)
 @explored(schedules=40, unhealthy=True)
-async def test_failures_at_once_leave_all_children_running_and_all_asks_answered(system: System, strategy: str) -> None:
+async def test_concurrent_failures_leave_children_running_and_asks_answered(system: System, strategy: str) -> None:
     make, together = STRATEGIES[strategy]
-    lives = Lives()
+    lives = IncarnationLog()
     children = [Child(Worker, lives, together, name=name) for name in NAMES]
     supervision = await system.supervise(make(max_restarts=10), *children)
     refs = [supervision.child(name, Worker) for name in NAMES]
@@ -127,11 +127,11 @@ async def test_failures_at_once_leave_all_children_running_and_all_asks_answered
 @pytest.mark.parametrize("end", ["stop", "drain", "kill"])
 @pytest.mark.parametrize("strategy", STRATEGIES)
 @explored(schedules=16, unhealthy=True, unread_failures=True)
-async def test_an_end_in_the_middle_of_a_restart_leaves_nothing(system: System, strategy: str, end: str) -> None:
+async def test_stop_during_restart_leaks_nothing(system: System, strategy: str, end: str) -> None:
     make, together = STRATEGIES[strategy]
     if end == "drain":
         together = ""  # during a drain a child restarts alone, since later siblings may still need it
-    lives = Lives()
+    lives = IncarnationLog()
     children = [Child(Worker, lives, together, name=name) for name in NAMES]
     supervision = await system.supervise(make(max_restarts=10), *children)
     refs = [supervision.child(name, Worker) for name in NAMES]
@@ -150,9 +150,9 @@ async def test_an_end_in_the_middle_of_a_restart_leaves_nothing(system: System, 
 
 
 @explored(schedules=40, unhealthy=True)
-async def test_who_waits_for_the_end_has_been_told_of_the_failure(system: System) -> None:
-    """Otherwise the failure is among `unseen_failures`, and the system of the kit says so."""
-    lives = Lives()
+async def test_wait_stopped_observes_the_failure(system: System) -> None:
+    """Otherwise the failure would be in `unseen_failures`, and the test system would raise."""
+    lives = IncarnationLog()
     supervision = await system.supervise(one_for_one(on={Crash: "stop"}), Child(Worker, lives, "", name="a"))
     ref = supervision.child("a", Worker)
     exits: list[Exit] = []

@@ -45,7 +45,7 @@ def policy_of(strategy: Strategy, **children: RestartKind) -> SupervisionPolicy:
 
 
 def carry_out(policy: SupervisionPolicy, decision: Decision, now: float) -> float:
-    """What a supervisor does with a restart whose starts take no time; the time after it."""
+    """Execute a restart with instantaneous starts, and return the time afterward."""
     if isinstance(decision, Restart):
         now += decision.delay
         for key in decision.start:
@@ -67,14 +67,14 @@ def test_a_strategy_has_defaults(make: Callable[..., Strategy]) -> None:
 
 @pytest.mark.parametrize("make", MAKERS)
 @pytest.mark.parametrize("count", [True, -1, 1.0, math.nan, None, "3"])
-def test_a_restart_count_that_cannot_work(make: Callable[..., Strategy], count: Any) -> None:
+def test_invalid_max_restarts_is_rejected(make: Callable[..., Strategy], count: Any) -> None:
     with pytest.raises(InvalidIntensity, match="max_restarts must be an integer of at least 0"):
         make(max_restarts=count)
 
 
 @pytest.mark.parametrize("make", MAKERS)
 @pytest.mark.parametrize("within", [True, 0, -1.0, math.nan, -math.inf, None, "5"])
-def test_a_window_that_cannot_work(make: Callable[..., Strategy], within: Any) -> None:
+def test_invalid_restart_window_is_rejected(make: Callable[..., Strategy], within: Any) -> None:
     with pytest.raises(InvalidIntensity, match="within must be a number of seconds above 0"):
         make(within=within)
 
@@ -89,12 +89,12 @@ BAD_CHOICES: list[tuple[dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("fields", "text"), BAD_CHOICES, ids=repr)
-def test_choices_that_cannot_work(fields: dict[str, Any], text: str) -> None:
+def test_invalid_strategy_options_are_rejected(fields: dict[str, Any], text: str) -> None:
     with pytest.raises(InvalidStrategy, match=text):
         one_for_one(**fields)
 
 
-def test_a_kind_that_does_not_exist() -> None:
+def test_unknown_strategy_kind_is_rejected() -> None:
     kind: Any = "all_for_none"
     with pytest.raises(InvalidStrategy, match="all_for_none"):
         Strategy(kind)
@@ -123,7 +123,7 @@ def test_the_nearest_class_in_the_method_order_decides_between_two_bases() -> No
     assert one_for_one(on={OSError: "stop"}).directive(Both()) == "stop"
 
 
-def test_a_failure_without_a_choice_is_restarted() -> None:
+def test_unmatched_failure_is_restarted() -> None:
     assert one_for_one(on={OSError: "stop"}).directive(ValueError()) == "restart"
 
 
@@ -140,7 +140,7 @@ def test_a_group_is_decided_by_its_most_severe_member() -> None:
     assert strategy.directive(RestartLimitExceeded("/a", 1, 1.0, [OSError(), ValueError()])) == "stop"
 
 
-def test_a_group_whose_class_has_a_choice_is_decided_as_a_whole() -> None:
+def test_directive_for_the_group_class_overrides_its_members() -> None:
     strategy = one_for_one(on={RestartLimitExceeded: "escalate", Exception: "resume"})
     limit = RestartLimitExceeded("/a", 1, 1.0, [ValueError()])
     assert strategy.directive(limit) == "escalate"
@@ -249,7 +249,7 @@ def test_a_failed_start_cannot_be_resumed() -> None:
     assert policy.ended("a", TypeError(), 1.0) == Resume("a")
 
 
-def test_mistakes_of_the_caller() -> None:
+def test_invalid_policy_calls_raise() -> None:
     policy = policy_of(one_for_one(), a="permanent")
     kind: Any = "sometimes"
     with pytest.raises(ValueError, match="already registered"):
@@ -264,7 +264,7 @@ def test_mistakes_of_the_caller() -> None:
 # How often
 
 
-def test_the_restart_one_too_many_gives_up_with_the_causes_in_order() -> None:
+def test_exceeding_the_restart_limit_reports_causes_in_order() -> None:
     policy = policy_of(one_for_one(max_restarts=2, within=5.0), a="permanent", b="permanent")
     causes = [ValueError(number) for number in range(4)]
     assert isinstance(policy.ended("a", causes[0], 0.0), Restart)
@@ -281,7 +281,7 @@ def test_max_restarts_0_never_restarts() -> None:
     assert policy.ended("a", cause, 100.0) == GiveUp((cause,))
 
 
-def test_a_permanent_child_that_ends_without_failure_counts_and_has_a_stand_in_cause() -> None:
+def test_normal_exit_of_a_permanent_child_counts_as_child_ended() -> None:
     policy = policy_of(one_for_one(max_restarts=1), a="permanent")
     assert isinstance(policy.ended("a", None, 0.0), Restart)
     decision = policy.ended("a", None, 1.0)
@@ -290,7 +290,7 @@ def test_a_permanent_child_that_ends_without_failure_counts_and_has_a_stand_in_c
     RestartLimitExceeded.flat("/sup", 1, 5.0, decision.causes)
 
 
-def test_a_window_without_end() -> None:
+def test_infinite_restart_window() -> None:
     policy = policy_of(one_for_one(max_restarts=1, within=math.inf), a="permanent")
     assert isinstance(policy.ended("a", ValueError(), 0.0), Restart)
     assert isinstance(policy.ended("a", ValueError(), 1e9), GiveUp)
@@ -316,7 +316,7 @@ def delay_of(decision: Decision) -> float:
     return decision.delay
 
 
-def test_delays_grow_while_restarts_follow_each_other_and_start_anew_after_a_long_life() -> None:
+def test_backoff_grows_and_resets_after_a_long_uptime() -> None:
     policy = policy_of(one_for_one(max_restarts=1000, within=5.0, backoff=BACKOFF), a="permanent", b="permanent")
     now = 0.0
     delays: list[float] = []
@@ -329,14 +329,14 @@ def test_delays_grow_while_restarts_follow_each_other_and_start_anew_after_a_lon
     assert delay_of(policy.ended("b", ValueError(), now)) == 1.0
 
 
-def test_a_life_must_outlast_the_last_delay() -> None:
+def test_backoff_resets_only_if_uptime_exceeds_the_last_delay() -> None:
     policy = policy_of(one_for_one(max_restarts=1000, within=5.0, backoff=Backoff(50.0)), a="permanent")
     now = carry_out(policy, policy.ended("a", ValueError(), 0.0), 0.0)
     now = carry_out(policy, policy.ended("a", ValueError(), now + 49.0), now + 49.0)
     assert delay_of(policy.ended("a", ValueError(), now + 59.0)) == 60.0
 
 
-def test_a_start_that_fails_goes_on_with_the_delays_however_long_it_took() -> None:
+def test_failed_start_never_resets_the_backoff() -> None:
     policy = policy_of(one_for_one(max_restarts=1000, within=5.0, backoff=BACKOFF), a="permanent")
     assert [delay_of(policy.ended("a", ValueError(), now)) for now in (1.0, 100.0, 200.0)] == [1.0, 2.0, 4.0]
 
@@ -353,14 +353,14 @@ def test_one_for_all_counts_for_the_group() -> None:
     assert delay_of(policy.ended("c", ValueError(), now + 6.0)) == 1.0
 
 
-def test_a_group_of_which_one_did_not_start_has_not_lived() -> None:
+def test_partly_started_group_does_not_reset_the_backoff() -> None:
     policy = policy_of(one_for_all(max_restarts=1000, within=5.0, backoff=BACKOFF), a="permanent", b="permanent")
     assert delay_of(policy.ended("a", ValueError(), 0.0)) == 1.0
     policy.started("a", 1.0)
     assert policy.ended("b", ValueError(), 100.0) == Restart(("a",), ("a", "b"), 2.0)
 
 
-def test_a_group_lives_on_when_one_is_removed_before_its_start() -> None:
+def test_group_uptime_counts_if_an_unstarted_child_is_removed() -> None:
     policy = policy_of(one_for_all(max_restarts=1000, within=5.0, backoff=BACKOFF), a="permanent", b="permanent")
     policy.ended("a", ValueError(), 0.0)
     policy.started("a", 1.0)
@@ -372,7 +372,7 @@ def test_a_group_lives_on_when_one_is_removed_before_its_start() -> None:
     assert delay_of(policy.ended("c", ValueError(), 20.0)) == 1.0
 
 
-def test_a_group_lives_from_its_last_start_however_long_the_starts_took() -> None:
+def test_group_uptime_counts_from_its_last_start() -> None:
     policy = policy_of(one_for_all(max_restarts=1000, within=5.0, backoff=BACKOFF), a="permanent", b="permanent")
     policy.ended("a", ValueError(), 0.0)
     policy.started("a", 10.0)
@@ -380,7 +380,7 @@ def test_a_group_lives_from_its_last_start_however_long_the_starts_took() -> Non
     assert delay_of(policy.ended("a", ValueError(), 25.0)) == 2.0
 
 
-def test_a_sibling_that_lived_long_before_it_was_halted_starts_anew() -> None:
+def test_long_running_sibling_resets_its_backoff_when_halted() -> None:
     policy = policy_of(rest_for_one(max_restarts=1000, within=5.0, backoff=BACKOFF), a="permanent", b="permanent")
     now = carry_out(policy, policy.ended("b", ValueError(), 0.0), 0.0)
     now = carry_out(policy, policy.ended("a", ValueError(), now + 100.0), now + 100.0)
@@ -412,7 +412,7 @@ ON: dict[type[Exception], Directive] = {OSError: "stop", KeyError: "escalate", T
 
 @attrs.frozen
 class End:
-    """A child, chosen by an index, lives for so many quarters of a second more and ends so."""
+    """A child's exit: its index, the delay in quarter seconds, and the kind of exit."""
 
     quarters: int
     child: int

@@ -1,4 +1,4 @@
-"""Property tests: supervision against a naive model; trees that are torn down at random, of which nothing is lost."""
+"""Property tests: supervision matches a simple model, and random teardown of a tree loses nothing."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from unittest.mock import patch
 
 import attrs
 import trio
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from actors import (
     ActorStopped,
@@ -43,7 +42,7 @@ STRATEGIES: dict[str, Any] = {"one_for_one": one_for_one, "one_for_all": one_for
 
 @contextmanager
 def quiet() -> Generator[None]:
-    """Hundreds of crashes are no news here."""
+    """Suppress the logs of the many expected crashes."""
     logging.disable(logging.CRITICAL)
     try:
         yield
@@ -56,7 +55,7 @@ def quiet() -> Generator[None]:
 
 @attrs.define
 class Model:
-    """What a supervisor does, in the simplest words."""
+    """A minimal model of a supervisor."""
 
     kind: str
     most: int
@@ -66,7 +65,7 @@ class Model:
     generations: dict[str, int] = attrs.field(factory=dict[str, int])
 
     def apply(self, action: str, name: str, now: float) -> list[str] | None:
-        """The journal of what follows; None when the supervisor gives up."""
+        """Return the expected journal, or None if the restart limit is exceeded."""
         if name not in self.children:
             return []
         if action in ("stop", "kill"):
@@ -185,7 +184,7 @@ class FailsToStop(Doer):
 
 
 class FailsToStart(Doer):
-    """At every second life."""
+    """An actor that fails every second start."""
 
     async def started(self) -> None:
         await trio.sleep(0.25)
@@ -207,7 +206,7 @@ class Watcher(Doer):
 
 @attrs.define
 class World:
-    """One run: the actors that were made, and those that are known by their refs."""
+    """The actor instances and refs created in one run."""
 
     cells: list[Cell] = attrs.field(factory=list[Cell])
     refs: list[Ref[Any]] = attrs.field(factory=list[Ref[Any]])

@@ -1,4 +1,4 @@
-"""Guarantees: crashes and restarts."""
+"""Crashes and restarts."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ async def test_the_generation_counts_starts(actor_system: System) -> None:
         await crash(ref)
 
 
-async def test_restarting_is_told_to_the_old_object_before_the_new_one_starts(actor_system: System) -> None:
+async def test_restarting_hook_runs_before_the_new_instance_starts(actor_system: System) -> None:
     seen: list[object] = []
 
     class Told(Doer):
@@ -87,7 +87,7 @@ async def test_restarting_is_told_to_the_old_object_before_the_new_one_starts(ac
     assert seen == ["made", (error, 1), "made"]
 
 
-async def test_each_started_object_is_told_of_one_end(actor_system: System) -> None:
+async def test_each_started_instance_gets_one_final_hook(actor_system: System) -> None:
     journal: list[str] = []
     ref = await supervised(actor_system, Member, journal)
     await crash(ref)
@@ -96,7 +96,7 @@ async def test_each_started_object_is_told_of_one_end(actor_system: System) -> N
     assert journal == ["started child", "restarting child"] * 2 + ["started child", "stopped child"]
 
 
-async def test_a_failed_restart_is_told_to_no_object_twice(actor_system: System) -> None:
+async def test_failed_restart_calls_no_hook_twice(actor_system: System) -> None:
     journal: list[str] = []
     starts = 0
 
@@ -159,7 +159,7 @@ async def test_messages_wait_for_the_end_of_a_backoff(actor_system: System) -> N
 
 
 @pytest.mark.parametrize("mode", ["stop", "drain", "kill"])
-async def test_an_end_does_not_wait_for_a_backoff(actor_system: System, mode: str) -> None:
+async def test_stop_does_not_wait_for_a_backoff(actor_system: System, mode: str) -> None:
     journal: list[str] = []
     ref = await supervised(actor_system, Member, journal, backoff=Backoff(50, max=50))
     await crash(ref)
@@ -177,7 +177,7 @@ async def test_a_system_ends_in_the_middle_of_a_backoff() -> None:
     assert system.report.is_healthy()
 
 
-async def test_an_end_during_the_restart_hook_starts_nothing_more(actor_system: System) -> None:
+async def test_stop_during_the_restarting_hook_prevents_the_restart(actor_system: System) -> None:
     for mode in ("stop", "kill"):
         journal: list[str] = []
         supervision = await actor_system.supervise(one_for_one(), Child(Member, journal, 2.0, name=mode))
@@ -214,7 +214,7 @@ async def test_children_end_before_the_backoff(actor_system: System) -> None:
     assert journal == ["started child", "started a", "killed a"]
 
 
-async def test_promises_helpers_timers_and_watches_end_with_a_life(actor_system: System) -> None:
+async def test_restart_clears_laters_tasks_timers_and_watches(actor_system: System) -> None:
     heard: list[object] = []
 
     class Busy(Doer):
@@ -284,7 +284,7 @@ async def test_a_function_that_returns_is_restarted_too(actor_system: System) ->
 
 
 @virtual
-async def test_a_bare_actor_is_not_restarted() -> None:
+async def test_unsupervised_actor_is_not_restarted() -> None:
     journal: list[str] = []
     with pytest.raises(ExceptionGroup) as raised:
         async with small_system() as system:
@@ -330,7 +330,7 @@ async def test_a_request_from_outside_overrules_context_stop(actor_system: Syste
 
 
 @pytest.mark.actor_system(unhealthy=True)
-async def test_an_end_while_the_old_children_end_starts_nothing_more(actor_system: System) -> None:
+async def test_stop_while_old_children_stop_prevents_the_restart(actor_system: System) -> None:
     for mode in ("stop", "kill"):
         journal: list[str] = []
         child = Child(Member, journal, name=mode)

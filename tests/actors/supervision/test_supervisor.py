@@ -1,4 +1,4 @@
-"""Guarantees: supervision."""
+"""Supervision strategies, directives and restart limits."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ from tests.actors._trees import (
 
 
 async def three(system: System, strategy: Any, journal: list[str], **options: Any) -> Supervision:
-    """A supervisor of `a`, `b` and `c`, whose start is no longer in the journal."""
+    """Start a supervisor with children `a`, `b` and `c`, and clear the journal."""
     children = [Child(Member, journal, name=name, **options) for name in "abc"]
     supervision = await system.supervise(strategy, *children)
     del journal[:]
@@ -119,7 +119,7 @@ async def test_a_sibling_that_is_too_slow_is_cancelled(
     assert outcomes[0].cause is error
 
 
-async def test_the_causes_of_a_restart_are_told_to_siblings(actor_system: System) -> None:
+async def test_siblings_receive_the_restart_cause(actor_system: System) -> None:
     causes: list[BaseException] = []
 
     class Told(Doer):
@@ -132,7 +132,7 @@ async def test_the_causes_of_a_restart_are_told_to_siblings(actor_system: System
     assert causes == [error, error]
 
 
-async def test_a_group_is_restarted_again_when_one_of_it_fails_to_start(actor_system: System) -> None:
+async def test_group_restarts_again_if_a_child_fails_to_start(actor_system: System) -> None:
     journal: list[str] = []
     starts = 0
 
@@ -156,7 +156,7 @@ async def test_a_group_is_restarted_again_when_one_of_it_fails_to_start(actor_sy
 
 @pytest.mark.actor_system(unread_failures=True)
 @pytest.mark.parametrize("strategy", [one_for_all, rest_for_one])
-async def test_a_group_starts_without_one_that_is_given_up(actor_system: System, strategy: Any) -> None:
+async def test_group_restart_skips_a_removed_child(actor_system: System, strategy: Any) -> None:
     journal: list[str] = []
     starts = 0
 
@@ -193,7 +193,7 @@ async def test_the_backoff_of_a_group_delays_no_other_decision(actor_system: Sys
     assert not a.alive
 
 
-async def test_a_group_starts_without_one_that_is_stopped_meanwhile(actor_system: System) -> None:
+async def test_group_restart_skips_a_stopped_child(actor_system: System) -> None:
     journal: list[str] = []
     supervision = await three(actor_system, one_for_all(backoff=Backoff(5)), journal)
     refs = [supervision.child(name, Member) for name in "abc"]
@@ -231,7 +231,7 @@ async def test_two_failures_at_once_restart_a_group_once(actor_system: System) -
     ("restart", "after_failure", "after_end"),
     [("permanent", True, True), ("transient", True, False), ("temporary", False, False)],
 )
-async def test_the_restart_kind_says_after_which_ends(
+async def test_restart_kind_selects_which_exits_restart(
     actor_system: System, restart: Any, after_failure: bool, after_end: bool
 ) -> None:
     supervision = await actor_system.supervise(one_for_one(), name="s")
@@ -242,7 +242,7 @@ async def test_the_restart_kind_says_after_which_ends(
         assert (ref.alive, ref.generation) == (again, 2 if again else 1)
 
 
-async def test_a_temporary_child_ends_for_good_with_its_group(actor_system: System) -> None:
+async def test_group_restart_removes_a_temporary_child(actor_system: System) -> None:
     journal: list[str] = []
     supervision = await three(actor_system, one_for_all(), journal)
     extra = await supervision.start(Child(Member, journal, name="extra", restart="temporary"))
@@ -260,7 +260,7 @@ async def test_a_child_that_is_stopped_by_its_ref_is_not_restarted(actor_system:
     assert supervision.ref.alive
 
 
-async def test_resume_goes_on_with_state_children_and_timers(actor_system: System) -> None:
+async def test_resume_keeps_state_children_and_timers(actor_system: System) -> None:
     journal: list[str] = []
     ref = await supervised(actor_system, Member, journal, on={KeyError: "resume"})
     child = await ref.ask(spawns(Member, journal, name="grandchild"))
@@ -338,7 +338,7 @@ async def test_escalate_fails_the_supervisor_with_the_cause() -> None:
 
 
 @virtual
-async def test_too_many_restarts_leave_the_block_with_their_causes() -> None:
+async def test_restart_limit_propagates_with_its_causes() -> None:
     errors = [Crash(n) for n in range(4)]
     with pytest.raises(RestartLimitExceeded) as raised:
         async with small_system() as system:

@@ -1,4 +1,4 @@
-"""Guarantees: the dump of the tree."""
+"""Snapshots from `System.dump`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class Hush(Request[int]):
     """Gets no answer."""
 
 
-async def test_children_stand_below_their_parent_in_start_order(actor_system: System) -> None:
+async def test_dump_lists_children_under_their_parent_in_start_order(actor_system: System) -> None:
     top = await actor_system.spawn(Doer, name="top")
     await actor_system.spawn(Doer, name="other")
     supervision = await top.ask(supervises(one_for_one(), Child(Doer, name="a"), Child(Doer, name="b")))
@@ -32,7 +32,7 @@ async def test_children_stand_below_their_parent_in_start_order(actor_system: Sy
     assert all(actor_system.find(actor.path, Doer) for actor in actor_system.dump().actors if "super" not in actor.path)
 
 
-async def test_a_dump_tells_state_depth_message_age_and_stack(actor_system: System) -> None:
+async def test_dump_has_state_depth_message_age_and_stack(actor_system: System) -> None:
     ref = await actor_system.spawn(Doer, name="busy")
     idle = await actor_system.spawn(Recorder, [], name="idle")
     idle.tell(Note(1))
@@ -52,7 +52,7 @@ async def test_a_dump_tells_state_depth_message_age_and_stack(actor_system: Syst
     await ref.kill()
 
 
-async def test_a_body_may_be_done_with_a_message_before_it_takes_the_next(actor_system: System) -> None:
+async def test_inbox_done_clears_the_current_message(actor_system: System) -> None:
     async def waits_elsewhere(inbox: Inbox[Note]) -> None:
         async for _ in inbox:
             inbox.done()
@@ -67,7 +67,7 @@ async def test_a_body_may_be_done_with_a_message_before_it_takes_the_next(actor_
     await ref.kill()
 
 
-async def test_a_request_that_is_done_without_an_answer_has_none(actor_system: System) -> None:
+async def test_inbox_done_without_a_reply_raises_no_reply(actor_system: System) -> None:
     async def silent(inbox: Inbox[Hush]) -> None:
         async for _ in inbox:
             inbox.done()
@@ -80,7 +80,7 @@ async def test_a_request_that_is_done_without_an_answer_has_none(actor_system: S
     await ref.kill()
 
 
-async def test_a_dump_shows_what_waits_for_a_restart_and_what_ends(actor_system: System) -> None:
+async def test_dump_shows_restarting_and_stopping_actors(actor_system: System) -> None:
     child = await supervised(actor_system, Doer, backoff=Backoff(10))
     await crash(child)
     parent = await actor_system.spawn(Member, [], 5.0, name="parent")
@@ -115,7 +115,7 @@ async def test_an_actor_may_dump_its_own_system(actor_system: System) -> None:
     assert (actor.message, actor.age) == ("DoNow", 0)
 
 
-async def test_a_dump_draws_itself(actor_system: System) -> None:
+async def test_dump_formats_as_text(actor_system: System) -> None:
     top = await actor_system.spawn(Doer, name="top")
     recorder = await top.ask(spawns(Recorder, [], name="log"))
     free = await busy(recorder)

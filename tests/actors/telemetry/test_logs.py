@@ -1,4 +1,4 @@
-"""Logs of actors: an event says of which actor it is, in which life, and in which trace."""
+"""Actor log events include the path, generation and trace ID."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def says(event: str) -> DoNow:
 
 
 @virtual
-async def test_an_event_says_of_which_actor_it_is_and_in_which_life(seen: list[dict[str, Any]]) -> None:
+async def test_event_has_path_and_generation(seen: list[dict[str, Any]]) -> None:
     async with small_system() as system:
         await system.supervise(one_for_one(), Child(Doer, name="doer"), name="family")
         doer = system.find("/family/doer", Doer)
@@ -51,7 +51,7 @@ async def test_an_event_says_of_which_actor_it_is_and_in_which_life(seen: list[d
 
 @pytest.mark.parametrize("caught", ["asked", "told"])
 @virtual
-async def test_it_says_in_which_trace_it_happened(seen: list[dict[str, Any]], caught: str) -> None:
+async def test_event_has_the_trace_id(seen: list[dict[str, Any]], caught: str) -> None:
     provider = TracerProvider()
     async with small_system(tracer=OpenTelemetryTracer(provider)) as system:
         doer = await system.spawn(Doer, name="doer")
@@ -66,7 +66,7 @@ async def test_it_says_in_which_trace_it_happened(seen: list[dict[str, Any]], ca
 
 
 @virtual
-async def test_without_structlog_it_is_a_record_with_attributes(caplog: pytest.LogCaptureFixture) -> None:
+async def test_fields_are_record_attributes_without_structlog(caplog: pytest.LogCaptureFixture) -> None:
     async def clerk(inbox: Inbox[Ask]) -> None:
         async for msg in inbox:
             inbox.context.log.warning("asked", n=msg.n)
@@ -83,7 +83,7 @@ async def test_without_structlog_it_is_a_record_with_attributes(caplog: pytest.L
 
 
 @virtual
-async def test_loggers_of_the_program_can_say_the_same(caplog: pytest.LogCaptureFixture) -> None:
+async def test_log_fields_work_with_application_loggers(caplog: pytest.LogCaptureFixture) -> None:
     class Where(logging.Filter):
         def filter(self, record: logging.LogRecord) -> bool:
             vars(record).update(log_fields())

@@ -1,4 +1,4 @@
-"""Metrics of actors: the numbers of a plain count, summed up by class, whoever comes and goes."""
+"""Actor metrics, aggregated by class, stay accurate as actors start and stop."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def of(found: Numbers, actor: str, *names: str) -> list[float]:
 
 
 def messages(found: Numbers, actor: str) -> tuple[float, ...]:
-    """Those that were handled, abandoned, and dead."""
+    """Return the counts of handled, abandoned and dead messages."""
     return tuple(found["messages_total", actor, "system", event] for event in ("handled", "abandoned", "dead"))
 
 
@@ -45,7 +45,7 @@ async def quiet(inbox: Inbox[Note]) -> None:
 
 
 @virtual
-async def test_the_numbers_are_those_of_a_plain_count() -> None:
+async def test_metrics_match_a_direct_count() -> None:
     async with small_system() as system:
         metrics = ActorMetrics(system)
         log: list[Any] = []
@@ -106,7 +106,7 @@ async def test_an_actor_counts_by_the_class_that_its_factory_makes() -> None:
 
 
 @virtual
-async def test_an_actor_that_waits_for_an_answer_is_seen() -> None:
+async def test_pending_asks_are_counted() -> None:
     async with small_system() as system:
         metrics = ActorMetrics(system)
         slow = await system.spawn(Doer, name="slow")
@@ -123,7 +123,7 @@ async def test_an_actor_that_waits_for_an_answer_is_seen() -> None:
 
 
 @virtual
-async def test_metrics_that_come_later_count_what_was_there() -> None:
+async def test_late_collector_counts_existing_actors() -> None:
     async with small_system() as system:
         ref = await system.spawn(quiet)
         (await system.spawn(quiet)).tell(Note(1))
@@ -137,7 +137,7 @@ async def test_metrics_that_come_later_count_what_was_there() -> None:
 
 
 @virtual
-async def test_many_actors_are_looked_at_in_turn() -> None:
+async def test_many_actors_are_sampled_in_batches() -> None:
     async with small_system() as system:
         metrics = ActorMetrics(system, every=5)
         refs = [await system.spawn(quiet) for _ in range(2 * SAMPLE_BATCH + 1)]
@@ -156,7 +156,7 @@ async def test_many_actors_are_looked_at_in_turn() -> None:
 
 
 @virtual
-async def test_only_so_many_classes_have_a_label_of_their_own() -> None:
+async def test_class_labels_are_limited() -> None:
     async with small_system() as system:
         metrics = ActorMetrics(system)
         for number in range(MAX_NAMES + 5):
@@ -238,7 +238,7 @@ async def test_one_page_has_the_metrics_of_several_systems_and_of_others() -> No
 
 
 @virtual
-async def test_what_cannot_work_is_refused() -> None:
+async def test_invalid_metrics_settings_are_rejected() -> None:
     async with small_system() as system:
         for every in (0, -1, float("inf"), float("nan")):
             with pytest.raises(InvalidSetting, match="every"):

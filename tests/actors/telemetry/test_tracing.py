@@ -1,4 +1,4 @@
-"""Guarantees: request tracing."""
+"""Request tracing."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ R = TypeVar("R")
 
 @attrs.define
 class Notes:
-    """A tracer that writes down what it is told."""
+    """A tracer that records its calls."""
 
     log: list[str] = attrs.field(factory=list[str])
     told: bool = False
-    """Whether messages that are told count too."""
+    """Whether tells are traced too."""
 
     async def traced(self, ask: TracedMessage, answer: Awaitable[R], /) -> R:
         ask.note = len(self.log)
@@ -56,7 +56,7 @@ class Notes:
 
 @attrs.frozen
 class More(Ask):
-    """Of a class that its handler does not name."""
+    """A subclass that is dispatched to its base class's handler."""
 
 
 async def echo(inbox: Inbox[Ask | Note]) -> None:
@@ -68,7 +68,7 @@ async def echo(inbox: Inbox[Ask | Note]) -> None:
 
 
 @virtual
-async def test_a_tracer_is_told_who_asks_whom() -> None:
+async def test_tracer_sees_sender_and_recipient() -> None:
     tracer = Notes()
     async with small_system(tracer=tracer) as system:
         one = await system.spawn(echo, name="one")
@@ -92,7 +92,7 @@ async def test_a_tracer_is_told_who_asks_whom() -> None:
 
 @pytest.mark.parametrize("mailbox", [None, Mailbox(budget=Budget.root("all", count=10)), Mailbox(policy="drop_oldest")])
 @virtual
-async def test_a_tracer_may_see_what_is_told(mailbox: Mailbox | None) -> None:
+async def test_tracer_can_trace_tells(mailbox: Mailbox | None) -> None:
     tracer = Notes(told=True)
     async with small_system(tracer=tracer) as system:
         for body, args in ((Recorder, ([],)), (echo, ())):
@@ -154,7 +154,7 @@ async def test_cycles_are_found_under_a_tracer_too() -> None:
 
 @pytest.fixture
 def spans() -> Any:
-    """A tracer, and a function that gives the spans that have ended by name, the last of each."""
+    """Return a tracer, and a function that returns the last finished span of each name."""
     pytest.importorskip("opentelemetry.sdk", reason="opentelemetry-sdk comes with the extra `test`")
     from opentelemetry.sdk.trace import TracerProvider
     from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -195,7 +195,7 @@ async def test_a_span_for_each_ask_and_one_for_its_handler(spans: Any, body: Any
 
 
 @virtual
-async def test_the_spans_of_what_a_handler_asks_are_below_its_own(spans: Any) -> None:
+async def test_nested_asks_are_child_spans_of_the_handler(spans: Any) -> None:
     tracer, ended = spans
     async with small_system(tracer=tracer) as system:
         leaf = await system.spawn(Recorder, [], name="leaf")
@@ -233,7 +233,7 @@ async def test_a_span_has_the_type_of_the_error_as_its_status(spans: Any) -> Non
 
 
 @virtual
-async def test_what_is_told_belongs_to_the_trace_of_its_sender(spans: Any) -> None:
+async def test_tell_joins_the_trace_of_its_sender(spans: Any) -> None:
     tracer, ended = spans
     async with small_system(tracer=tracer) as system:
         leaf = await system.spawn(Recorder, [], name="leaf")
@@ -262,7 +262,7 @@ async def test_what_is_told_belongs_to_the_trace_of_its_sender(spans: Any) -> No
 
 
 @virtual
-async def test_an_actor_does_not_go_on_with_the_trace_in_which_it_was_started(spans: Any) -> None:
+async def test_actor_does_not_inherit_the_trace_of_its_spawner(spans: Any) -> None:
     tracer, ended = spans
     async with small_system(tracer=tracer) as system:
         leaf = await system.spawn(Recorder, [], name="leaf")

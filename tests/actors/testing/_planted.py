@@ -1,6 +1,6 @@
-"""Planted bugs: small programs that are right in most orders, and wrong in some.
+"""Programs with deliberate race conditions.
 
-python -m tests.actors.testing._planted        how often each is found, by `explore` and by `simulated`
+`python -m tests.actors.testing._planted` prints how often `explore` and `simulated` find each one.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Store(Actor[Get | Put]):
 
 
 async def be_busy(system: System, asks: int) -> None:
-    """Do something else first, so that what follows is late in most orders."""
+    """Do unrelated work, so that the next step is late in most schedules."""
     other = await system.spawn(Store)
     for number in range(asks):
         await other.ask(Put(number))
@@ -124,7 +124,7 @@ class Till(Actor[Buy]):
 
 
 async def sold_twice(system: System) -> None:
-    """Two tills look whether something is left before they take it."""
+    """Two sellers check the stock before they decrement it."""
     shelf = await system.spawn(Shelf, name="shelf")
     sold: list[bool] = []
 
@@ -143,7 +143,7 @@ async def sold_twice(system: System) -> None:
 
 
 async def stale_cache(system: System) -> None:
-    """A cache is emptied after each write, but may be filled after that with what was read before it."""
+    """A cache is invalidated after a write, then refilled by an earlier read."""
     store = await system.spawn(Store, 1, name="store")
     cache: dict[str, int] = {}
 
@@ -165,7 +165,7 @@ async def stale_cache(system: System) -> None:
 
 
 async def torn_read(system: System) -> None:
-    """Two numbers that are written one after the other, twice, are read one after the other."""
+    """A reader sees two values from different updates."""
     left, right = await system.spawn(Store, name="left"), await system.spawn(Store, name="right")
 
     async def writer() -> None:
@@ -197,7 +197,7 @@ class Lookup(Request["AnyRef | None"]):
 
 
 class Directory(Actor[Register | Lookup | Terminated]):
-    """Knows who does the work now."""
+    """A registry of the current worker."""
 
     def __init__(self) -> None:
         self.ref: AnyRef | None = None
@@ -217,7 +217,7 @@ class Directory(Actor[Register | Lookup | Terminated]):
 
 
 class CarefulDirectory(Directory):
-    """The same without the bug."""
+    """A `Directory` without the race."""
 
     @handles(Terminated)
     def forget(self, msg: Terminated) -> None:
@@ -226,7 +226,7 @@ class CarefulDirectory(Directory):
 
 
 async def old_end(system: System, body: type[Directory] = Directory) -> None:
-    """The end of a worker removes its successor from the directory."""
+    """A late termination notice unregisters the worker's successor."""
     directory = await system.spawn(body, name="directory")
     old = await system.spawn(Store, name="old")
     directory.tell(Register(old))
@@ -271,7 +271,7 @@ class Fragile(Actor[Get | Put | Break]):
 
 
 async def restart_between(system: System) -> None:
-    """A client takes it that what it has put is there, though the actor may have been restarted."""
+    """A client assumes that its write is still there, although the actor may have restarted."""
     supervision = await system.supervise(one_for_one(), Child(Fragile, name="fragile"))
     fragile = supervision.child("fragile", Fragile)
 
@@ -292,7 +292,7 @@ async def restart_between(system: System) -> None:
 
 
 async def stopped_too_soon(system: System) -> None:
-    """Somebody stops an actor when, by all experience, its client is done."""
+    """An actor is stopped on the assumption that its client has finished."""
     store = await system.spawn(Store, name="store")
 
     async def client() -> None:
@@ -330,7 +330,7 @@ class Log(Actor[Add]):
 
 
 async def overtaken(system: System) -> None:
-    """A message over one relay is taken to be there before one over four."""
+    """A message with one hop is assumed to arrive before a message with four."""
     log: list[int] = []
     end = await system.spawn(Log, log, name="log")
     long: Ref[Add] = end

@@ -1,4 +1,4 @@
-"""`eventually`: mostly on the virtual clock, since it keeps to whatever clock there is."""
+"""Polling with `eventually`, mostly on the virtual clock."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import trio.testing
 from actors.testing import eventually
 
 
-async def test_it_returns_what_the_condition_does(autojump_clock: trio.testing.MockClock) -> None:
+async def test_eventually_returns_the_condition_result(autojump_clock: trio.testing.MockClock) -> None:
     values = iter([0, None, "", "there"])
     assert await eventually(lambda: next(values)) == "there"
     assert trio.current_time() == pytest.approx(0.03)
@@ -60,7 +60,7 @@ def never_ready() -> bool:
     raise AssertionError("nothing is")
 
 
-async def test_other_exceptions_leave_at_once(autojump_clock: trio.testing.MockClock) -> None:
+async def test_other_exceptions_propagate_immediately(autojump_clock: trio.testing.MockClock) -> None:
     def broken() -> bool:
         raise KeyError("mine")
 
@@ -74,7 +74,7 @@ async def test_a_condition_that_hangs_is_cancelled(autojump_clock: trio.testing.
         await eventually(trio.sleep_forever)
 
 
-async def test_it_sees_what_a_thread_does_on_the_real_clock() -> None:
+async def test_eventually_observes_a_thread_on_the_real_clock() -> None:
     done: list[int] = []
     thread = threading.Thread(target=lambda: (time.sleep(0.05), done.append(1)))
     thread.start()

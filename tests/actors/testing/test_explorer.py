@@ -1,4 +1,4 @@
-"""`explore` and `@explored`: many orders of a test, a failure that is narrowed down, and the same order again."""
+"""Schedule exploration, shrinking and replay."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 def failure_of(run: Callable[[], object]) -> tuple[BaseException, dict[str, Any], str]:
-    """What is raised, the options that its note gives to reproduce, and the explanation."""
+    """Return the exception, the replay options in its note, and the explanation."""
     with pytest.raises((Exception, BaseExceptionGroup)) as caught:
         run()
     first, explanation = caught.value.__notes__
@@ -37,7 +37,7 @@ def failure_of(run: Callable[[], object]) -> tuple[BaseException, dict[str, Any]
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_a_planted_bug_is_found_narrowed_down_and_seen_again(name: str) -> None:
+def test_planted_bug_is_found_shrunk_and_replayed(name: str) -> None:
     program = PLANTED[name]
     error, again, explanation = failure_of(lambda: explore(program, schedules=1000, unhealthy=True))
     assert 1 <= len(again["replay"]) <= 3, explanation
@@ -47,12 +47,12 @@ def test_a_planted_bug_is_found_narrowed_down_and_seen_again(name: str) -> None:
     assert [repr(leaf) for leaf in leaves(caught.value)] == [repr(leaf) for leaf in leaves(error)]
 
 
-def test_a_failure_says_where_the_task_stood() -> None:
+def test_failure_reports_the_task_location() -> None:
     _, _, explanation = failure_of(lambda: explore(lost_update))
     assert re.search(r"at Adder\.add \(.*_planted\.py:\d+\), until ", explanation)
 
 
-def test_what_is_right_in_every_order_passes_in_very_many() -> None:
+def test_correct_program_passes_every_schedule() -> None:
     async def test(system: System) -> None:
         await old_end(system, CarefulDirectory)
 
@@ -90,7 +90,7 @@ def test_schedules_follow_from_the_seed() -> None:
     assert not set(orders(1)) & set(orders(7))
 
 
-def test_a_test_that_does_not_repeat_is_told_so() -> None:
+def test_nondeterministic_test_is_reported() -> None:
     calls = itertools.count()
 
     @explored()
@@ -118,7 +118,7 @@ def test_the_first_step_that_differs_is_named() -> None:
     assert re.search(r"at step \d+, \S+ ran the first time and \S+ the second", caught.value.__notes__[0])
 
 
-def test_a_replay_that_has_nothing_to_say_any_more_fails() -> None:
+def test_outdated_replay_fails() -> None:
     with pytest.raises(NotReplayed, match="turn 900 of /one"):
         explore(lost_update, replay=[("/one", 900, -1)])
     explore(lost_update, replay=[])  # first come, first served
@@ -143,7 +143,7 @@ def test_a_wake_up_that_is_lost_is_a_deadlock() -> None:
     assert again["replay"] == []
 
 
-def test_a_schedule_that_does_not_end_is_ended() -> None:
+def test_endless_schedule_is_aborted() -> None:
     async def test(_: System) -> None:
         while True:  # noqa: ASYNC110 (nothing will ever come)
             await trio.sleep(1)
@@ -154,7 +154,7 @@ def test_a_schedule_that_does_not_end_is_ended() -> None:
     assert any("test_explorer.py" in task for task in error.tasks)
 
 
-def test_who_spins_does_not_keep_others_from_running() -> None:
+def test_spinning_task_does_not_starve_others() -> None:
     async def test(_: System) -> None:
         done = False
 
@@ -182,7 +182,7 @@ async def test_other_parameters_are_passed_on(system: System, amount: int, tmp_p
     assert tmp_path is not None
 
 
-def test_what_is_left_of_the_signature_is_for_pytest() -> None:
+def test_signature_hides_the_system_parameter() -> None:
     @explored()
     async def test(system: System, one: int) -> None:
         """Says what it does."""
@@ -192,7 +192,7 @@ def test_what_is_left_of_the_signature_is_for_pytest() -> None:
     assert not inspect.iscoroutinefunction(test)
 
 
-def test_both_ways_of_dispatch_are_run_by_turns() -> None:
+def test_schedules_alternate_inline_and_queued_dispatch() -> None:
     ways: list[bool] = []
 
     async def test(system: System) -> None:
@@ -203,7 +203,7 @@ def test_both_ways_of_dispatch_are_run_by_turns() -> None:
     assert ways == [True, False, True, False, False]
 
 
-def test_what_cannot_be_explored_is_refused() -> None:
+def test_invalid_explore_arguments_are_rejected() -> None:
     def test(system: System) -> None: ...
 
     with pytest.raises(TypeError, match="requires an `async def"):
@@ -213,14 +213,14 @@ def test_what_cannot_be_explored_is_refused() -> None:
             explore(old_end, **options)
 
 
-def test_trio_has_its_generator_back() -> None:
+def test_trio_random_generator_is_restored() -> None:
     before = trio_run._r
     failure_of(lambda: explore(lost_update))
     assert trio_run._r is before
     assert gc.isenabled()
 
 
-def test_a_trio_without_such_a_list_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unsupported_trio_version_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(trio_run, "_r")
     with pytest.raises(RuntimeError, match="does not support Trio"):
         explore(old_end)

@@ -1,4 +1,4 @@
-"""Files that fail: at which call, how far it gets, and what it does instead."""
+"""I/O error injection with `FailingFiles`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def everything(layer: FileLayer, place: Path) -> None:
-    """Each call once, those that only look included."""
+    """Call every operation once, including read-only ones."""
     layer.resolve(place)
     layer.make_directory(place / "d")
     with layer.create(place / "a") as file:
@@ -62,7 +62,7 @@ CHANGING = [
 ]
 
 
-def test_calls_are_counted_without_those_that_only_look(tmp_path: Path) -> None:
+def test_read_only_calls_are_not_counted_by_default(tmp_path: Path) -> None:
     layer = FailingFiles()
     everything(layer, tmp_path)
     assert [call.operation for call in layer.calls] == CHANGING
@@ -70,7 +70,7 @@ def test_calls_are_counted_without_those_that_only_look(tmp_path: Path) -> None:
     assert layer.calls[11] == FileCall(12, "rename", tmp_path / "b")
 
 
-def test_only_what_was_named_counts(tmp_path: Path) -> None:
+def test_only_restricts_the_counted_operations(tmp_path: Path) -> None:
     layer = FailingFiles(LocalFiles(), only={"status", "names", "read", "resolve"})
     everything(layer, tmp_path)
     assert [call.operation for call in layer.calls] == ["resolve", "status", "read", "status", "names"]
@@ -78,7 +78,7 @@ def test_only_what_was_named_counts(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("number", range(1, len(CHANGING) + 1))
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_any_call_fails_with_what_was_asked_for(tmp_path: Path, number: int, when: str) -> None:
+def test_any_call_can_fail_with_the_given_errno(tmp_path: Path, number: int, when: str) -> None:
     layer = FailingFiles(LocalFiles(), number, errno=errno.EIO, when="after" if when == "after" else "before")
     with pytest.raises(OSError, match="Input/output error") as caught:
         everything(layer, tmp_path)
@@ -89,7 +89,7 @@ def test_any_call_fails_with_what_was_asked_for(tmp_path: Path, number: int, whe
 
 
 @pytest.mark.parametrize(("when", "content"), [("before", b""), ("torn", b"12"), ("after", b"1234")])
-def test_a_call_gets_as_far_as_it_was_told(tmp_path: Path, when: str, content: bytes) -> None:
+def test_when_controls_the_partial_effect(tmp_path: Path, when: str, content: bytes) -> None:
     for append in (False, True):
         path = tmp_path / str(append)
         layer = FailingFiles(LocalFiles(), 2, when=when)  # type: ignore[arg-type]
@@ -98,7 +98,7 @@ def test_a_call_gets_as_far_as_it_was_told(tmp_path: Path, when: str, content: b
         assert path.read_bytes() == content
 
 
-def test_it_fails_as_often_as_it_was_told(tmp_path: Path) -> None:
+def test_times_controls_the_number_of_failures(tmp_path: Path) -> None:
     def fails(layer: FailingFiles) -> list[bool]:
         found: list[bool] = []
         for _ in range(5):
@@ -116,7 +116,7 @@ def test_it_fails_as_often_as_it_was_told(tmp_path: Path) -> None:
     assert fails(FailingFiles(None, 4, times=None)) == [False, False, False, True, True]
 
 
-def test_an_action_is_done_instead_and_the_call_goes_on_if_it_returns(tmp_path: Path) -> None:
+def test_action_replaces_the_error(tmp_path: Path) -> None:
     seen: list[tuple[FileCall, bool]] = []
 
     def look(call: FileCall) -> None:
@@ -130,7 +130,7 @@ def test_an_action_is_done_instead_and_the_call_goes_on_if_it_returns(tmp_path: 
     assert seen == [(call, False), (call, True)]
 
 
-def test_over_a_power_cut_the_half_that_was_written_is_recorded(tmp_path: Path) -> None:
+def test_power_cut_records_a_torn_write(tmp_path: Path) -> None:
     cut = PowerCut(tmp_path)
     layer = FailingFiles(cut.layer(), 2, when="torn")
     with layer.create(tmp_path / "a") as file, pytest.raises(OSError, match="No space left"):

@@ -1,4 +1,4 @@
-"""Fault plans: the decisions, and what they do to actors of every form."""
+"""Fault plans and their effects on class and function actors."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import pytest
 import trio
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors import (
     Actor,
@@ -47,7 +46,7 @@ class Note:
 
 
 class Counting(Actor[Add | Note]):
-    """Adds up in a list outside, which outlives crashes."""
+    """An actor that records into an external list, which survives crashes."""
 
     mailbox = Mailbox(limit=7)
 
@@ -116,7 +115,7 @@ def test_the_same_seed_means_the_same_faults() -> None:
     assert fates(5, "/a", **MIXED) != fates(5, "/b", **MIXED)
 
 
-def test_odds_are_kept() -> None:
+def test_fault_rates_match_the_probabilities() -> None:
     kinds = Counter(fault.kind for fault in fates(1, count=4000, **MIXED) if fault is not None)
     assert set(kinds) == {"crash", "delay", "drop", "duplicate"}
     assert all(300 < count < 500 for count in kinds.values())
@@ -124,7 +123,7 @@ def test_odds_are_kept() -> None:
     assert all(fault is not None and fault.kind == "drop" for fault in fates(1, drop=1.0))
 
 
-def test_an_actor_has_its_faults_whatever_the_others_do() -> None:
+def test_faults_are_independent_of_other_actors() -> None:
     alone = FaultPlan(3, **MIXED)
     beside = FaultPlan(3, **MIXED)
     expected = [alone.decide("/a", Note(number)) for number in range(50)]
@@ -145,7 +144,7 @@ def test_the_log_has_all_faults_in_order() -> None:
     assert repr(plan) == f"<FaultPlan seed=3, {len(plan.log)} faults>"
 
 
-def test_only_some_classes_go_wrong_and_only_so_often() -> None:
+def test_only_and_limit_restrict_faults() -> None:
     plan = FaultPlan(1, drop=1.0, only=(Note,), limit=2)
     assert plan.decide("/a", Add(1)) is None
     faults = [plan.decide("/a", Note(number)) for number in range(4)]
@@ -154,7 +153,7 @@ def test_only_some_classes_go_wrong_and_only_so_often() -> None:
 
 
 @pytest.mark.parametrize("odds", [{"crash": 1.5}, {"drop": -0.1}, {"crash": 0.6, "drop": 0.6}, {"longest": -1.0}])
-def test_odds_that_cannot_be_are_refused(odds: dict[str, float]) -> None:
+def test_invalid_probabilities_are_rejected(odds: dict[str, float]) -> None:
     with pytest.raises(InvalidSetting):
         FaultPlan(1, **odds)
 
@@ -162,7 +161,7 @@ def test_odds_that_cannot_be_are_refused(odds: dict[str, float]) -> None:
 # ---------------------------------------------------------------- application
 
 
-async def test_without_faults_all_is_as_ever(actor_system_both: System, form: Any) -> None:
+async def test_empty_plan_changes_nothing(actor_system_both: System, form: Any) -> None:
     handled: list[int] = []
     ref = await start(actor_system_both, FaultPlan(1).wrap(form), handled)
     ref.tell(Note(1))
@@ -189,7 +188,7 @@ async def test_crashes_come_before_and_after(actor_system_both: System, form: An
     assert ref.generation == 21
 
 
-async def test_a_told_message_that_crashes_is_a_dead_letter(actor_system_both: System, form: Any) -> None:
+async def test_crashed_tell_is_a_dead_letter(actor_system_both: System, form: Any) -> None:
     ref = await start(actor_system_both, FaultPlan(2, crash=1.0, limit=3).wrap(form), [])
     for amount in range(5):
         ref.tell(Note(amount))
@@ -249,7 +248,7 @@ async def test_delays_take_time_and_keep_the_order(actor_system_both: System, fo
     assert len(plan.log) == 6
 
 
-async def test_an_ask_that_is_given_up_during_its_delay_is_not_handled(actor_system: System) -> None:
+async def test_ask_cancelled_during_its_delay_is_not_handled(actor_system: System) -> None:
     handled: list[int] = []
     ref = await start(actor_system, FaultPlan(2, delay=1.0, longest=1000.0, limit=1).wrap(Counting), handled)
     with trio.move_on_after(0.1):
@@ -309,7 +308,7 @@ class Watching(Actor[Add | Terminated]):
         self.ended.append(msg.reason.kind)
 
 
-async def test_what_the_framework_sends_never_goes_wrong(actor_system: System) -> None:
+async def test_framework_messages_get_no_faults(actor_system: System) -> None:
     ended: list[str] = []
     watching = await actor_system.spawn(FaultPlan(1, drop=1.0).wrap(Watching), ended)
     other = await open_probe(actor_system, Note)
@@ -324,7 +323,7 @@ async def test_deferred_replies_work_with_faults(actor_system_both: System) -> N
     assert await watching.ask(Add(1)) == 0
 
 
-def test_what_cannot_be_wrapped_is_refused() -> None:
+def test_wrap_rejects_unsupported_bodies() -> None:
     for nonsense in (Supervisor, int, Counting([])):
         with pytest.raises(NotABody):
             FaultPlan(1).wrap(nonsense)  # type: ignore[type-var]

@@ -1,4 +1,4 @@
-"""The pytest fixtures: in this run, and in runs of pytest of their own where tests must fail."""
+"""The pytest fixtures. Expected failures run in a separate pytest session."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def test_a_test_can_run_with_inline_dispatch_and_without(
     both.append(inline_dispatch)
 
 
-def test_it_has_run_both_ways() -> None:
+def test_both_dispatch_modes_ran() -> None:
     assert both == [True, False]
 
 
@@ -94,7 +94,7 @@ async def three(actor_system: System) -> object:
     return await actor_system.spawn(Three, name="three")
 
 
-async def test_fixtures_can_build_on_it(three: object, actor_system: System) -> None:
+async def test_fixtures_can_depend_on_actor_system(three: object, actor_system: System) -> None:
     assert actor_system.find("/three", Three) is three
 
 
@@ -193,7 +193,7 @@ def test_the_fixture_fails_a_test(failing: str, test: str, reason: str) -> None:
     assert re.search(reason, re.split(r"\n_{5,} \S+ _+\n|\n=+ ", section)[0], re.DOTALL)
 
 
-def test_the_fixture_passes_the_others(failing: str) -> None:
+def test_fixture_passes_clean_tests(failing: str) -> None:
     assert "7 failed, 1 passed" in failing
 
 
@@ -210,19 +210,19 @@ async def test_real(actor_system):
 """
 
 
-def test_a_test_whose_clock_has_not_waited_for_a_thread_says_so(tmp_path: Path) -> None:
+def test_thread_timeout_on_the_virtual_clock_gets_a_hint(tmp_path: Path) -> None:
     (tmp_path / "test_threads.py").write_text(THREADS)
     done = run_pytest(tmp_path, ini="")
     assert "1 failed, 1 passed" in done.stdout
     assert "@pytest.mark.actor_system(real_clock=True)." in done.stdout
 
 
-def test_it_works_without_trio_mode(tmp_path: Path) -> None:
+def test_fixture_works_without_trio_mode(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text("async def test_it(actor_system): assert actor_system.name == 'system'\n")
     assert "1 passed" in run_pytest(tmp_path, ini="").stdout
 
 
-def test_a_fixture_can_stand_for_a_whole_module(tmp_path: Path) -> None:
+def test_fixture_can_be_overridden_per_module(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(
         "import pytest\n"
         "@pytest.fixture\n"
@@ -249,7 +249,7 @@ def test_without_pytest_trio_the_fixture_says_what_it_needs(tmp_path: Path) -> N
     assert "pip install pytest-trio" in result.stdout + result.stderr
 
 
-def test_who_does_not_use_it_notices_nothing(tmp_path: Path) -> None:
+def test_unused_plugin_has_no_effect(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(
         "import sys\n"
         "def test_it():\n"
@@ -265,7 +265,7 @@ def test_who_does_not_use_it_notices_nothing(tmp_path: Path) -> None:
 # ---------------------------------------------------------------- the package
 
 
-def test_the_kit_gives_what_it_names_and_no_more() -> None:
+def test_kit_exports_only_its_declared_names() -> None:
     aliases = {"CutRule", "FileOperation"}  # of Literals, which have no name
     for name in actors.testing.__all__:
         assert name in aliases or getattr(actors.testing, name).__name__ == name

@@ -1,4 +1,4 @@
-"""Power cuts: that every state is found that a disk could leave, and none with a synced byte gone."""
+"""`PowerCut` generates every possible crash state, and never loses synced data."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ def contents(cut: PowerCut, path: Path = A) -> set[bytes | None]:
 
 
 def after(cut: PowerCut, path: Path = A) -> set[bytes | None]:
-    """What may be found from here on: what may be found by now if this moment is promised."""
+    """Return the file contents that a power loss could leave from now on."""
     return {state.files.get(path) for state in from_here(cut)}
 
 
 def from_here(cut: PowerCut) -> list[CutState]:
-    """The states from here on."""
+    """Return the crash states from now on."""
     cut.begin("here")
     states = list(cut.states(limit=100_000))
     moment = max(len(state.begun) for state in states)
@@ -52,7 +52,7 @@ def from_here(cut: PowerCut) -> list[CutState]:
 # -- one file
 
 
-def test_nothing_is_there_for_certain_before_it_is_synced() -> None:
+def test_nothing_is_durable_before_sync() -> None:
     cut = PowerCut()
     with cut.layer().create(A) as file:
         file.write(b"ab", 0)
@@ -63,7 +63,7 @@ def test_nothing_is_there_for_certain_before_it_is_synced() -> None:
         assert after(cut) == {b"ab"}
 
 
-def test_each_block_is_as_it_was_or_as_a_write_has_made_it() -> None:
+def test_each_block_holds_its_old_or_a_written_version() -> None:
     cut = PowerCut(block=2)
     file = durable(cut.layer(), A, b"..--..")
     file.write(b"12", 0)
@@ -75,7 +75,7 @@ def test_each_block_is_as_it_was_or_as_a_write_has_made_it() -> None:
     assert found == whole | torn
 
 
-def test_a_size_comes_without_its_data_and_the_data_without_its_size() -> None:
+def test_size_and_data_persist_independently() -> None:
     cut = PowerCut(block=4)
     file = durable(cut.layer(), A, b"head")
     file.append(b"tail")
@@ -95,7 +95,7 @@ def test_a_truncation_may_be_lost_and_a_longer_file_may_be_short() -> None:
     assert after(cut) == {b"123456\0\0"}
 
 
-def test_a_mode_needs_a_whole_sync() -> None:
+def test_mode_needs_a_full_sync() -> None:
     cut = PowerCut()
     file = durable(cut.layer(), A, b"")
     file.set_mode(0o600)
@@ -134,7 +134,7 @@ def test_names_change_in_any_order_until_the_directory_is_synced() -> None:
     assert [state.layer().names(DATA) for state in from_here(cut)] == [("a", "b", "d")]
 
 
-def test_a_rename_between_directories_needs_both() -> None:
+def test_cross_directory_rename_needs_both_synced() -> None:
     cut = PowerCut()
     layer = cut.layer()
     layer.make_directory(DATA / "d")
@@ -178,7 +178,7 @@ STEPS = st.lists(
 
 
 class LazyDisk:
-    """A disk behind the layer's files, which takes blocks, sizes and names when it likes, or when it must."""
+    """A reference disk that writes back blocks, sizes and names at random, and on sync."""
 
     BLOCK = 2
 
@@ -242,7 +242,7 @@ class LazyDisk:
         self.blocks[identity][block] = version.ljust(self.BLOCK, b"\0")
 
     def idle(self) -> None:
-        """Between two calls it takes what it likes; names of one file in their order."""
+        """Write back random changes, keeping each file's name changes in order."""
         for identity in self.open:
             if self.dice.random() < 0.3:
                 self.take_size(identity)
@@ -259,7 +259,7 @@ class LazyDisk:
         return name is not None and any(other[1] == name for other in self.changes[:place])
 
     def found(self) -> Mapping[Path, bytes]:
-        """After the power cut."""
+        """Return the files that survive a power loss."""
         files: dict[Path, bytes] = {}
         for name, identity in self.names.items():
             blocks = [self.blocks[identity].get(block, b"\0\0") for block in range(5)]
@@ -288,7 +288,7 @@ def test_whatever_a_lazy_disk_leaves_is_among_the_states(
 # -- many states
 
 
-def test_too_many_states_are_sampled_by_seed_and_it_says_so() -> None:
+def test_large_state_space_is_sampled_and_reported() -> None:
     cut = PowerCut(block=2)
     file = durable(cut.layer(), A, bytes(80))
     for number in range(1, 40):
@@ -308,7 +308,7 @@ def test_too_many_states_are_sampled_by_seed_and_it_says_so() -> None:
     assert str(report) == f"checked {report.states} of at most {report.total} crash states, sampled with seed 1"
 
 
-def test_sampled_states_are_states_and_the_edges_are_among_them() -> None:
+def test_samples_are_valid_and_include_edge_cases() -> None:
     cut = PowerCut(block=2)
     layer = cut.layer()
     file = durable(layer, A, b"......")
@@ -324,7 +324,7 @@ def test_sampled_states_are_states_and_the_edges_are_among_them() -> None:
         assert ((A, b"......"),) in some
 
 
-def test_names_in_doubt_are_counted_when_there_are_many() -> None:
+def test_many_unsynced_names_give_an_upper_bound() -> None:
     cut = PowerCut()
     for number in range(30):
         cut.layer().create(DATA / str(number)).close()
@@ -337,7 +337,7 @@ def test_names_in_doubt_are_counted_when_there_are_many() -> None:
     assert len({state.layer().names(DATA) for state in states}) > 100
 
 
-def test_a_limit_below_the_number_of_moments_still_looks_at_the_last() -> None:
+def test_small_limit_still_covers_the_last_crash_point() -> None:
     cut = PowerCut()
     file = durable(cut.layer(), A, b"")
     for number in range(50):
@@ -410,7 +410,7 @@ def test_a_log_holds_all_that_was_acknowledged_in_order(found: object, right: bo
             cut.check(lambda layer: next(answers), "log")
 
 
-def test_recovery_must_find_the_same_again() -> None:
+def test_recovery_must_be_idempotent() -> None:
     cut = PowerCut()
     durable(cut.layer(), A, b"").close()
 

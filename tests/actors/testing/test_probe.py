@@ -1,4 +1,4 @@
-"""Probes."""
+"""Test probes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Other:
 
 
 class Shop(Actor[Quote]):
-    """Passes quotes on to somebody who knows."""
+    """An actor that forwards quote requests."""
 
     def __init__(self, wholesale: Ref[Quote]) -> None:
         self.wholesale = wholesale
@@ -93,7 +93,7 @@ async def test_expect_none_shows_what_came(actor_system: System) -> None:
         await probe.expect_none()
 
 
-async def test_fish_for_passes_others_over(actor_system: System) -> None:
+async def test_fish_for_skips_other_messages(actor_system: System) -> None:
     probe = await open_probe(actor_system, Price, Other)
     for message in (Price(1), Other(), Price(2), Other(), Price(30)):
         probe.ref.tell(message)
@@ -108,7 +108,7 @@ async def test_fish_for_passes_others_over(actor_system: System) -> None:
     assert caught.value.seen == (Price(5),)
 
 
-async def test_fish_for_has_one_time_limit_for_all(actor_system: System) -> None:
+async def test_fish_for_has_one_overall_timeout(actor_system: System) -> None:
     probe = await open_probe(actor_system, Price)
     timer = probe.context.send_every(0.4, Price(1))
     with pytest.raises(Unexpected, match=r"for which .* is true and got nothing within 2 s"):
@@ -147,7 +147,7 @@ async def test_a_probe_fails_requests(actor_system: System) -> None:
             await probe.ref.ask(Quote("tea"))
 
 
-async def test_a_request_that_was_told_has_no_answer(actor_system: System) -> None:
+async def test_probe_cannot_reply_to_a_tell(actor_system: System) -> None:
     probe = await open_probe(actor_system, Quote)
     probe.ref.tell(Quote("tea"))
     told = await probe.expect(Quote)
@@ -155,14 +155,14 @@ async def test_a_request_that_was_told_has_no_answer(actor_system: System) -> No
         probe.reply(told, 1)
 
 
-async def test_an_asker_that_has_gone_is_no_failure(actor_system: System) -> None:
+async def test_reply_to_a_cancelled_ask_is_ignored(actor_system: System) -> None:
     probe = await open_probe(actor_system, Quote)
     with trio.move_on_after(1):
         await probe.ref.ask(Quote("tea"))
     probe.reply(await probe.expect(Quote), 3)
 
 
-async def test_what_a_probe_leaves_open_is_answered_at_its_end(actor_system: System) -> None:
+async def test_pending_asks_fail_when_the_probe_stops(actor_system: System) -> None:
     probe = await open_probe(actor_system, Quote)
 
     async def end() -> None:
@@ -185,7 +185,7 @@ async def test_other_classes_are_refused_as_by_any_actor(actor_system: System) -
     await probe.expect_none()
 
 
-async def test_a_probe_is_told_of_ends(actor_system: System) -> None:
+async def test_probe_observes_termination(actor_system: System) -> None:
     probe = await open_probe(actor_system, Price)
     other = await open_probe(actor_system, Price)
     with pytest.raises(Unexpected, match="expected termination of /probe-2 and got nothing within 3 s"):
@@ -198,7 +198,7 @@ async def test_a_probe_is_told_of_ends(actor_system: System) -> None:
     assert (await late.expect(Terminated)).ref is other.ref
 
 
-async def test_a_stopped_probe_says_so_at_once(actor_system: System) -> None:
+async def test_stopped_probe_fails_expectations_immediately(actor_system: System) -> None:
     probe = await open_probe(actor_system, Price)
     await probe.ref.stop()
     start = trio.current_time()

@@ -1,12 +1,11 @@
-"""The ready list of the explorer: who runs next, without Trio."""
+"""The explorer's sans-I/O run queue and strategies."""
 
 from __future__ import annotations
 
 from random import Random
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors.testing._explore._run_queue import Planned, RunQueue
 from actors.testing._explore._strategies import RANKS, Priorities, Shuffled, strategy_for
@@ -44,7 +43,7 @@ def test_the_lower_rank_waits_longer() -> None:
     assert run(opened(("c", 1, 1)), *"abc") == "cab"
 
 
-def test_while_one_waits_no_other_has_more_turns_than_patience_allows() -> None:
+def test_patience_prevents_starvation() -> None:
     order = opened(("slow", 1, -1), patience=3)
     order.wake("slow", None)
     for _ in range(6):
@@ -53,7 +52,7 @@ def test_while_one_waits_no_other_has_more_turns_than_patience_allows() -> None:
     assert [step.task for step in order.steps] == ["busy", "busy", "busy", "slow", "busy", "busy"]
 
 
-def test_nobody_is_asked_before_it_is_open() -> None:
+def test_strategy_is_not_consulted_before_the_queue_opens() -> None:
     order = RunQueue(Planned([("a", 1, -1), ("b", 2, -1)]), 50)
     assert run(order, "a", "b") == "ab"
     order.is_open = True
@@ -61,7 +60,7 @@ def test_nobody_is_asked_before_it_is_open() -> None:
     assert order.moves == [("b", 2, -1)]
 
 
-def test_moves_that_have_not_come_are_known() -> None:
+def test_unreached_moves_are_reported() -> None:
     plan = Planned([("a", 1, -1), ("a", 3, -1)])
     order = RunQueue(plan, 50)
     order.is_open = True
@@ -70,9 +69,9 @@ def test_moves_that_have_not_come_are_known() -> None:
 
 
 @given(st.integers(0, 1000), st.integers(0, 20), st.integers(1, 4))
-def test_the_moves_of_any_schedule_make_it_again(seed: int, number: int, patience: int) -> None:
+def test_recorded_moves_reproduce_any_schedule(seed: int, number: int, patience: int) -> None:
     def steps(order: RunQueue) -> list[object]:
-        """Tasks that wake each other at random: by what has run, so that another order is another story."""
+        """Simulate tasks that wake each other at random, depending on the execution order so far."""
         order.is_open = True
         story = Random(seed)
         asleep = set("abcdef")
@@ -88,7 +87,7 @@ def test_the_moves_of_any_schedule_make_it_again(seed: int, number: int, patienc
     assert steps(first) == steps(RunQueue(Planned(first.moves), patience))
 
 
-def test_priorities_change_as_often_as_told() -> None:
+def test_priorities_make_the_requested_number_of_changes() -> None:
     strategy = Priorities(Random(1), 2, {"a": 5, "b": 5})
     ranks = [strategy.rank(task, turn) or 0 for turn in range(1, 6) for task in "ab"]
     assert len([rank for rank in ranks if rank < -RANKS]) == 2
@@ -96,7 +95,7 @@ def test_priorities_change_as_often_as_told() -> None:
 
 
 @pytest.mark.parametrize("turns", [{}, {"a": 3}])
-def test_priorities_do_with_what_they_know(turns: dict[str, int]) -> None:
+def test_priorities_work_with_incomplete_turn_counts(turns: dict[str, int]) -> None:
     assert Priorities(Random(1), 3, turns).rank("new", 1) is not None
 
 

@@ -1,4 +1,4 @@
-"""Runs that repeat: the same seed gives the same order of events, another seed another one."""
+"""Seeded scheduling and the virtual clock."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Pass(Request[int]):
 
 
 class Player(Actor[Pass]):
-    """Passes a ball on to a random other, by way of sleep and ask."""
+    """An actor that forwards a ball to a random peer with sleeps and asks."""
 
     def __init__(self, log: list[tuple[float, str, int]]) -> None:
         self.log = log
@@ -87,7 +87,7 @@ def test_a_topology_repeats_with_its_seed_down_to_the_times(inline: bool) -> Non
     assert all(len(log) == 30 for log in logs)
 
 
-def test_the_scheduler_is_put_back_as_it_was() -> None:
+def test_scheduler_is_restored() -> None:
     generator: random.Random = trio_run._r
     flag = trio_run._ALLOW_DETERMINISTIC_SCHEDULING
     state = generator.getstate()
@@ -98,7 +98,7 @@ def test_the_scheduler_is_put_back_as_it_was() -> None:
     assert trio_run._ALLOW_DETERMINISTIC_SCHEDULING is flag
 
 
-def test_it_is_put_back_when_the_run_fails() -> None:
+def test_scheduler_is_restored_after_a_failure() -> None:
     state = trio_run._r.getstate()
 
     async def fail() -> None:
@@ -110,7 +110,7 @@ def test_it_is_put_back_when_the_run_fails() -> None:
     assert trio_run._r.getstate() == state
 
 
-def test_a_trio_that_cannot_be_seeded_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unsupported_trio_version_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(trio_run, "_r")
     with pytest.raises(RuntimeError, match="does not support Trio"), seeded_scheduler(1):
         pass
@@ -151,7 +151,7 @@ def test_a_deadlock_on_the_virtual_clock_ends_and_shows_who_waits(monkeypatch: p
     assert any("waiting" in task for task in caught.value.tasks)
 
 
-def test_a_thread_at_work_is_no_deadlock(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_running_thread_is_not_a_deadlock(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("actors.testing._watchdog.GRACE", 0.01)
     released = trio.run(_thread_at_work)
     assert released

@@ -8,8 +8,7 @@ import traceback
 import attrs
 import pytest
 import trio
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors import Actor, Request, System, handles
 from actors.testing import UncleanSystem, simulated
@@ -50,7 +49,7 @@ def test_the_examples_have_been_run() -> None:
 
 @given(st.lists(st.integers(min_value=-5, max_value=5), max_size=10))
 @simulated(seed=1, inline="both")
-async def test_it_works_under_hypothesis(system: System, amounts: list[int]) -> None:
+async def test_simulated_works_with_hypothesis(system: System, amounts: list[int]) -> None:
     counter = await system.spawn(Counter)
     for amount in amounts:
         counter.tell(Add(amount))
@@ -119,7 +118,7 @@ def test_runs_repeat_with_their_seed_and_differ_without() -> None:
     assert len(set(orders(0, 10))) == 10
 
 
-def test_a_failing_example_says_how_to_see_it_again() -> None:
+def test_failing_example_shows_how_to_reproduce_it() -> None:
     @simulated(seed=100, examples=50, inline="both")
     async def test(system: System) -> None:
         await trio.lowlevel.checkpoint()
@@ -142,7 +141,7 @@ def test_each_example_is_checked_at_its_end() -> None:
         test()
 
 
-def test_what_is_left_of_the_signature_is_for_pytest() -> None:
+def test_signature_hides_the_system_parameter() -> None:
     @simulated()
     async def test(system: System, one: int, *, two: str) -> None:
         """Says what it does."""

@@ -1,4 +1,4 @@
-"""`open_test_system`: what makes a system unclean, and what does not."""
+"""The exit checks of `open_test_system`."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ async def temporary(system: System) -> None:
 
 
 def run(body: Callable[[System], Awaitable[None]], **options: bool) -> float:
-    """Runs the body in a system of the kit and returns how long the whole took, on the virtual clock."""
+    """Run the body in a test system, and return the elapsed virtual time."""
 
     async def main() -> float:
         async with open_test_system(**options) as system:
@@ -68,7 +68,7 @@ def run(body: Callable[[System], Awaitable[None]], **options: bool) -> float:
     return run_virtual(main)
 
 
-def test_a_clean_system_says_nothing() -> None:
+def test_clean_system_passes() -> None:
     async def body(system: System) -> None:
         counter = await system.spawn(Counter)
         assert await counter.ask(Add(2)) == 2
@@ -120,7 +120,7 @@ def test_an_actor_that_runs_into_the_deadline_makes_the_report_unhealthy() -> No
     run(body, unhealthy=True)
 
 
-def test_a_supervised_failure_that_nobody_is_told_of_fails_the_test() -> None:
+def test_unobserved_supervised_failure_fails_the_test() -> None:
     with pytest.raises(UncleanSystem, match="/one failed permanently with ValueError") as caught:
         run(temporary)
     ((path, cause),) = caught.value.unread
@@ -133,7 +133,7 @@ def test_an_unread_failure_can_be_allowed() -> None:
     run(temporary, unread_failures=True)
 
 
-def test_a_choice_to_stop_is_a_failure_for_good() -> None:
+def test_stop_directive_is_a_permanent_failure() -> None:
     async def body(system: System) -> None:
         strategy = one_for_one(on={ValueError: "stop"})
         supervision = await system.supervise(strategy, Child(Counter, name="one"))
@@ -144,7 +144,7 @@ def test_a_choice_to_stop_is_a_failure_for_good() -> None:
         run(body)
 
 
-def test_a_failure_is_read_by_who_watches() -> None:
+def test_watch_observes_a_failure() -> None:
     async def body(system: System) -> None:
         probe = await open_probe(system, Add)
         supervision = await system.supervise(one_for_one(), Child(Counter, name="one", restart="temporary"))
@@ -156,7 +156,7 @@ def test_a_failure_is_read_by_who_watches() -> None:
     run(body)
 
 
-def test_a_failure_is_read_by_who_waits_for_the_end() -> None:
+def test_wait_stopped_observes_a_failure() -> None:
     async def body(system: System) -> None:
         supervision = await system.supervise(one_for_one(), Child(Counter, name="one", restart="temporary"))
         counter = supervision.child("one", Counter)
@@ -166,7 +166,7 @@ def test_a_failure_is_read_by_who_waits_for_the_end() -> None:
     run(body)
 
 
-def test_a_crash_that_is_restarted_is_no_failure_for_good() -> None:
+def test_restarted_crash_is_not_a_permanent_failure() -> None:
     async def body(system: System) -> None:
         supervision = await system.supervise(one_for_one(), Child(Counter, name="one"))
         counter = supervision.child("one", Counter)
@@ -178,7 +178,7 @@ def test_a_crash_that_is_restarted_is_no_failure_for_good() -> None:
     run(body)
 
 
-def test_a_failure_that_the_supervisor_passes_on_leaves_the_block_as_it_is() -> None:
+def test_escalated_failure_propagates_unchanged() -> None:
     async def body(system: System) -> None:
         supervision = await system.supervise(one_for_one(max_restarts=0), Child(Counter, name="one"))
         supervision.child("one", Counter).tell(Break())
@@ -188,7 +188,7 @@ def test_a_failure_that_the_supervisor_passes_on_leaves_the_block_as_it_is() -> 
         run(body)
 
 
-def test_an_unsupervised_failure_leaves_the_block_as_it_is() -> None:
+def test_unsupervised_failure_propagates_unchanged() -> None:
     async def body(system: System) -> None:
         (await system.spawn(Counter)).tell(Break())
         await trio.sleep(1)
@@ -197,7 +197,7 @@ def test_an_unsupervised_failure_leaves_the_block_as_it_is() -> None:
         run(body)
 
 
-def test_what_the_block_raises_leaves_as_itself() -> None:
+def test_block_exception_propagates_unwrapped() -> None:
     async def body(system: System) -> None:
         await system.spawn(Counter)
         raise KeyError("mine")
@@ -216,7 +216,7 @@ def test_inline_dispatch_can_be_switched_off(inline: bool) -> None:
     run(body, inline=inline)
 
 
-def test_an_asker_that_learns_of_a_crash_has_not_been_told_of_the_end() -> None:
+def test_failed_ask_does_not_observe_the_termination() -> None:
     async def body(system: System) -> None:
         supervision = await system.supervise(one_for_one(), Child(Fragile, name="one", restart="temporary"))
         fragile = supervision.child("one", Fragile)
