@@ -82,8 +82,8 @@ def test_invalid_restart_window_is_rejected(make: Callable[..., Strategy], withi
 BAD_CHOICES: list[tuple[dict[str, Any], str]] = [
     ({"backoff": 0.1}, "backoff must be None or a Backoff"),
     ({"on": 3}, "`on` must be a mapping"),
-    ({"on": {"ValueError": "stop"}}, "exception classes as keys"),
-    ({"on": {KeyboardInterrupt: "stop"}}, "exception classes as keys"),
+    ({"on": {"ValueError": "stop"}}, "keys of `on` must be exception classes"),
+    ({"on": {KeyboardInterrupt: "stop"}}, "keys of `on` must be exception classes"),
     ({"on": {ValueError: "ignore"}}, r"on\[ValueError\] must be one of"),
 ]
 

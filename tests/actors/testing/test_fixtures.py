@@ -180,8 +180,8 @@ def failing(tmp_path_factory: pytest.TempPathFactory) -> str:
     [
         ("test_leak", r"Tasks leaked.*1 leaked.*/deaf"),
         ("test_unhealthy", "The shutdown report is unhealthy"),
-        ("test_unread[inline]", "actor /broken failed permanently with ValueError"),
-        ("test_unread[queued]", "actor /broken failed permanently with ValueError"),
+        ("test_unread[inline]", "Actor /broken failed permanently with ValueError"),
+        ("test_unread[queued]", "Actor /broken failed permanently with ValueError"),
         ("test_unsupervised", "actors failed in system 'system'"),
         ("test_deadlock", "all tasks are blocked and no timer or timeout is pending"),
         ("test_itself", "assert 'this' == 'that'"),
