@@ -1,1 +1,5 @@
-"""Benchmarks of Tenure. `python -m benchmarks.actors` is the first; `README.md` says how to read it."""
+"""Tenure's benchmarks.
+
+Each subpackage is a command, such as `python -m benchmarks.actors`. They share the harness in `_common`. Other
+libraries run from the scripts in `_peers`, in separate virtual environments. `README.md` describes the method.
+"""

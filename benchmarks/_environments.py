@@ -1,6 +1,6 @@
-"""One virtual environment for each peer, since their pins do not agree with ours nor with each other.
+"""Virtual environments for the compared libraries (peers), whose dependencies conflict.
 
-They live below `.bench/` in the root of the repository, which ignores itself, and are made again when a pin changes.
+They are cached in the Git-ignored `.bench/` directory and rebuilt when a requirement changes.
 """
 
 from __future__ import annotations
@@ -16,52 +16,52 @@ from typing import Final
 
 import attrs
 
-from benchmarks._common._harness import By, CaseFailed
+from benchmarks._common._harness import CaseFailed, TimeSource
 from benchmarks._common._processes import ROOT
 
 CACHE = ROOT / ".bench"
 SCRIPTS = Path(__file__).with_name("_peers")
 Version = tuple[int, int]
 
-#: How many operations a case of a peer does, chosen so that each takes about as long as ours.
-_N: Final[Mapping[str, int]] = {"tell": 60_000, "ask": 10_000, "spawn_stop": 3_000}
+#: Default operation counts, chosen to take about as long as Tenure's cases.
+_DEFAULT_COUNTS: Final[Mapping[str, int]] = {"tell": 60_000, "ask": 10_000, "spawn_stop": 3_000}
 
 
 @attrs.frozen
 class Peer:
-    """Another framework: what to install, on which Python, and how to run its script.
+    """A library to compare with: its requirements, minimum Python version and benchmark script.
 
-    `by` is the time that its headline ratios are taken by: CPU time is the steadier one, but wall time is what counts
-    where several threads or processes work. A `costly` one is left out of a quick run.
+    `by` selects the clock for its headline ratios. CPU time is steadier, but wall time is fairer to libraries that use
+    several threads or processes. A `costly` peer is skipped by `--quick`.
     """
 
     name: str
     script: str
     requirement: str
     oldest: Version = (3, 11)
-    by: By = "cpu"
+    by: TimeSource = "cpu"
     costly: bool = False
     environment: str = ""
     variables: Mapping[str, str] = MappingProxyType({})
-    n: Mapping[str, int] = _N
+    n: Mapping[str, int] = _DEFAULT_COUNTS
 
     @property
     def folder(self) -> Path:
-        """Where its virtual environment is, or would be."""
+        """The path of the virtual environment."""
         return CACHE / (self.environment or self.name)
 
     @property
     def python(self) -> Path:
-        """The interpreter in it."""
+        """The environment's interpreter."""
         return self.folder / ("Scripts/python.exe" if os.name == "nt" else "bin/python")
 
     def ready(self) -> bool:
-        """Whether its environment has been made, wholly and with the present pin."""
+        """Return whether the environment is complete and matches the current requirement."""
         stamp = self.folder / "requirement.txt"
         return stamp.exists() and stamp.read_text() == self.requirement and self.python.exists()
 
     def command(self) -> list[str]:
-        """What runs its script as a worker."""
+        """Return the command line that runs the script as a worker."""
         return [str(self.python), "-B", str(SCRIPTS / self.script)]
 
 
@@ -79,16 +79,14 @@ PEERS: Final = (
         n={"tell": 512, "ask": 200, "spawn_stop": 10},
     ),
     Peer("xoscar", "xoscar_peer.py", "xoscar>=0.12.2,<0.13", n={"tell": 5_000, "ask": 3_000, "spawn_stop": 1_000}),
-    Peer("mode", "mode_peer.py", "mode-streaming>=0.7.1,<0.8", n={**_N, "tell": 200_000, "ask": 20_000}),
-    Peer("triotp", "triotp_peer.py", "triotp>=0.2.1,<0.4", n={**_N, "tell": 10_000, "ask": 4_000}),
+    Peer("mode", "mode_peer.py", "mode-streaming>=0.7.1,<0.8", n={**_DEFAULT_COUNTS, "tell": 200_000, "ask": 20_000}),
+    Peer("triotp", "triotp_peer.py", "triotp>=0.2.1,<0.4", n={**_DEFAULT_COUNTS, "tell": 10_000, "ask": 4_000}),
     Peer("casty", "casty_peer.py", "casty>=0.30.2,<0.31", oldest=(3, 12)),
 )
 
 
-def make(peer: Peer, *, within: float = 300.0) -> None:
-    """Make the peer's environment if it is not ready; `CaseFailed` says why there is none. Each step takes at most
-    `within` seconds.
-    """
+def ensure_environment(peer: Peer, *, within: float = 300.0) -> None:
+    """Create the environment unless it is ready, allowing `within` seconds per step. Raises `CaseFailed`."""
     if peer.ready():
         return
     CACHE.mkdir(exist_ok=True)
@@ -105,7 +103,7 @@ def make(peer: Peer, *, within: float = 300.0) -> None:
 
 
 def interpreter(oldest: Version) -> str:
-    """An interpreter of at least that version: ours if it is new enough, else the first one found."""
+    """Find a Python of at least version `oldest`, preferring the current one."""
     if sys.version_info[:2] >= oldest:
         return sys.executable
     for candidate in _candidates(oldest):
@@ -121,7 +119,7 @@ def _candidates(oldest: Version) -> Iterator[str]:
         found = shutil.which(name)
         if found is not None:
             yield found
-    pyenv = shutil.which("pyenv")  # its shims are on the PATH for versions that are not switched on, and fail
+    pyenv = shutil.which("pyenv")  # the shims of inactive versions are on PATH but fail
     if pyenv is not None:
         root = Path(_output([pyenv, "root"]) or "/nonexistent")
         for name in names:
@@ -146,4 +144,4 @@ def _run(command: list[str], within: float) -> None:
     except (OSError, subprocess.TimeoutExpired) as failure:
         raise CaseFailed(f"{failure}") from failure
     if done.returncode != 0:
-        raise CaseFailed(f"{' '.join(command)} ended with status {done.returncode}: {done.stderr.strip()[-500:]}")
+        raise CaseFailed(f"{' '.join(command)} exited with status {done.returncode}: {done.stderr.strip()[-500:]}")

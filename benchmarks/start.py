@@ -25,7 +25,7 @@ FIGURES: Final = (
     Figure("import_vs_trio", "import actors / import trio", "tenure.import", "raw.import_trio", 1.5, "cost"),
     Figure(
         "open_vs_trio",
-        "import what opens a system and runs an actor / import trio",
+        "import open_system and Actor / import trio",
         "tenure.import_all",
         "raw.import_trio",
         1.5,
@@ -43,21 +43,21 @@ FIGURES: Final = (
     ),
 )
 
-WITHIN: Final = 60.0
-"""Seconds for a program to do what it is started for."""
+TIMEOUT: Final = 60.0
+"""Startup timeout in seconds."""
 
 _PYTHON: Final = (sys.executable, "-c")
 _TENURE: Final = str(Path(sys.executable).with_name("tenure"))
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print the table, write the JSON; the status is 0 whatever the figures are."""
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     options = _command.parser("start", "Measure how long programs take to start.").parse_args(argv)
     return _command.measure(options, cases(), FIGURES)
 
 
 def cases() -> list[Case]:
-    """Each starts a program many times, one after the other."""
+    """Return cases that each start one program repeatedly."""
     programs = {
         "raw.import_trio": (*_PYTHON, "import trio"),
         "tenure.import": (*_PYTHON, "import actors"),
@@ -66,37 +66,37 @@ def cases() -> list[Case]:
     }
     each: dict[str, Callable[[], float]] = {name: functools.partial(_run, words) for name, words in programs.items()}
     each["tenure.listen"] = _listen
-    return [Case(name, "start", 10, functools.partial(_many, once)) for name, once in each.items()]
+    return [Case(name, "start", 10, functools.partial(_repeat, once)) for name, once in each.items()]
 
 
-def _many(once: Callable[[], float], n: int) -> Sample:
-    """The CPU time is what the programs themselves have taken, without the kernel's."""
+def _repeat(once: Callable[[], float], n: int) -> Sample:
+    """Run a program `n` times. CPU time is user time only."""
     began = time.perf_counter()
     cpu = sum(once() for _ in range(n))
     return Sample(n, time.perf_counter() - began, cpu)
 
 
 def _run(command: Sequence[str]) -> float:
-    """Run a program to its end. The seconds of CPU time that it took."""
+    """Run a program to completion and return its user CPU seconds."""
     child = subprocess.Popen(command, cwd=ROOT, env=_environment(), stdout=subprocess.DEVNULL)
     return _reap(child)
 
 
 def _listen() -> float:
-    """Start the tube server, and end it when a client can connect."""
+    """Start the tube server and kill it as soon as a client can connect."""
     with tempfile.TemporaryDirectory(prefix="tenure-") as place:
         address = f"{place}/socket"
         child = subprocess.Popen([_TENURE, "tubes", "-l", f"unix:{address}"], cwd=ROOT, env=_environment())
-        given_up = time.monotonic() + WITHIN
+        deadline = time.monotonic() + TIMEOUT
         with socket.socket(socket.AF_UNIX) as client:
-            while client.connect_ex(address) and time.monotonic() < given_up:
+            while client.connect_ex(address) and time.monotonic() < deadline:
                 time.sleep(0.001)
         child.kill()
         return _reap(child)
 
 
 def _environment() -> dict[str, str]:
-    """Programs that are installed do not compile their modules each time."""
+    """Return an environment with bytecode caching enabled, as for an installed program."""
     return {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
 
 

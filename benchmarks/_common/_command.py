@@ -1,4 +1,4 @@
-"""What the commands have in common: their options, the size of a run, and what they say meanwhile."""
+"""Options, run sizes and output shared by the benchmark commands."""
 
 from __future__ import annotations
 
@@ -17,24 +17,24 @@ _FULL = (7, 1.0)
 _QUICK = (5, 0.15)
 
 
-def parser(name: str, says: str, quick: str = "smaller cases") -> argparse.ArgumentParser:
-    """The options that every command has."""
-    made = argparse.ArgumentParser(prog=f"python -m benchmarks.{name}", description=says)
+def parser(name: str, description: str, quick: str = "smaller cases") -> argparse.ArgumentParser:
+    """Build a parser with the common options."""
+    made = argparse.ArgumentParser(prog=f"python -m benchmarks.{name}", description=description)
     made.add_argument("--quick", action="store_true", help=quick)
-    made.add_argument("--json", type=Path, metavar="FILE", help="write the figures there too")
+    made.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     made.add_argument("--rounds", type=int, help=argparse.SUPPRESS)
     made.add_argument("--scale", type=float, help=argparse.SUPPRESS)
     return made
 
 
 def size(options: argparse.Namespace) -> tuple[int, float]:
-    """Rounds, and the size of a case relative to a full run."""
+    """Return the number of rounds and the case size relative to a full run."""
     rounds, scale = _QUICK if options.quick else _FULL
     return options.rounds or rounds, options.scale or scale
 
 
 def idle_count(options: argparse.Namespace) -> int:
-    """How many idle ones: always as many, unless a test wants fewer."""
+    """Return the number of idle actors or tasks. Only an explicit `--scale` changes it."""
     return _idle.COUNT if options.scale is None else max(1, int(_idle.COUNT * options.scale))
 
 
@@ -44,7 +44,7 @@ def write(figures: Mapping[str, object], target: Path) -> None:
 
 
 def measure(options: argparse.Namespace, cases: Sequence[Case], figures: Sequence[Figure]) -> int:
-    """Measure, print the table, write the JSON: all that a command does which has nothing else to say."""
+    """Run the cases, print the table and write the JSON. Always returns exit status 0."""
     rounds, scale = size(options)
     results = interleave(cases, rounds, scale=scale, progress=progress)
     print(table(results, (), {}, figures))
@@ -57,5 +57,5 @@ def measure(options: argparse.Namespace, cases: Sequence[Case], figures: Sequenc
 
 
 def progress(text: str) -> None:
-    """Say how far it is, beside the figures."""
+    """Print a progress message to standard error."""
     print(text, file=sys.stderr, flush=True)

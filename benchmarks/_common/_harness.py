@@ -1,8 +1,7 @@
-"""Interleaved measuring: rounds, shuffled families of cases, and ratios taken inside a round.
+"""Run benchmark cases in interleaved rounds and compare them within each round.
 
-A rate by itself says little on a machine that others use too. So every figure is a ratio of two cases that
-ran in the same round, a moment apart, and the median of that ratio over the rounds. The garbage collector
-runs with its default thresholds; it is emptied before each case, so that no case pays for the one before.
+Absolute rates are noisy on a shared machine, so results are medians of per-round ratios between adjacent cases. The
+garbage collector keeps its default thresholds and runs before each case, so no case inherits another's garbage.
 """
 
 from __future__ import annotations
@@ -18,42 +17,42 @@ from typing import Final, Literal
 import attrs
 import trio
 
-By = Literal["cpu", "wall"]
-_NOTHING: Final[Mapping[str, float]] = MappingProxyType({})
+TimeSource = Literal["cpu", "wall"]
+_NO_EXTRAS: Final[Mapping[str, float]] = MappingProxyType({})
 
 
 class CaseFailed(Exception):
-    """A case that may be missing (a peer, the BEAM) could not run; the message says why, the others go on."""
+    """A case could not run. An optional case is skipped; any other aborts the run."""
 
 
 @attrs.frozen
 class Sample:
     """One run of a case: `n` operations in `wall` and `cpu` seconds.
 
-    `cpu` counts every thread of the measuring process, and is None where it would leave out other processes.
-    `extra` holds what else the case measured.
+    `cpu` includes all threads, and is None if work in other processes would be missed. `extra` holds any additional
+    measurements.
     """
 
     n: int
     wall: float
     cpu: float | None
-    extra: Mapping[str, float] = _NOTHING
+    extra: Mapping[str, float] = _NO_EXTRAS
 
-    def rate(self, by: By) -> float | None:
-        """Operations per second of CPU or wall time, None where that time is unknown or below the clock's step."""
+    def rate(self, by: TimeSource) -> float | None:
+        """Return operations per second, or None if the time is unknown or below the clock's resolution."""
         seconds = self.cpu if by == "cpu" else self.wall
         return self.n / seconds if seconds else None
 
 
-class Watch:
-    """Times the region inside its `with` block, by the wall and by the CPU of this process."""
+class Stopwatch:
+    """A context manager that measures wall time and process CPU time."""
 
     def __init__(self) -> None:
         self.wall = 0.0
         self.cpu = 0.0
         self.extra: dict[str, float] = {}
 
-    def __enter__(self) -> Watch:
+    def __enter__(self) -> Stopwatch:
         self.wall, self.cpu = -time.perf_counter(), -time.process_time()
         return self
 
@@ -64,11 +63,10 @@ class Watch:
 
 @attrs.frozen
 class Case:
-    """Something to time: `run(n)` does about `n` operations and says how many, and how long they took.
+    """A benchmark case. `run(n)` performs about `n` operations and returns a `Sample`.
 
-    Cases of one `family` are run next to each other in every round. One that is `optional` may raise
-    `CaseFailed`: it is then left out of all rounds, with its reason. A `fixed` one keeps its n whatever the scale, and
-    has no warm-up: it runs in a fresh process each time.
+    Cases in the same `family` run consecutively in each round. An `optional` case that raises `CaseFailed` is dropped
+    from all rounds. A `fixed` case ignores the scale and has no warm-up, because each run starts fresh.
     """
 
     name: str
@@ -79,15 +77,15 @@ class Case:
     fixed: bool = False
 
     def scaled(self, scale: float) -> int:
-        """Its n at a scale; at least 1."""
+        """Return the operation count at `scale`, at least 1."""
         return self.n if self.fixed else max(1, int(self.n * scale))
 
 
-def trio_case(name: str, family: str, n: int, body: Callable[[Watch, int], Awaitable[int | None]]) -> Case:
-    """A case in a `trio.run` of its own. The body enters the watch around what counts, and may return another n."""
+def trio_case(name: str, family: str, n: int, body: Callable[[Stopwatch, int], Awaitable[int | None]]) -> Case:
+    """Wrap `body` in its own `trio.run`. It times its critical section and may return the actual count."""
 
     def run(wanted: int) -> Sample:
-        watch = Watch()
+        watch = Stopwatch()
 
         async def main() -> int | None:
             return await body(watch, wanted)
@@ -105,29 +103,29 @@ class Results:
         self.samples: dict[str, list[Sample]] = {}
         self.failed: dict[str, str] = {}
 
-    def rate(self, case: str, by: By) -> float | None:
-        """The median rate of a case, None when it did not run or has no such time."""
+    def rate(self, case: str, by: TimeSource) -> float | None:
+        """Return a case's median rate, or None if it was not measured."""
         rates = [sample.rate(by) for sample in self.samples.get(case, ())]
         known = [rate for rate in rates if rate is not None]
         return statistics.median(known) if known else None
 
     def extra(self, case: str, key: str) -> float | None:
-        """The median of what a case measured beside its time, None when there is no such figure."""
+        """Return the median of an additional measurement, or None if it was not measured."""
         found = [sample.extra[key] for sample in self.samples.get(case, ()) if key in sample.extra]
         return statistics.median(found) if found else None
 
-    def ratio(self, ours: str, theirs: str, by: By = "cpu") -> float | None:
-        """How many times the rate of `theirs` the case `ours` reaches: the median of the rounds' ratios."""
+    def ratio(self, ours: str, theirs: str, by: TimeSource = "cpu") -> float | None:
+        """Return the median per-round ratio of the rate of `ours` to that of `theirs`. Higher is better."""
         ratios = self.ratios(ours, theirs, by)
         return statistics.median(ratios) if ratios else None
 
-    def cost(self, ours: str, theirs: str, by: By = "cpu") -> float | None:
-        """How many times the time of `theirs` the case `ours` takes for as many operations; less is better."""
+    def cost(self, ours: str, theirs: str, by: TimeSource = "cpu") -> float | None:
+        """Return the median per-round ratio of time per operation, `ours` to `theirs`. Lower is better."""
         ratios = self.ratios(theirs, ours, by)
         return statistics.median(ratios) if ratios else None
 
-    def ratios(self, ours: str, theirs: str, by: By = "cpu") -> list[float]:
-        """One ratio of rates a round, empty when one of the two is missing."""
+    def ratios(self, ours: str, theirs: str, by: TimeSource = "cpu") -> list[float]:
+        """Return the rate ratio of each round, or an empty list if either case is missing."""
         pairs = zip(self.samples.get(ours, ()), self.samples.get(theirs, ()), strict=False)
         rates = ((mine.rate(by), other.rate(by)) for mine, other in pairs)
         return [mine / other for mine, other in rates if mine is not None and other is not None]
@@ -141,22 +139,22 @@ def interleave(
     seed: int = 0,
     progress: Callable[[str], None] = lambda _: None,
 ) -> Results:
-    """Run every case once a round, shuffled by `seed` inside its family, after a short warm-up that is not counted.
+    """Warm up, then run every case once per round, shuffled within its family by `seed`.
 
-    `scale` multiplies the n of every case that is not fixed. An error of a case that is not optional ends the run.
+    `scale` multiplies the operation count of all but fixed cases. Errors from required cases propagate.
     """
     results = Results()
     order = random.Random(seed)
     progress("warm-up")
     for case in cases:
         if not case.fixed:
-            _try(case, case.scaled(scale / 10), results)
+            _run_case(case, case.scaled(scale / 10), results)
     for number in range(rounds):
         progress(f"round {number + 1} of {rounds}")
         for family in _families(cases):
             order.shuffle(family)
             for case in family:
-                sample = _try(case, case.scaled(scale), results)
+                sample = _run_case(case, case.scaled(scale), results)
                 if sample is not None:
                     results.samples.setdefault(case.name, []).append(sample)
     for name in results.failed:
@@ -164,7 +162,7 @@ def interleave(
     return results
 
 
-def _try(case: Case, n: int, results: Results) -> Sample | None:
+def _run_case(case: Case, n: int, results: Results) -> Sample | None:
     if case.name in results.failed:
         return None
     gc.collect()

@@ -1,7 +1,7 @@
-"""Many idle actors, services or bare tasks, in a process of their own: their memory, and what it takes to end them.
+"""Measure the memory and shutdown time of many idle actors, services or tasks in a fresh process.
 
-`python -m benchmarks._common._idle actors|services|tasks N` prints one JSON line: `bytes_each`, the resident memory of
-one, and `start` and `stop`, the wall and CPU seconds for all N.
+`python -m benchmarks._common._idle actors|services|tasks N` prints one JSON line: `bytes_each` is the resident memory
+per item; `start` and `stop` are the wall and CPU seconds for all N.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ import trio
 import trio.testing
 
 from actors import open_system
-from benchmarks._common._harness import Case, Sample, Watch
+from benchmarks._common._harness import Case, Sample, Stopwatch
 from benchmarks._common._processes import run_once
 from benchmarks._common._trio_baseline import Meter
-from benchmarks.actors._cases import Tally
+from benchmarks.actors._cases import CountingActor
 from lifecycle import open_runtime
 
 COUNT = 10_000
 NAMES = {"actors": "tenure.stop_idle", "services": "tenure.stop_services", "tasks": "raw.cancel_idle"}
-#: Started before the memory is read, so that what the first one brings along is not counted.
-_FIRST = 100
+#: Started before the baseline reading, to exclude one-time allocations.
+_WARMUP_COUNT = 100
 
 
 def resident() -> int:
-    """Bytes of resident memory of this process, after a collection."""
+    """Collect garbage and return the resident memory in bytes."""
     gc.collect()
     status = Path("/proc/self/statm")
     if status.exists():
@@ -41,22 +41,22 @@ def resident() -> int:
     return peak if sys.platform == "darwin" else peak * 1024
 
 
-async def _actors(n: int, start: Watch, stop: Watch) -> float:
+async def _actors(n: int, start: Stopwatch, stop: Stopwatch) -> float:
     meter = Meter()
-    with contextlib.ExitStack() as ending:  # left after the system, so that the watch runs until its report is there
+    with contextlib.ExitStack() as ending:  # exits after the system, so the timing includes the shutdown report
         async with open_system(name="bench") as system:
-            refs = [await system.spawn(Tally, meter) for _ in range(_FIRST)]
+            refs = [await system.spawn(CountingActor, meter) for _ in range(_WARMUP_COUNT)]
             await trio.testing.wait_all_tasks_blocked()
             before = resident()
             with start:
-                refs += [await system.spawn(Tally, meter) for _ in range(n)]
+                refs += [await system.spawn(CountingActor, meter) for _ in range(n)]
                 await trio.testing.wait_all_tasks_blocked()
             each = (resident() - before) / n
             ending.enter_context(stop)
     return each
 
 
-async def _services(n: int, start: Watch, stop: Watch) -> float:
+async def _services(n: int, start: Stopwatch, stop: Stopwatch) -> float:
     with contextlib.ExitStack() as ending:
         async with open_runtime() as context:
             part = context.component("part")
@@ -64,7 +64,7 @@ async def _services(n: int, start: Watch, stop: Watch) -> float:
             async def serve() -> None:
                 await part.stopping.wait()
 
-            for _ in range(_FIRST):
+            for _ in range(_WARMUP_COUNT):
                 part.group.spawn_service(serve)
             await trio.testing.wait_all_tasks_blocked()
             before = resident()
@@ -77,10 +77,10 @@ async def _services(n: int, start: Watch, stop: Watch) -> float:
     return each
 
 
-async def _tasks(n: int, start: Watch, stop: Watch) -> float:
+async def _tasks(n: int, start: Stopwatch, stop: Stopwatch) -> float:
     with contextlib.ExitStack() as ending:
         async with trio.open_nursery() as nursery:
-            for _ in range(_FIRST):
+            for _ in range(_WARMUP_COUNT):
                 nursery.start_soon(trio.sleep_forever)
             await trio.testing.wait_all_tasks_blocked()
             before = resident()
@@ -95,7 +95,7 @@ async def _tasks(n: int, start: Watch, stop: Watch) -> float:
 
 
 def cases(count: int = COUNT, kinds: Sequence[str] = ("actors", "tasks")) -> list[Case]:
-    """Each kind; each sample is of the stop, from a fresh process, and has the start and the memory as `extra`."""
+    """Return one case per kind. Samples time the shutdown; startup time and memory are in `extra`."""
 
     def case(name: str, kind: str) -> Case:
         return Case(name, "idle", count, functools.partial(_measured, kind), fixed=True)
@@ -112,7 +112,7 @@ def _measured(kind: str, n: int) -> Sample:
 
 def main(kind: str, n: int) -> None:
     """Measure one kind and print its line."""
-    start, stop = Watch(), Watch()
+    start, stop = Stopwatch(), Stopwatch()
     each = trio.run({"actors": _actors, "services": _services, "tasks": _tasks}[kind], n, start, stop)
     times = {name: {"wall": watch.wall, "cpu": watch.cpu} for name, watch in (("start", start), ("stop", stop))}
     print(json.dumps({"kind": kind, "n": n, "bytes_each": each, **times}))

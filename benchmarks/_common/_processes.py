@@ -1,4 +1,4 @@
-"""Child processes that measure: each answers in lines of JSON, within a time limit, and is ended by its id."""
+"""Run benchmark subprocesses that reply in JSON lines, with timeouts and cleanup."""
 
 from __future__ import annotations
 
@@ -21,18 +21,17 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 class Worker:
-    """A child that reads `CASE N` lines and answers each with one line of JSON.
+    """A subprocess that replies to each input line with one line of JSON.
 
-    It stays for all rounds, idle while others are measured, so that no round pays for its start. It has a process
-    group of its own, which ends with the `with` block; so nothing that it started is left behind.
+    It is reused across rounds to exclude startup costs. Its whole process group is killed when the `with` block exits.
     """
 
     def __init__(self, command: Sequence[str], *, env: Mapping[str, str] | None = None) -> None:
         self._command = list(command)
         self._env = None if env is None else dict(env)
         self._child: subprocess.Popen[bytes] | None = None
-        self._rest = b""
-        #: What the child last said of itself, such as its version.
+        self._buffer = b""
+        #: Library and Python versions from the last reply.
         self.about: dict[str, str] = {}
 
     def __enter__(self) -> Worker:
@@ -42,7 +41,7 @@ class Worker:
         self.close()
 
     def run(self, case: str, n: int, *, within: float = 60.0) -> Sample:
-        """Have the child run a case; `CaseFailed` when it says so, dies, or takes longer than `within` seconds."""
+        """Run a case. Raises `CaseFailed` if the child reports an error, exits or exceeds `within` seconds."""
         answer = self.ask(f"{case} {n}", within=within)
         if "error" in answer:
             raise CaseFailed(str(answer["error"]))
@@ -50,36 +49,36 @@ class Worker:
         return Sample(int(answer["n"]), float(answer["wall"]), _seconds(answer.get("cpu")), answer.get("extra", {}))
 
     def ask(self, line: str, *, within: float) -> dict[str, Any]:
-        """Send a line, return the answer; the child is started when it does not run."""
+        """Send a line and return the reply, starting the child if necessary."""
         try:
-            child = self._running()
+            child = self._ensure_started()
             assert child.stdin is not None
             child.stdin.write(line.encode() + b"\n")
             child.stdin.flush()
-            return self._answer(child, time.monotonic() + within)
+            return self._read_reply(child, time.monotonic() + within)
         except (OSError, CaseFailed) as failure:
             self.close()
             raise CaseFailed(f"{self._command[-1]}: {failure}") from failure
 
     def close(self) -> None:
-        """End the child and all of its process group; returns when it is gone, after six seconds at most.
+        """Stop the child and its process group within six seconds.
 
-        It is asked first, by the end of its input and then by SIGTERM, so that it can end what it started.
+        Closes its input, then sends SIGTERM so that it can clean up, and finally SIGKILL.
         """
-        child, self._child, self._rest = self._child, None, b""
+        child, self._child, self._buffer = self._child, None, b""
         if child is None:
             return
         with child:
             assert child.stdin is not None
             with contextlib.suppress(OSError):
                 child.stdin.close()
-            if not _silent(child, within=1):
+            if not _wait_for_eof(child, within=1):
                 os.kill(child.pid, signal.SIGTERM)
-                _silent(child, within=5)
-            # Not waited for before: until then its id, which is the group's, belongs to no one else.
+                _wait_for_eof(child, within=5)
+            # Kill before reaping, so that the process group id cannot have been reused.
             os.killpg(child.pid, signal.SIGKILL)
 
-    def _running(self) -> subprocess.Popen[bytes]:
+    def _ensure_started(self) -> subprocess.Popen[bytes]:
         if self._child is None:
             self._child = subprocess.Popen(
                 self._command,
@@ -91,34 +90,34 @@ class Worker:
             )
         return self._child
 
-    def _answer(self, child: subprocess.Popen[bytes], end: float) -> dict[str, Any]:
+    def _read_reply(self, child: subprocess.Popen[bytes], end: float) -> dict[str, Any]:
         assert child.stdout is not None
-        while b"\n" not in self._rest:
+        while b"\n" not in self._buffer:
             left = end - time.monotonic()
             if left <= 0 or not select.select([child.stdout], [], [], left)[0]:
                 raise CaseFailed("no answer within its time limit")
             data = os.read(child.stdout.fileno(), 65536)
             if not data:
                 raise CaseFailed("ended before it answered")
-            self._rest += data
-        line, _, self._rest = self._rest.partition(b"\n")
-        return _parsed(line)
+            self._buffer += data
+        line, _, self._buffer = self._buffer.partition(b"\n")
+        return _parse_reply(line)
 
 
 def run_once(command: Sequence[str], *, within: float) -> dict[str, Any]:
-    """Run a command in the repository's root and return the JSON that it prints; `CaseFailed` when it fails."""
+    """Run a command in the repository root and return its JSON output. Raises `CaseFailed`."""
     try:
         done = subprocess.run(list(command), cwd=ROOT, capture_output=True, timeout=within, check=False)
     except (OSError, subprocess.TimeoutExpired) as failure:
         raise CaseFailed(str(failure)) from failure
     if done.returncode != 0:
-        said = done.stderr.decode(errors="replace").strip()[-2000:]
-        raise CaseFailed(f"{' '.join(command)} ended with status {done.returncode}: {said}")
-    return _parsed(done.stdout.strip().rpartition(b"\n")[2])
+        output = done.stderr.decode(errors="replace").strip()[-2000:]
+        raise CaseFailed(f"{' '.join(command)} exited with status {done.returncode}: {output}")
+    return _parse_reply(done.stdout.strip().rpartition(b"\n")[2])
 
 
-def _silent(child: subprocess.Popen[bytes], *, within: float) -> bool:
-    """Whether the child has closed its output, which it does at its end at the latest, within some seconds."""
+def _wait_for_eof(child: subprocess.Popen[bytes], *, within: float) -> bool:
+    """Return whether the child closes its output within `within` seconds."""
     assert child.stdout is not None
     end = time.monotonic() + within
     while (left := end - time.monotonic()) > 0 and select.select([child.stdout], [], [], left)[0]:
@@ -127,7 +126,7 @@ def _silent(child: subprocess.Popen[bytes], *, within: float) -> bool:
     return False
 
 
-def _parsed(line: bytes) -> dict[str, Any]:
+def _parse_reply(line: bytes) -> dict[str, Any]:
     answer: Any
     try:
         answer = json.loads(line)

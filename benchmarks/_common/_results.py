@@ -1,4 +1,4 @@
-"""What the benchmarks give: each figure, what it is made of, and what is wanted of it."""
+"""Benchmark figures, their targets, and table and JSON output."""
 
 from __future__ import annotations
 
@@ -10,36 +10,38 @@ from typing import Final, Literal
 
 import attrs
 
-from benchmarks._common._harness import By, Results
-from benchmarks.actors._peer_cases import Bench
+from benchmarks._common._harness import Results, TimeSource
+from benchmarks.actors._peer_cases import PeerBenchmark
 
 Kind = Literal["rate", "cost", "bytes"]
 
 
 @attrs.frozen
 class Figure:
-    """A figure by name. `rate`: how many times their rate ours is; `cost`: how many times their time ours takes;
-    `bytes`: the resident memory of one of ours. `wanted` is the least of a rate and the most of the others.
+    """A named result with a target.
+
+    Kind `rate` is the throughput ratio of `ours` to `theirs`, and `target` is a minimum. Kind `cost` is their time
+    ratio and `bytes` is resident memory per item; for these, `target` is a maximum.
     """
 
     name: str
-    says: str
+    description: str
     ours: str
     theirs: str
-    wanted: float
+    target: float
     kind: Kind = "rate"
-    by: By = "cpu"
-    """What the verdict goes by: CPU time, or the wall's where a disk is what is measured."""
+    by: TimeSource = "cpu"
+    """The clock that is compared with the target. Use wall time for disk-bound cases."""
 
-    def value(self, results: Results, by: By | None = None) -> float | None:
-        """The median over the rounds, None when one of the two did not run."""
+    def value(self, results: Results, by: TimeSource | None = None) -> float | None:
+        """Return the median over all rounds, or None if either case did not run."""
         if self.kind == "bytes":
             return results.extra(self.ours, "bytes_each")
         taken = results.ratio if self.kind == "rate" else results.cost
         return taken(self.ours, self.theirs, by or self.by)
 
     def spread(self, results: Results) -> str:
-        """The lowest and the highest round, for people; empty for memory."""
+        """Format the range over all rounds. Empty for memory figures."""
         rounds = results.ratios(self.ours, self.theirs, self.by)
         if not rounds or self.kind == "bytes":
             return ""
@@ -47,13 +49,13 @@ class Figure:
         return f"{_short(ends[0])}..{_short(ends[-1])}"
 
     def met(self, value: float) -> bool:
-        """Whether a value is as good as wanted."""
-        return value >= self.wanted if self.kind == "rate" else value <= self.wanted
+        """Return whether `value` meets the target."""
+        return value >= self.target if self.kind == "rate" else value <= self.target
 
     @property
-    def aim(self) -> str:
-        """What is wanted, for people."""
-        return f"{'>=' if self.kind == 'rate' else '<='} {self.wanted:g}"
+    def target_text(self) -> str:
+        """The target, formatted for the table."""
+        return f"{'>=' if self.kind == 'rate' else '<='} {self.target:g}"
 
 
 _RULE: Final = "-" * 118
@@ -78,7 +80,7 @@ FIGURES: Final = (
     ),
     Figure(
         "ask_queued_vs_channels",
-        "the same by the queue / two memory channels",
+        "ask through the mailbox / two memory channels",
         "tenure.ask_queued",
         "raw.channel_pingpong",
         1.5,
@@ -112,7 +114,7 @@ FIGURES: Final = (
 
 def document(
     results: Results,
-    peers: Sequence[Bench] = (),
+    peers: Sequence[PeerBenchmark] = (),
     *,
     quick: bool,
     rounds: int,
@@ -120,8 +122,10 @@ def document(
     left_out: dict[str, str],
     figures: Sequence[Figure] = FIGURES,
 ) -> dict[str, object]:
-    """All figures as one JSON object: ratios by CPU time unless said otherwise, `cpu` and `wall` as operations a second
-    of each case. None where a case did not run; why stands in `environment`.
+    """Build the JSON result.
+
+    Figures use CPU time unless they specify otherwise. `cpu` and `wall` hold each case's operations per second. A
+    skipped case gives None, with the reason under `environment`.
     """
     environment = {
         "python": platform.python_version(),
@@ -144,9 +148,9 @@ def document(
 
 
 def table(
-    results: Results, peers: Sequence[Bench], left_out: dict[str, str], figures: Sequence[Figure] = FIGURES
+    results: Results, peers: Sequence[PeerBenchmark], left_out: dict[str, str], figures: Sequence[Figure] = FIGURES
 ) -> str:
-    """The same for people."""
+    """Format the results for a terminal."""
     return "\n".join(
         [
             *_figure_lines(results, figures),
@@ -160,18 +164,18 @@ def table(
 
 
 def _figure_lines(results: Results, figures: Sequence[Figure]) -> list[str]:
-    lines = [f"{'figure':<24}{'value':>8}{'rounds':>14}{'by wall':>9}{'wanted':>9}         what", _RULE]
+    lines = [f"{'figure':<24}{'value':>8}{'rounds':>14}{'by wall':>9}{'target':>9}         description", _RULE]
     for figure in figures:
         value = figure.value(results)
         wall = figure.value(results, "wall") if figure.kind != "bytes" else None
         wall = value if figure.by == "wall" else wall
         verdict = "" if value is None else "met" if figure.met(value) else "MISSED"
-        numbers = f"{_short(value):>8}{figure.spread(results):>14}{_short(wall):>9}{figure.aim:>9}"
-        lines.append(f"{figure.name:<24}{numbers}  {verdict:<7}{figure.says}")
+        numbers = f"{_short(value):>8}{figure.spread(results):>14}{_short(wall):>9}{figure.target_text:>9}"
+        lines.append(f"{figure.name:<24}{numbers}  {verdict:<7}{figure.description}")
     return lines
 
 
-def _peer_lines(results: Results, peers: Sequence[Bench]) -> list[str]:
+def _peer_lines(results: Results, peers: Sequence[PeerBenchmark]) -> list[str]:
     lines = [f"{'ours / theirs':<24}{'tell':>10}{'ask':>10}{'queued':>10}{'spawn':>10}  by", _RULE]
     for bench in peers:
         figures = bench.figures(results)
@@ -191,7 +195,7 @@ def _rate_lines(results: Results) -> list[str]:
 
 
 def _left_out(results: Results, left_out: dict[str, str]) -> list[str]:
-    return [f"left out: {name}: {reason}" for name, reason in {**left_out, **results.failed}.items()]
+    return [f"skipped: {name}: {reason}" for name, reason in {**left_out, **results.failed}.items()]
 
 
 def _short(value: object) -> str:

@@ -1,18 +1,18 @@
-"""The floors: what raw Trio takes for the nearest thing, without any actor layer."""
+"""Baselines: the closest raw Trio equivalent of each actor operation."""
 
 from __future__ import annotations
 
 import trio
 import trio.testing
 
-from benchmarks._common._harness import Case, Watch, trio_case
+from benchmarks._common._harness import Case, Stopwatch, trio_case
 
-#: Messages told before the sender waits for the receiver to catch up; below every default limit of a mailbox.
+#: Messages sent before waiting for the receiver. Must be below the default mailbox capacity.
 BURST = 512
 
 
 class Meter:
-    """What a receiver counts on: `reached` is set at the message with the number `goal`."""
+    """A message counter that sets `reached` when `count` equals `goal`."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -20,18 +20,18 @@ class Meter:
         self.reached = trio.Event()
 
     def expect(self, more: int) -> None:
-        """Set the goal `more` messages further on."""
+        """Set the goal to `more` messages beyond the current count."""
         self.goal = self.count + more
         self.reached = trio.Event()
 
 
 def bursts(n: int) -> int:
-    """How many bursts make about `n` messages; at least one."""
+    """Return the number of bursts closest to `n` messages, at least 1."""
     return max(1, round(n / BURST))
 
 
-async def _channel_burst(watch: Watch, n: int) -> int:
-    """`send_nowait` in bursts, received by `async for` in another task, until that has caught up."""
+async def _channel_burst(watch: Stopwatch, n: int) -> int:
+    """Send bursts with `send_nowait`, waiting after each for the receiver to catch up."""
     sender, receiver = trio.open_memory_channel[int](1000)
     meter = Meter()
     batch = list(range(BURST))
@@ -55,8 +55,8 @@ async def _channel_burst(watch: Watch, n: int) -> int:
     return bursts(n) * BURST
 
 
-async def _channel_pingpong(watch: Watch, n: int) -> None:
-    """A round trip over two memory channels without a buffer."""
+async def _channel_pingpong(watch: Stopwatch, n: int) -> None:
+    """Time round trips over two unbuffered memory channels."""
     there, requests = trio.open_memory_channel[int](0)
     back, replies = trio.open_memory_channel[int](0)
 
@@ -74,8 +74,8 @@ async def _channel_pingpong(watch: Watch, n: int) -> None:
                 await receive()
 
 
-async def _wake_pingpong(watch: Watch, n: int) -> None:
-    """Two tasks that wake each other: no round trip over another task can be cheaper."""
+async def _wake_pingpong(watch: Stopwatch, n: int) -> None:
+    """Time two tasks that reschedule each other, the lower bound for any round trip between tasks."""
     parked: list[trio.lowlevel.Task | None] = [None, None]
 
     def abort(_: object) -> trio.lowlevel.Abort:
@@ -101,8 +101,8 @@ async def _wake_pingpong(watch: Watch, n: int) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def _task_with_scope(watch: Watch, n: int) -> None:
-    """A task under a scope of its own: start it, wait till it is up, cancel it, wait till it is gone; one by one."""
+async def _task_with_scope(watch: Stopwatch, n: int) -> None:
+    """Start, cancel and await tasks sequentially, each with its own cancel scope."""
 
     async def idle(scope: trio.CancelScope, up: trio.Event, down: trio.Event) -> None:
         with scope:
@@ -121,7 +121,7 @@ async def _task_with_scope(watch: Watch, n: int) -> None:
 
 
 def cases() -> list[Case]:
-    """The floors, each in the family of the figures that are measured against it."""
+    """Return the baselines, each in the family of the cases that it is compared with."""
     return [
         trio_case("raw.channel_burst", "tell", 60_000, _channel_burst),
         trio_case("raw.channel_pingpong", "ask", 20_000, _channel_pingpong),

@@ -1,13 +1,12 @@
-"""What a process notes while messages flow: how many, when, and how long each took. The standard library only, since
-peers import it in environments of their own.
+"""The control protocol and statistics of channel benchmark workers.
 
-Orders come as lines of JSON, and each is answered with one:
+Peers import this module, so it uses only the standard library. Each command and each reply is one line of JSON:
 
-    {"do": "open", ...}            take part, as a `Job` says
-    {"do": "put", "n": 1000}       put so many messages, or {"seconds": 5} for so long; answered when they are put
-    {"do": "got"}                  what has come until now
-    {"do": "close"}                leave, in order; answered with when that began
-    {"do": "who"}                  its process id
+    {"do": "open", ...}            join a channel; the fields are those of `Job`
+    {"do": "put", "n": 1000}       put n messages, or for {"seconds": 5}; reply when done
+    {"do": "got"}                  reply with the statistics so far
+    {"do": "close"}                close gracefully; reply with the time at which closing started
+    {"do": "who"}                  reply with the process id
 """
 
 from __future__ import annotations
@@ -23,8 +22,11 @@ _STAMP = struct.Struct("d")
 
 @dataclass
 class Job:
-    """One end of a channel. `members` producers or consumers are in this process; a producer has `calls` calls of
-    `batch` messages under way, and waits `pause` seconds before each."""
+    """The configuration of one worker process.
+
+    It hosts `members` producers or consumers. Each producer keeps `calls` puts of `batch` messages in flight, and
+    sleeps `pause` seconds before each put.
+    """
 
     role: str
     channel: str
@@ -33,34 +35,34 @@ class Job:
     members: int = 1
     calls: int = 8
     most: int = 0
-    """Messages that a consumer takes at a time, at most; if it is 0, eight batches."""
+    """Maximum messages per fetch. 0 means eight batches."""
     pause: float = 0.0
     arrays: bool = False
     keep: bool = False
-    """A consumer that settles nothing."""
+    """Whether consumers leave messages unacknowledged."""
     ttl: int = 60
     capacity: int = 65_536
     engine: str = ""
     urls: list[str] = field(default_factory=list)
 
     @property
-    def taken_at_once(self) -> int:
-        """How many messages a consumer asks for."""
+    def fetch_size(self) -> int:
+        """The number of messages that a consumer requests per fetch."""
         return self.most or 8 * self.batch
 
     @property
     def is_stamped(self) -> bool:
-        """Whether each message says when it was put. Under load that would tell how long the queue is."""
+        """Whether messages carry a timestamp. Under full load, latency would only reflect the queue length."""
         return self.pause > 0
 
     def bodies(self, batch: int) -> list[bytes]:
-        """What one call puts."""
+        """Build the message bodies for one put."""
         if not self.is_stamped:
             return [b"x" * self.size] * batch
         return [_STAMP.pack(time.monotonic()).ljust(self.size, b"x") for _ in range(batch)]
 
     def batches(self, order: dict[str, float]) -> Iterator[int]:
-        """The sizes of one member's batches: its part of `n` messages, or as many as fit into `seconds`."""
+        """Yield one producer's batch sizes, for its share of `n` messages or until `seconds` have elapsed."""
         if "seconds" in order:
             end = time.monotonic() + order["seconds"]
             while time.monotonic() < end:
@@ -72,8 +74,8 @@ class Job:
                 left -= self.batch
 
 
-class Notes:
-    """What the members of one process did, each by its number."""
+class FlowStats:
+    """Message counts per member, and latencies, for one process."""
 
     def __init__(self, members: int) -> None:
         self.counts = [0] * members
@@ -84,20 +86,20 @@ class Notes:
         self._cpu = time.process_time()
 
     def put(self, member: int, count: int, since: float) -> None:
-        """A call that began then has put so many messages."""
+        """Record a completed put of `count` messages that started at `since`."""
         self.last = time.monotonic()
         self.counts[member] += count
         self.seconds.append(self.last - since)
 
     def got(self, member: int, bodies: list[bytes], *, stamped: bool) -> None:
-        """Messages have come, and are settled."""
+        """Record received messages."""
         self.counts[member] += len(bodies)
         self.last = time.monotonic()
         if stamped:
             self.seconds += [self.last - _STAMP.unpack_from(body)[0] for body in bodies]
 
     def answer(self) -> dict[str, object]:
-        """All of it, for who asked."""
+        """Return the statistics as a reply to the controller."""
         return {
             "n": sum(self.counts),
             "silent": self.counts.count(0),
@@ -106,11 +108,11 @@ class Notes:
             "first": self.first,
             "last": self.last,
             "cpu": time.process_time() - self._cpu,
-            "p50": within(self.seconds, 0.5),
-            "p99": within(self.seconds, 0.99),
+            "p50": quantile(self.seconds, 0.5),
+            "p99": quantile(self.seconds, 0.99),
         }
 
 
-def within(seconds: list[float], share: float) -> float:
-    """The seconds within which this share of them had come; 0 if there are none."""
+def quantile(seconds: list[float], share: float) -> float:
+    """Return the given quantile of `seconds`, or 0 if the list is empty."""
     return sorted(seconds)[ceil(share * len(seconds)) - 1] if seconds else 0.0

@@ -1,9 +1,9 @@
-"""The loads of `benchmarks.links`, for Trio and asyncio alike. The standard library only, since peers import it.
+"""Workloads of `benchmarks.links` for Trio and asyncio. Uses only the standard library, since peers import it.
 
-    python tcp_link.py              measures, ordered about as `_worker.py` says
-    python tcp_link.py serve        is the other end: says where it listens, and ends with its input
+    python tcp_link.py              client; uses the protocol of `_worker.py`
+    python tcp_link.py serve        server; prints its address and exits at end of input
 
-A script has one class of `Link`, and gives it to `main` with what runs its loop.
+Each script subclasses `Link` and calls `main` with its event loop's run function.
 """
 
 from __future__ import annotations
@@ -19,74 +19,73 @@ from functools import partial
 from math import ceil
 from typing import Any
 
-from _worker import Watch
-from _worker import main as serve_cases
+from _worker import Stopwatch, main as serve_cases
 
 SMALL = b"x" * 100
 LARGE = b"x" * 1024**2
 
 ASKERS = 4
-"""How many ask while payloads stream."""
+"""Concurrent callers in the latency workloads."""
 
 Call = Callable[[], Awaitable[None]]
 
 
 class Link(ABC):
-    """A connection to the other end."""
+    """A client connection to the server process."""
 
     @abstractmethod
     async def ask(self, body: bytes) -> object:
-        """Send it, and wait until it has come back."""
+        """Send `body` and wait for its echo."""
 
     @abstractmethod
     async def send(self, body: bytes) -> object:
-        """Send it one way; returns when the next one may follow."""
+        """Send `body` one way, waiting only for backpressure."""
 
     @abstractmethod
-    async def arrived(self) -> object:
-        """Wait until all that was sent one way has come."""
+    async def flush(self) -> object:
+        """Wait until the server has received all one-way messages."""
 
     @abstractmethod
-    async def together(self, calls: Sequence[Call]) -> object:
-        """Run these at the same time, each in a task, until all have ended."""
+    async def run_concurrently(self, calls: Sequence[Call]) -> object:
+        """Run `calls` concurrently and wait for all of them."""
 
     async def ask_all(self, body: bytes, each: int, askers: int) -> None:
-        """So many ask at the same time, each of them one request after the other."""
+        """Run `askers` concurrent tasks that make `each` sequential requests apiece."""
 
         async def asker() -> None:
             for _ in range(each):
                 await self.ask(body)
 
-        await self.together([asker] * askers)
+        await self.run_concurrently([asker] * askers)
 
 
 class AsyncioLink(Link):
-    """One whose tasks are asyncio's."""
+    """A link that runs on asyncio."""
 
-    async def together(self, calls: Sequence[Call]) -> None:
+    async def run_concurrently(self, calls: Sequence[Call]) -> None:
         await asyncio.gather(*(call() for call in calls))
 
 
 Connect = Callable[[str], AbstractAsyncContextManager[Link]]
 
 
-async def _asks(askers: int, link: Link, watch: Watch, n: int) -> int:
+async def _asks(askers: int, link: Link, watch: Stopwatch, n: int) -> int:
     each = max(1, n // askers)
     with watch:
         await link.ask_all(SMALL, each, askers)
     return each * askers
 
 
-async def _one_way(body: bytes, link: Link, watch: Watch, n: int) -> int:
+async def _one_way(body: bytes, link: Link, watch: Stopwatch, n: int) -> int:
     with watch:
         for _ in range(n):
             await link.send(body)
-        await link.arrived()
+        await link.flush()
     return n
 
 
-async def _latency(streams: int, link: Link, watch: Watch, n: int) -> int:
-    """How long a few askers wait for each answer, while payloads stream or not; and the bytes that come meanwhile."""
+async def _latency(streams: int, link: Link, watch: Stopwatch, n: int) -> int:
+    """Measure request latency, and the throughput of `streams` concurrent bulk senders."""
     seconds: list[float] = []
     each, ready, sent = max(1, n // ASKERS), 0, 0
 
@@ -105,8 +104,8 @@ async def _latency(streams: int, link: Link, watch: Watch, n: int) -> int:
             sent += len(LARGE)
 
     with watch:
-        await link.together([asker] * ASKERS + [stream] * streams)
-    await link.arrived()
+        await link.run_concurrently([asker] * ASKERS + [stream] * streams)
+    await link.flush()
     seconds.sort()
     watch.extra = {f"p{share}": seconds[ceil(share / 100 * len(seconds)) - 1] for share in (50, 99)}
     watch.extra["streamed"] = sent / watch.wall
@@ -125,12 +124,12 @@ LOADS = {
 
 
 def run_asyncio(body: Callable[..., Any], *args: Any) -> Any:
-    """What `trio.run` is to Trio."""
+    """Run `body` on asyncio, with the calling convention of `trio.run`."""
     return asyncio.run(body(*args))
 
 
 def main(version: str, run: Callable[..., Any], serve: Callable[[], Awaitable[None]], connect: Connect) -> None:
-    """Be one of the two ends."""
+    """Run as the server, or start the server and run as the client."""
     if sys.argv[1:] == ["serve"]:
         run(serve)
         return
@@ -139,12 +138,12 @@ def main(version: str, run: Callable[..., Any], serve: Callable[[], Awaitable[No
         assert other.stdout is not None
         address = other.stdout.readline().strip()
 
-        async def body(load: Callable[[Link, Watch, int], Awaitable[int]], watch: Watch, n: int) -> int:
+        async def body(load: Callable[[Link, Stopwatch, int], Awaitable[int]], watch: Stopwatch, n: int) -> int:
             async with connect(address) as link:
                 await link.ask(SMALL)
                 return await load(link, watch, n)
 
-        def case(load: Callable[[Link, Watch, int], Awaitable[int]], watch: Watch, n: int) -> int:
+        def case(load: Callable[[Link, Stopwatch, int], Awaitable[int]], watch: Stopwatch, n: int) -> int:
             watch.others = [other.pid]
             done: int = run(body, load, watch, n)
             return done

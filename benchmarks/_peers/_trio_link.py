@@ -1,4 +1,4 @@
-"""What the scripts on Trio share: tasks, and requests with numbers whose answers are waited for."""
+"""Request and reply matching shared by the Trio link scripts."""
 
 from __future__ import annotations
 
@@ -12,30 +12,30 @@ from _link import Call, Link
 
 
 class TrioLink(Link):
-    """A connection that sends one message at a time, each with the number of a request; 0 for one way."""
+    """A link that serializes writes and tags each with a request id. Id 0 marks a one-way message."""
 
     def __init__(self) -> None:
         self._numbers = count(1)
         self._waiting: dict[int, Callable[[], object]] = {}
         self._lock = trio.StrictFIFOLock()
 
-    async def together(self, calls: Sequence[Call]) -> None:
+    async def run_concurrently(self, calls: Sequence[Call]) -> None:
         async with trio.open_nursery() as nursery:
             for call in calls:
                 nursery.start_soon(call)
 
     @abstractmethod
     async def write(self, number: int, body: bytes) -> None:
-        """Send a message. One at a time."""
+        """Write one message. Calls must not overlap."""
 
     def expect(self, answered: Callable[[], object]) -> int:
-        """The number for a request; `answered` is called when its answer is there."""
+        """Allocate a request id, and register `answered` as its reply callback."""
         number = next(self._numbers)
         self._waiting[number] = answered
         return number
 
     def answer(self, number: int) -> None:
-        """An answer has come."""
+        """Complete the request with this id."""
         self._waiting.pop(number)()
 
     async def ask(self, body: bytes) -> None:
@@ -48,15 +48,15 @@ class TrioLink(Link):
         async with self._lock:
             await self.write(0, body)
 
-    async def arrived(self) -> None:
+    async def flush(self) -> None:
         await self.ask(b"")
 
 
-async def told_to_end() -> None:
-    """Wait until the input ends."""
+async def wait_for_eof() -> None:
+    """Wait until standard input is closed."""
     await trio.to_thread.run_sync(sys.stdin.read)
 
 
-def say(address: object) -> None:
-    """Where this end listens."""
+def print_address(address: object) -> None:
+    """Print the listening address for the client process."""
     print(address, flush=True)

@@ -1,10 +1,9 @@
-"""What the peers' scripts share. They run in the peer's own environment, so this imports the standard library only.
+"""The worker loop of the peer scripts. It runs in the peer's environment, so it uses only the standard library.
 
     python pykka_peer.py            reads lines `CASE N` and answers each with one line of JSON
     python pykka_peer.py CASE N     runs one case
 
-A case does `n` operations (about `n`: `tell` rounds to whole bursts), times only them with the given watch, and
-returns how many they were when that is not `n`.
+A case performs about `n` operations inside the given stopwatch, and returns the actual count if it differs.
 """
 
 from __future__ import annotations
@@ -19,37 +18,37 @@ import time
 from collections.abc import Callable, Iterator
 from typing import IO
 
-#: As in benchmarks/_common/_trio_baseline.py: messages told before the sender waits for the receiver to catch up.
+#: As in benchmarks/_common/_trio_baseline.py: messages sent before the sender waits for the receiver to catch up.
 BURST = 512
 
 
-class Watch:
-    """Times its `with` block, by the wall and by the CPU of this process with all its threads."""
+class Stopwatch:
+    """A context manager that measures wall time and the CPU time of all threads."""
 
     def __init__(self) -> None:
         self.others: list[int] = []
-        """The ids of processes whose CPU time counts too. Linux only."""
+        """Ids of additional processes whose CPU time is included. Linux only."""
         self.extra: dict[str, float] = {}
-        """What a case measures beside its time."""
+        """Additional measurements."""
 
-    def __enter__(self) -> Watch:
-        self.wall, self.cpu = -time.perf_counter(), -self._used()
+    def __enter__(self) -> Stopwatch:
+        self.wall, self.cpu = -time.perf_counter(), -self._cpu_time()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.cpu += self._used()
+        self.cpu += self._cpu_time()
         self.wall += time.perf_counter()
 
-    def _used(self) -> float:
+    def _cpu_time(self) -> float:
         # The kernel's clock of another process, as clock_getcpuclockid(3) gives it.
         return time.process_time() + sum(time.clock_gettime((~pid << 3) | 2) for pid in self.others)
 
 
-Case = Callable[[Watch, int], "int | None"]
+Case = Callable[[Stopwatch, int], "int | None"]
 
 
 class Message:
-    """Two fields, built beforehand, as Tenure's own case has them."""
+    """A two-field message equivalent to the one in Tenure's cases."""
 
     __slots__ = ("amount", "label")
 
@@ -59,12 +58,12 @@ class Message:
 
 
 def goals(n: int) -> Iterator[int]:
-    """The count that the receiver has reached after each burst, for about `n` messages."""
+    """Yield the cumulative message count after each burst, up to about `n`."""
     yield from range(BURST, max(1, round(n / BURST)) * BURST + 1, BURST)
 
 
 def free_port() -> int:
-    """A loopback port that was free a moment ago, picked by the operating system."""
+    """Return a currently unused loopback port."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port: int = probe.getsockname()[1]
@@ -72,10 +71,10 @@ def free_port() -> int:
 
 
 def main(version: str, cases: dict[str, Case], *, cpu: bool = True) -> None:
-    """Serve the cases; `cpu=False` where other processes do part of the work, so that CPU time would mislead."""
+    """Run cases on request. Pass `cpu=False` if unmeasured processes do part of the work."""
     out = os.fdopen(os.dup(1), "w")
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that a case ends what it started
-    os.dup2(2, 1)  # what a library prints must not stand between the answers
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # lets a case clean up its subprocesses
+    os.dup2(2, 1)  # keep library output out of the reply stream
     lines = [" ".join(sys.argv[1:])] if sys.argv[1:] else iter(sys.stdin.readline, "")
     for line in lines:
         _answer(out, version, cases, line.split(), cpu)
@@ -83,7 +82,7 @@ def main(version: str, cases: dict[str, Case], *, cpu: bool = True) -> None:
 
 def _answer(out: IO[str], version: str, cases: dict[str, Case], words: list[str], cpu: bool) -> None:
     name, n = words[0], int(words[1])
-    watch = Watch()
+    watch = Stopwatch()
     gc.collect()
     try:
         done = cases[name](watch, n)

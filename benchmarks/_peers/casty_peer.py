@@ -1,4 +1,4 @@
-"""casty: a Rust core under asyncio. Messages are serialized even inside one process; an actor lives by its key."""
+"""casty: a Rust core under asyncio. Actors are addressed by key, and even local messages are serialized."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from importlib.metadata import version
 
-from _worker import BURST, Watch, goals, main
+from _worker import BURST, Stopwatch, goals, main
 from casty import ActorSystem, Askable, Context, actor
 
 
@@ -32,7 +32,7 @@ async def tally(ctx: Context[int, Add | Count]) -> None:
                 msg.reply_to.tell(count)
 
 
-async def _tell(watch: Watch, n: int) -> int:
+async def _tell(watch: Stopwatch, n: int) -> int:
     batch = [Add(number, "label") for number in range(BURST)]
     goal = 0
     async with ActorSystem() as system:
@@ -47,7 +47,7 @@ async def _tell(watch: Watch, n: int) -> int:
     return goal
 
 
-async def _ask(watch: Watch, n: int) -> None:
+async def _ask(watch: Stopwatch, n: int) -> None:
     async with ActorSystem() as system:
         ref = system.ref(tally, "a")
         await ref.ask(Count())
@@ -56,8 +56,8 @@ async def _ask(watch: Watch, n: int) -> None:
                 await ref.ask(Count())
 
 
-async def _spawn_stop(watch: Watch, n: int) -> None:
-    """The first ask starts an actor, `release` ends it."""
+async def _spawn_stop(watch: Stopwatch, n: int) -> None:
+    """Start each actor with a first ask and stop it with `release`."""
     async with ActorSystem() as system:
         with watch:
             for number in range(n):
@@ -65,15 +65,15 @@ async def _spawn_stop(watch: Watch, n: int) -> None:
                 await system.release(tally, f"k{number}")
 
 
-def tell(watch: Watch, n: int) -> int:
+def tell(watch: Stopwatch, n: int) -> int:
     return asyncio.run(_tell(watch, n))
 
 
-def ask(watch: Watch, n: int) -> None:
+def ask(watch: Stopwatch, n: int) -> None:
     asyncio.run(_ask(watch, n))
 
 
-def spawn_stop(watch: Watch, n: int) -> None:
+def spawn_stop(watch: Stopwatch, n: int) -> None:
     asyncio.run(_spawn_stop(watch, n))
 
 

@@ -1,4 +1,4 @@
-"""gRPC on asyncio: unary calls to ask, one stream for what goes one way. Bodies are bytes, without protobuf."""
+"""gRPC on asyncio: unary calls for requests and one stream for one-way messages. Raw bytes, no protobuf."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ async def _take(bodies: AsyncIterator[bytes], _: Any) -> bytes:
     return str(count).encode()
 
 
-class Channel(AsyncioLink):
-    """A channel."""
+class GrpcLink(AsyncioLink):
+    """A link over a gRPC channel."""
 
-    def __init__(self, channel: grpc.aio.Channel) -> None:
+    def __init__(self, channel: grpc.aio.GrpcLink) -> None:
         self._echo = channel.unary_unary("/far/echo")
         self._take = channel.stream_unary("/far/take")
         self._stream: Any = None
@@ -40,7 +40,7 @@ class Channel(AsyncioLink):
             self._stream = self._take()
         await self._stream.write(body)
 
-    async def arrived(self) -> None:
+    async def flush(self) -> None:
         if self._stream is not None:
             await self._stream.done_writing()
             await self._stream
@@ -48,14 +48,14 @@ class Channel(AsyncioLink):
 
 
 @asynccontextmanager
-async def connect(address: str) -> AsyncIterator[Channel]:
-    """A channel to the other end."""
+async def connect(address: str) -> AsyncIterator[GrpcLink]:
+    """Connect to the server process."""
     async with grpc.aio.insecure_channel(address) as channel:
-        yield Channel(channel)
+        yield GrpcLink(channel)
 
 
 async def serve() -> None:
-    """Send back every request, and count what comes one way."""
+    """Echo requests and count one-way messages."""
     server = grpc.aio.server()
     handlers = {"echo": grpc.unary_unary_rpc_method_handler(_echo), "take": grpc.stream_unary_rpc_method_handler(_take)}
     server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler("far", handlers),))

@@ -12,7 +12,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from _flow import Job, Notes
+from _flow import FlowStats, Job
 from huey.storage import SqliteStorage
 
 POLL_SECONDS = 0.001
@@ -22,7 +22,7 @@ class Endpoint:
     """The producers or the consumer of one queue."""
 
     def __init__(self, job: Job) -> None:
-        self.notes = Notes(job.members)
+        self.stats = FlowStats(job.members)
         self._job = job
         self._storage = SqliteStorage(job.channel, filename=job.urls[0], fsync=True, timeout=60)
         self._stopping = threading.Event()
@@ -36,12 +36,12 @@ class Endpoint:
             if body is None:
                 time.sleep(POLL_SECONDS)
             else:
-                self.notes.got(0, [body], stamped=self._job.is_stamped)
+                self.stats.got(0, [body], stamped=self._job.is_stamped)
 
     def put(self, command: dict[str, float]) -> None:
         """Enqueue jobs one at a time from each producer."""
         job = self._job
-        self.notes = Notes(job.members)
+        self.stats = FlowStats(job.members)
 
         def produce(member: int) -> None:
             for _ in job.batches(command):
@@ -49,7 +49,7 @@ class Endpoint:
                     time.sleep(job.pause)
                 started = time.monotonic()
                 self._storage.enqueue(job.bodies(1)[0])
-                self.notes.put(member, 1, started)
+                self.stats.put(member, 1, started)
 
         with ThreadPoolExecutor(job.members) as threads:
             list(threads.map(produce, range(job.members)))
@@ -75,7 +75,7 @@ def _serve() -> None:
             endpoint.put(command)
         elif action == "close":
             endpoint.close()
-        print(json.dumps(endpoint.notes.answer()), flush=True)
+        print(json.dumps(endpoint.stats.answer()), flush=True)
 
 
 if __name__ == "__main__":

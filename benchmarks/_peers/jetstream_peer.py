@@ -1,5 +1,4 @@
-"""NATS JetStream by `nats-py`: a stream on the disk, read by one durable consumer. It is ordered about like our own
-workers; see `_flow.py`."""
+"""NATS JetStream through `nats-py`: a file-backed stream with one durable consumer. Protocol: see `_flow.py`."""
 
 from __future__ import annotations
 
@@ -10,23 +9,23 @@ import time
 from typing import Any
 
 import nats
-from _flow import Job, Notes
-from nats.errors import TimeoutError as NothingThere
+from _flow import FlowStats, Job
+from nats.errors import TimeoutError as FetchTimeout
 from nats.js.api import AckPolicy, ConsumerConfig, StorageType, StreamConfig
 
 
-class Side:
+class JetStreamEndpoint:
     """One producer or one consumer."""
 
     def __init__(self, job: Job, client: Any) -> None:
         self.job = job
-        self.notes = Notes(1)
+        self.stats = FlowStats(1)
         self._client = client
         self._stream = client.jetstream(publish_async_max_pending=1_000_000)
         self._taking: asyncio.Task[None] | None = None
 
     async def open(self) -> None:
-        """The consumer makes the stream."""
+        """Create the stream and start fetching, if this is the consumer."""
         if self.job.role == "consumer":
             name = self.job.channel
             await self._stream.add_stream(StreamConfig(name=name, subjects=[name], storage=StorageType.FILE))
@@ -37,16 +36,16 @@ class Side:
     async def _take(self, reader: Any) -> None:
         while True:
             try:
-                found = await reader.fetch(self.job.taken_at_once, timeout=1)
-            except NothingThere:
+                found = await reader.fetch(self.job.fetch_size, timeout=1)
+            except FetchTimeout:
                 continue
             for message in found:
                 await message.ack()
-            self.notes.got(0, [message.data for message in found], stamped=self.job.is_stamped)
+            self.stats.got(0, [message.data for message in found], stamped=self.job.is_stamped)
 
     async def put(self, order: dict[str, float]) -> None:
-        """Several calls at a time, each of which publishes a batch and waits for all answers."""
-        self.notes = Notes(1)
+        """Publish batches concurrently, waiting for all acknowledgments of each."""
+        self.stats = FlowStats(1)
         batches = self.job.batches(order)
 
         async def produce() -> None:
@@ -55,35 +54,35 @@ class Side:
                 since = time.monotonic()
                 sent = [await self._stream.publish_async(self.job.channel, body) for body in self.job.bodies(batch)]
                 await asyncio.gather(*sent)
-                self.notes.put(0, batch, since)
+                self.stats.put(0, batch, since)
 
         await asyncio.gather(*(produce() for _ in range(self.job.calls)))
 
     async def close(self) -> None:
-        """The consumer removes the stream."""
+        """Disconnect. The consumer also deletes the stream."""
         if self._taking is not None:
             self._taking.cancel()
             await self._stream.delete_stream(self.job.channel)
         await self._client.close()
 
 
-async def _obey() -> None:
-    side: Side | None = None
+async def _serve_commands() -> None:
+    side: JetStreamEndpoint | None = None
     while line := await asyncio.to_thread(sys.stdin.readline):
         order = json.loads(line)
         answer: dict[str, object] = {}
         do = order.pop("do")
         if do == "open":
             job = Job(**order)
-            side = Side(job, await nats.connect(job.urls[0], pending_size=1 << 28))
+            side = JetStreamEndpoint(job, await nats.connect(job.urls[0], pending_size=1 << 28))
             await side.open()
         elif side is None:
-            answer["error"] = f"there is no order {do!r} now"
+            answer["error"] = f"unexpected command {do!r}"
         elif do == "put":
             await side.put(order)
-            answer = side.notes.answer()
+            answer = side.stats.answer()
         elif do == "got":
-            answer = side.notes.answer()
+            answer = side.stats.answer()
         else:
             await side.close()
         print(json.dumps(answer), flush=True)
@@ -91,6 +90,6 @@ async def _obey() -> None:
 
 if __name__ == "__main__":
     try:
-        asyncio.run(_obey())
+        asyncio.run(_serve_commands())
     except Exception as error:
         print(json.dumps({"error": f"{type(error).__name__}: {error}"}), flush=True)

@@ -1,5 +1,6 @@
-"""mode: a `Service` has no mailbox. What its users write is an `asyncio.Queue` drained by a `@Service.task`, with a
-future for a reply. Such a loop does not yield while there is an item, so it is fast and fair to nobody.
+"""mode: a `Service` that drains an `asyncio.Queue` and replies through futures, since mode has no mailbox.
+
+The loop does not yield while the queue has items, so it is fast but starves other tasks.
 """
 
 from __future__ import annotations
@@ -8,13 +9,13 @@ import asyncio
 import logging
 from importlib.metadata import version
 
-from _worker import BURST, Message, Watch, goals, main
+from _worker import BURST, Message, Stopwatch, goals, main
 from mode import Service
 
 logging.disable(logging.CRITICAL)
 
 
-class Tally(Service):  # type: ignore[misc]
+class CountingActor(Service):  # type: ignore[misc]
     def __init__(self) -> None:
         self.count = 0
         self.goal = 0
@@ -45,10 +46,10 @@ class Tally(Service):  # type: ignore[misc]
         return self.count
 
 
-async def _tell(watch: Watch, n: int) -> int:
+async def _tell(watch: Stopwatch, n: int) -> int:
     batch = [Message(number, "label") for number in range(BURST)]
     goal = 0
-    async with Tally() as service:
+    async with CountingActor() as service:
         with watch:
             for goal in goals(n):
                 service.goal = goal
@@ -59,31 +60,31 @@ async def _tell(watch: Watch, n: int) -> int:
     return goal
 
 
-async def _ask(watch: Watch, n: int) -> None:
+async def _ask(watch: Stopwatch, n: int) -> None:
     msg = Message(1, "label")
-    async with Tally() as service:
+    async with CountingActor() as service:
         with watch:
             for _ in range(n):
                 await service.ask(msg)
 
 
-async def _spawn_stop(watch: Watch, n: int) -> None:
+async def _spawn_stop(watch: Stopwatch, n: int) -> None:
     with watch:
         for _ in range(n):
-            service = Tally()
+            service = CountingActor()
             await service.start()
             await service.stop()
 
 
-def tell(watch: Watch, n: int) -> int:
+def tell(watch: Stopwatch, n: int) -> int:
     return asyncio.run(_tell(watch, n))
 
 
-def ask(watch: Watch, n: int) -> None:
+def ask(watch: Stopwatch, n: int) -> None:
     asyncio.run(_ask(watch, n))
 
 
-def spawn_stop(watch: Watch, n: int) -> None:
+def spawn_stop(watch: Stopwatch, n: int) -> None:
     asyncio.run(_spawn_stop(watch, n))
 
 

@@ -1,4 +1,4 @@
-"""pykka: one thread per actor. Nothing in a message's way but a `queue.Queue`."""
+"""Pykka: one thread and one `queue.Queue` per actor."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import threading
 from importlib.metadata import version
 
 import pykka
-from _worker import BURST, Message, Watch, goals, main
+from _worker import BURST, Message, Stopwatch, goals, main
 
 logging.disable(logging.CRITICAL)
 
 
 class Meter:
-    """Shared with the actor: `reached` is set at the message with the number `goal`."""
+    """A message counter that sets `reached` when `count` equals `goal`."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -21,7 +21,7 @@ class Meter:
         self.reached = threading.Event()
 
 
-class Tally(pykka.ThreadingActor):
+class CountingActor(pykka.ThreadingActor):
     use_daemon_thread = True
 
     def __init__(self, meter: Meter) -> None:
@@ -36,9 +36,9 @@ class Tally(pykka.ThreadingActor):
         return meter.count
 
 
-def tell(watch: Watch, n: int) -> int:
+def tell(watch: Stopwatch, n: int) -> int:
     meter = Meter()
-    ref = Tally.start(meter)
+    ref = CountingActor.start(meter)
     batch = [Message(number, "label") for number in range(BURST)]
     with watch:
         for goal in goals(n):
@@ -51,9 +51,9 @@ def tell(watch: Watch, n: int) -> int:
     return meter.count
 
 
-def ask(watch: Watch, n: int) -> None:
+def ask(watch: Stopwatch, n: int) -> None:
     meter = Meter()
-    ref = Tally.start(meter)
+    ref = CountingActor.start(meter)
     msg = Message(1, "label")
     with watch:
         for _ in range(n):
@@ -61,11 +61,11 @@ def ask(watch: Watch, n: int) -> None:
     ref.stop()
 
 
-def spawn_stop(watch: Watch, n: int) -> None:
+def spawn_stop(watch: Stopwatch, n: int) -> None:
     meter = Meter()
     with watch:
         for _ in range(n):
-            Tally.start(meter).stop()
+            CountingActor.start(meter).stop()
 
 
 if __name__ == "__main__":

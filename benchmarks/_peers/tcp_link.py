@@ -1,7 +1,7 @@
-"""Raw Trio TCP: a length and a number before each message, and one `send_all` for each.
+"""Raw Trio TCP: messages prefixed with a length and a request id, one `send_all` each.
 
-Requests are under way without a task for each, which is the least that they can cost. With `TENURE_BENCH_TASKS=1` there
-is a task that waits for each, as everywhere else.
+By default a single task pipelines all requests, which is the cheapest option. With `TENURE_BENCH_TASKS=1`, each request
+in flight has its own task, as in the other scripts.
 """
 
 from __future__ import annotations
@@ -14,43 +14,43 @@ from importlib.metadata import version
 
 import trio
 from _link import main
-from _trio_link import TrioLink, say, told_to_end
+from _trio_link import TrioLink, print_address, wait_for_eof
 
-_HEAD = struct.Struct("<IQ")
-"""The length of the body, and the number of the request."""
+_HEADER = struct.Struct("<IQ")
+"""Body length and request id."""
 TASKS = bool(os.environ.get("TENURE_BENCH_TASKS"))
 
 
 async def write(stream: trio.SocketStream, number: int, body: bytes) -> None:
     """Send one message."""
-    await stream.send_all(_HEAD.pack(len(body), number) + body)
+    await stream.send_all(_HEADER.pack(len(body), number) + body)
 
 
 async def messages(stream: trio.SocketStream) -> AsyncIterator[tuple[int, bytes]]:
-    """Each message with its number, until the stream ends."""
+    """Yield (request id, body) until end of stream."""
     data = bytearray()
     while new := await stream.receive_some():
         data += new
         at = 0
-        while len(data) - at >= _HEAD.size:
-            size, number = _HEAD.unpack_from(data, at)
-            end = at + _HEAD.size + size
+        while len(data) - at >= _HEADER.size:
+            size, number = _HEADER.unpack_from(data, at)
+            end = at + _HEADER.size + size
             if end > len(data):
                 break
-            yield number, bytes(data[at + _HEAD.size : end])
+            yield number, bytes(data[at + _HEADER.size : end])
             at = end
         del data[:at]
 
 
-class Tcp(TrioLink):
-    """A connection."""
+class TcpLink(TrioLink):
+    """A link over a TCP stream."""
 
     def __init__(self, stream: trio.SocketStream) -> None:
         super().__init__()
         self._stream = stream
 
     async def read(self) -> None:
-        """Take the answers."""
+        """Receive and dispatch replies."""
         async for number, _ in messages(self._stream):
             self.answer(number)
 
@@ -77,10 +77,10 @@ class Tcp(TrioLink):
 
 
 @asynccontextmanager
-async def connect(address: str) -> AsyncIterator[Tcp]:
-    """A connection to the other end."""
+async def connect(address: str) -> AsyncIterator[TcpLink]:
+    """Connect to the server process."""
     async with await trio.open_tcp_stream("127.0.0.1", int(address)) as stream, trio.open_nursery() as nursery:
-        link = Tcp(stream)
+        link = TcpLink(stream)
         nursery.start_soon(link.read)
         yield link
         nursery.cancel_scope.cancel()
@@ -93,12 +93,12 @@ async def _answer(stream: trio.SocketStream) -> None:
 
 
 async def serve() -> None:
-    """Send back every request."""
+    """Echo requests."""
     async with trio.open_nursery() as nursery:
         (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
         nursery.start_soon(trio.serve_listeners, _answer, [listener])
-        say(listener.socket.getsockname()[1])
-        await told_to_end()
+        print_address(listener.socket.getsockname()[1])
+        await wait_for_eof()
         nursery.cancel_scope.cancel()
 
 

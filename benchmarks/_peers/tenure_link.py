@@ -1,4 +1,4 @@
-"""Ours: two nodes, and refs to actors in the other process."""
+"""Tenure: two nodes that communicate through remote actor references."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from importlib.metadata import version
 import attrs
 import trio
 from _link import main
-from _trio_link import TrioLink, say, told_to_end
+from _trio_link import TrioLink, print_address, wait_for_eof
 
 from actors import Actor, Child, Ref, Request, handles, one_for_one, open_system
 from actors.node import Node, NodeKeeper, NodeSettings
@@ -19,86 +19,86 @@ TOKEN = b"for benchmarks only"
 
 @attrs.frozen
 class Echo(Request[bytes]):
-    """What comes back."""
+    """A request whose reply is its body."""
 
     body: bytes
 
 
 @attrs.frozen
-class Taken(Request[int]):
-    """How many have come?"""
+class GetCount(Request[int]):
+    """A request for the number of one-way messages received."""
 
 
 @attrs.frozen
-class Take:
-    """What goes one way."""
+class OneWay:
+    """A one-way message."""
 
     body: bytes
 
 
-class Asked(Actor[Echo]):
-    """Sends back every request."""
+class EchoActor(Actor[Echo]):
+    """An actor that echoes requests."""
 
     @handles(Echo)
     def echo(self, msg: Echo) -> bytes:
         return msg.body
 
 
-class Told(Actor[Take | Taken]):
-    """Takes what goes one way."""
+class SinkActor(Actor[OneWay | GetCount]):
+    """An actor that counts one-way messages."""
 
     def __init__(self) -> None:
         self._count = 0
 
-    @handles(Take)
-    def take(self, _: Take) -> None:
+    @handles(OneWay)
+    def take(self, _: OneWay) -> None:
         self._count += 1
 
-    @handles(Taken)
-    def taken(self, _: Taken) -> int:
+    @handles(GetCount)
+    def taken(self, _: GetCount) -> int:
         return self._count
 
 
-class Nodes(TrioLink):
-    """Refs to both."""
+class TenureLink(TrioLink):
+    """A link over references to the two remote actors."""
 
-    def __init__(self, asked: Ref[Echo], told: Ref[Take | Taken]) -> None:
+    def __init__(self, echo: Ref[Echo], sink: Ref[OneWay | GetCount]) -> None:
         super().__init__()
-        self._asked = asked
-        self._told = told
+        self._echo = echo
+        self._sink = sink
 
     async def write(self, number: int, body: bytes) -> None:
         raise NotImplementedError
 
     async def ask(self, body: bytes) -> None:
-        await self._asked.ask(Echo(body))
+        await self._echo.ask(Echo(body))
 
     async def send(self, body: bytes) -> None:
-        await self._told.send(Take(body))
+        await self._sink.send(OneWay(body))
 
-    async def arrived(self) -> None:
-        await self._told.ask(Taken())
+    async def flush(self) -> None:
+        await self._sink.ask(GetCount())
 
 
 @asynccontextmanager
-async def connect(address: str) -> AsyncIterator[Nodes]:
-    """A node that finds the actors of the other end."""
+async def connect(address: str) -> AsyncIterator[TenureLink]:
+    """Start a node and look up the server's actors."""
     async with open_system(name="near", shutdown_within=5) as system:
         node = Node(NodeSettings("near", seeds=[address], token=TOKEN))
         await system.supervise(one_for_one(), Child(NodeKeeper, node, name="node"))
-        asked, told = await node.find("asked", Asked, at="far"), await node.find("told", Told, at="far")
-        yield Nodes(asked, told)
+        echo, sink = await node.find("asked", EchoActor, at="far"), await node.find("told", SinkActor, at="far")
+        yield TenureLink(echo, sink)
 
 
 async def serve() -> None:
-    """A node with two actors."""
+    """Run a node that exports both actors."""
     async with open_system(name="far", shutdown_within=5) as system:
         node = Node(NodeSettings("far", listen=["tcp://127.0.0.1:0"], token=TOKEN))
-        node.export(await system.spawn(Asked), "asked")
-        node.export(await system.spawn(Told), "told")
+        node.export(await system.spawn(EchoActor), "asked")
+        node.export(await system.spawn(SinkActor), "told")
         await system.supervise(one_for_one(), Child(NodeKeeper, node, name="node"))
-        say(node.addresses[0])
-        await told_to_end()
+        print_address(node.addresses[0])
+        await wait_for_eof()
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
-"""thespian: `simpleSystemBase`, which runs the receiver inside the sender's call, or with `TENURE_BENCH_BASE`
-another base, such as `multiprocTCPBase` (a process per actor, what its users deploy).
+"""Thespian with `simpleSystemBase`, which runs the receiver inside the sender's call.
+
+`TENURE_BENCH_BASE` selects another base, such as `multiprocTCPBase` (one process per actor, as in production).
 """
 
 from __future__ import annotations
@@ -10,15 +11,15 @@ import os
 from collections.abc import Iterator
 from importlib.metadata import version
 
-from _worker import BURST, Message, Watch, free_port, goals, main
+from _worker import BURST, Message, Stopwatch, free_port, goals, main
 from thespian.actors import Actor, ActorExitRequest, ActorSystem
 
 logging.disable(logging.CRITICAL)
 BASE = os.environ.get("TENURE_BENCH_BASE", "simpleSystemBase")
-SEVERAL = BASE != "simpleSystemBase"
+MULTIPROCESS = BASE != "simpleSystemBase"
 
 
-class Tally(Actor):
+class CountingActor(Actor):
     count = 0
 
     def receiveMessage(self, msg: object, sender: object) -> None:
@@ -30,7 +31,7 @@ class Tally(Actor):
 
 @contextlib.contextmanager
 def running() -> Iterator[ActorSystem]:
-    ports = {"Admin Port": free_port(), "Convention Address.IPv4": ""} if SEVERAL else None
+    ports = {"Admin Port": free_port(), "Convention Address.IPv4": ""} if MULTIPROCESS else None
     system = ActorSystem(BASE, capabilities=ports, logDefs={"version": 1}, transientUnique=True)
     try:
         yield system
@@ -38,11 +39,11 @@ def running() -> Iterator[ActorSystem]:
         system.shutdown()
 
 
-def tell(watch: Watch, n: int) -> int:
+def tell(watch: Stopwatch, n: int) -> int:
     batch = [Message(number, "label") for number in range(BURST)]
     goal = 0
     with running() as system:
-        actor = system.createActor(Tally)
+        actor = system.createActor(CountingActor)
         system.ask(actor, "count", 5)
         with watch:
             for goal in goals(n):
@@ -53,22 +54,22 @@ def tell(watch: Watch, n: int) -> int:
     return goal
 
 
-def ask(watch: Watch, n: int) -> None:
+def ask(watch: Stopwatch, n: int) -> None:
     with running() as system:
-        actor = system.createActor(Tally)
+        actor = system.createActor(CountingActor)
         system.ask(actor, "count", 5)
         with watch:
             for _ in range(n):
                 system.ask(actor, "count", 10)
 
 
-def spawn_stop(watch: Watch, n: int) -> None:
+def spawn_stop(watch: Stopwatch, n: int) -> None:
     with running() as system, watch:
         for _ in range(n):
-            actor = system.createActor(Tally)
-            system.ask(actor, "count", 5)  # createActor alone does not say that it is ready
+            actor = system.createActor(CountingActor)
+            system.ask(actor, "count", 5)  # createActor alone does not wait for startup
             system.tell(actor, ActorExitRequest())
 
 
 if __name__ == "__main__":
-    main(version("thespian"), {"tell": tell, "ask": ask, "spawn_stop": spawn_stop}, cpu=not SEVERAL)
+    main(version("thespian"), {"tell": tell, "ask": ask, "spawn_stop": spawn_stop}, cpu=not MULTIPROCESS)

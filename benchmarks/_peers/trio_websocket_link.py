@@ -1,4 +1,4 @@
-"""`trio-websocket` as it comes: one `send_message` for each message."""
+"""Unmodified `trio-websocket`, with one `send_message` per message."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from importlib.metadata import version
 
 import trio
 from _link import LARGE, main
-from _trio_link import TrioLink, say, told_to_end
+from _trio_link import TrioLink, print_address, wait_for_eof
 from trio_websocket import ConnectionClosed, WebSocketConnection, WebSocketRequest, open_websocket, serve_websocket
 
-LARGEST = len(LARGE) + 8
+MAX_BYTES = len(LARGE) + 8
 
 
-class Websocket(TrioLink):
-    """A connection."""
+class WebSocketLink(TrioLink):
+    """A link over a WebSocket connection."""
 
     def __init__(self, websocket: WebSocketConnection) -> None:
         super().__init__()
         self._websocket = websocket
 
     async def read(self) -> None:
-        """Take the answers."""
+        """Receive and dispatch replies."""
         while True:
             data = await self._websocket.get_message()
             self.answer(int.from_bytes(data[:8], "little"))
@@ -32,13 +32,13 @@ class Websocket(TrioLink):
 
 
 @asynccontextmanager
-async def connect(address: str) -> AsyncIterator[Websocket]:
-    """A connection to the other end."""
+async def connect(address: str) -> AsyncIterator[WebSocketLink]:
+    """Connect to the server process."""
     async with (
-        open_websocket("127.0.0.1", int(address), "/", use_ssl=False, max_message_size=LARGEST) as websocket,
+        open_websocket("127.0.0.1", int(address), "/", use_ssl=False, max_message_size=MAX_BYTES) as websocket,
         trio.open_nursery() as nursery,
     ):
-        link = Websocket(websocket)
+        link = WebSocketLink(websocket)
         nursery.start_soon(link.read)
         yield link
         nursery.cancel_scope.cancel()
@@ -56,15 +56,15 @@ async def _answer(request: WebSocketRequest) -> None:
 
 
 async def serve() -> None:
-    """Send back every request."""
+    """Echo requests."""
     async with trio.open_nursery() as nursery:
         server = await nursery.start(
             lambda task_status: serve_websocket(
-                _answer, "127.0.0.1", 0, None, max_message_size=LARGEST, task_status=task_status
+                _answer, "127.0.0.1", 0, None, max_message_size=MAX_BYTES, task_status=task_status
             )
         )
-        say(server.port)
-        await told_to_end()
+        print_address(server.port)
+        await wait_for_eof()
         nursery.cancel_scope.cancel()
 
 

@@ -1,4 +1,4 @@
-"""triotp: a `gen_server` on Trio. Its callbacks are a module's functions; here an object stands for one."""
+"""triotp: a `gen_server` on Trio. An object replaces the callback module that it expects."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from importlib.metadata import version
 from types import SimpleNamespace
 
 import trio
-from _worker import BURST, Message, Watch, goals, main
+from _worker import BURST, Message, Stopwatch, goals, main
 from triotp import gen_server, mailbox
 
 
-class Server(SimpleNamespace):
-    """The callbacks of one server, and the state that the bench looks at."""
+class GenServer(SimpleNamespace):
+    """The callbacks and counters of one server."""
 
     __name__ = "tally"
 
@@ -38,19 +38,19 @@ class Server(SimpleNamespace):
         return gen_server.NoReply(), state
 
 
-async def _start(nursery: trio.Nursery, server: Server, name: str) -> None:
+async def _start(nursery: trio.Nursery, server: GenServer, name: str) -> None:
     nursery.start_soon(gen_server.start, server, None, name)
     await server.up.wait()
 
 
-async def _stop(server: Server, name: str) -> None:
+async def _stop(server: GenServer, name: str) -> None:
     await gen_server.cast(name, "stop")
     await server.down.wait()
 
 
-async def _tell(watch: Watch, n: int) -> int:
+async def _tell(watch: Stopwatch, n: int) -> int:
     mailbox._init()
-    server = Server()
+    server = GenServer()
     batch = [Message(number, "label") for number in range(BURST)]
     goal = 0
     async with trio.open_nursery() as nursery:
@@ -65,9 +65,9 @@ async def _tell(watch: Watch, n: int) -> int:
     return goal
 
 
-async def _ask(watch: Watch, n: int) -> None:
+async def _ask(watch: Stopwatch, n: int) -> None:
     mailbox._init()
-    server = Server()
+    server = GenServer()
     msg = Message(1, "label")
     async with trio.open_nursery() as nursery:
         await _start(nursery, server, "tally")
@@ -77,25 +77,25 @@ async def _ask(watch: Watch, n: int) -> None:
         await _stop(server, "tally")
 
 
-async def _spawn_stop(watch: Watch, n: int) -> None:
+async def _spawn_stop(watch: Stopwatch, n: int) -> None:
     mailbox._init()
     async with trio.open_nursery() as nursery:
         with watch:
             for number in range(n):
-                server = Server()
+                server = GenServer()
                 await _start(nursery, server, f"tally-{number}")
                 await _stop(server, f"tally-{number}")
 
 
-def tell(watch: Watch, n: int) -> int:
+def tell(watch: Stopwatch, n: int) -> int:
     return trio.run(_tell, watch, n)
 
 
-def ask(watch: Watch, n: int) -> None:
+def ask(watch: Stopwatch, n: int) -> None:
     trio.run(_ask, watch, n)
 
 
-def spawn_stop(watch: Watch, n: int) -> None:
+def spawn_stop(watch: Stopwatch, n: int) -> None:
     trio.run(_spawn_stop, watch, n)
 
 

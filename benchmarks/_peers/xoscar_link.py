@@ -1,4 +1,4 @@
-"""xoscar: a pool in each of two processes, and an actor in the other one."""
+"""xoscar: one pool in each of two processes, with the actor in the server's pool."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from _worker import free_port
 logging.disable(logging.CRITICAL)
 
 
-class Far(xoscar.StatelessActor):  # type: ignore[misc]
-    """Stateless, so that it takes several calls at a time."""
+class ServerActor(xoscar.StatelessActor):  # type: ignore[misc]
+    """The server actor. It is declared stateless so that xoscar runs its calls concurrently."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -43,8 +43,8 @@ class Far(xoscar.StatelessActor):  # type: ignore[misc]
             await self.reached.wait()
 
 
-class Pools(AsyncioLink):
-    """A ref to it."""
+class XoscarLink(AsyncioLink):
+    """A link over a reference to the server actor."""
 
     def __init__(self, far: Any, count: int) -> None:
         self._far = far
@@ -57,24 +57,24 @@ class Pools(AsyncioLink):
         self._sent += 1
         await self._far.take.tell(body)
 
-    async def arrived(self) -> None:
+    async def flush(self) -> None:
         await self._far.wait(self._sent)
 
 
 @asynccontextmanager
-async def connect(address: str) -> AsyncIterator[Pools]:
-    """A pool of its own, from which the other one is called."""
+async def connect(address: str) -> AsyncIterator[XoscarLink]:
+    """Create a client pool and look up the server actor."""
     pool = await xoscar.create_actor_pool(address=f"127.0.0.1:{free_port()}", n_process=0)
     async with pool:
         far = await xoscar.actor_ref(address=address, uid="far")
-        yield Pools(far, await far.taken())
+        yield XoscarLink(far, await far.taken())
 
 
 async def serve() -> None:
-    """A pool with one actor."""
+    """Run a pool with the server actor."""
     pool = await xoscar.create_actor_pool(address=f"127.0.0.1:{free_port()}", n_process=0)
     async with pool:
-        await xoscar.create_actor(Far, address=pool.external_address, uid="far")
+        await xoscar.create_actor(ServerActor, address=pool.external_address, uid="far")
         print(pool.external_address, flush=True)
         await asyncio.to_thread(sys.stdin.read)
 

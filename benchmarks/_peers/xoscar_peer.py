@@ -1,4 +1,4 @@
-"""xoscar: client and actor in the same pool's process, its nearest to a local actor (other pools are processes)."""
+"""xoscar with the client and the actor in one process, its closest equivalent of a local actor."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from collections.abc import AsyncIterator
 from importlib.metadata import version
 
 import xoscar
-from _worker import BURST, Message, Watch, free_port, goals, main
+from _worker import BURST, Message, Stopwatch, free_port, goals, main
 
 logging.disable(logging.CRITICAL)
 
 
-class Tally(xoscar.StatelessActor):  # type: ignore[misc]
-    """Stateless only so that `wait` may run while `add` goes on: xoscar's other actors take one call at a time."""
+class CountingActor(xoscar.StatelessActor):  # type: ignore[misc]
+    """A counter, declared stateless so that xoscar runs `wait` concurrently with `add`."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -42,11 +42,11 @@ async def pool() -> AsyncIterator[str]:
         yield running.external_address
 
 
-async def _tell(watch: Watch, n: int) -> int:
+async def _tell(watch: Stopwatch, n: int) -> int:
     batch = [Message(number, "label") for number in range(BURST)]
     goal = 0
     async with pool() as address:
-        ref = await xoscar.create_actor(Tally, address=address, uid="tally")
+        ref = await xoscar.create_actor(CountingActor, address=address, uid="tally")
         with watch:
             for goal in goals(n):
                 for msg in batch:
@@ -55,33 +55,33 @@ async def _tell(watch: Watch, n: int) -> int:
     return goal
 
 
-async def _ask(watch: Watch, n: int) -> None:
+async def _ask(watch: Stopwatch, n: int) -> None:
     msg = Message(1, "label")
     async with pool() as address:
-        ref = await xoscar.create_actor(Tally, address=address, uid="tally")
+        ref = await xoscar.create_actor(CountingActor, address=address, uid="tally")
         await ref.add(msg)
         with watch:
             for _ in range(n):
                 await ref.add(msg)
 
 
-async def _spawn_stop(watch: Watch, n: int) -> None:
+async def _spawn_stop(watch: Stopwatch, n: int) -> None:
     async with pool() as address:
         with watch:
             for number in range(n):
-                ref = await xoscar.create_actor(Tally, address=address, uid=f"tally-{number}")
+                ref = await xoscar.create_actor(CountingActor, address=address, uid=f"tally-{number}")
                 await xoscar.destroy_actor(ref)
 
 
-def tell(watch: Watch, n: int) -> int:
+def tell(watch: Stopwatch, n: int) -> int:
     return asyncio.run(_tell(watch, n))
 
 
-def ask(watch: Watch, n: int) -> None:
+def ask(watch: Stopwatch, n: int) -> None:
     asyncio.run(_ask(watch, n))
 
 
-def spawn_stop(watch: Watch, n: int) -> None:
+def spawn_stop(watch: Stopwatch, n: int) -> None:
     asyncio.run(_spawn_stop(watch, n))
 
 

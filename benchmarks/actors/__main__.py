@@ -20,11 +20,11 @@ _PARTS = ("raw", "tenure", "peers", "beam")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print the tables, write the JSON; the status is 0 whatever the figures are."""
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     parser = _command.parser(
         "actors", "Measure the actor model.", "smaller cases, and only the peers that have an environment"
     )
-    parser.add_argument("--only", metavar="PARTS", help="some of raw,tenure,peers,beam or peers by name, with commas")
+    parser.add_argument("--only", metavar="PARTS", help="comma-separated: raw, tenure, peers, beam or peer names")
     options = parser.parse_args(argv)
     rounds, scale = _command.size(options)
     parts = set(options.only.split(",")) if options.only else {*_PARTS}

@@ -1,4 +1,4 @@
-"""The BEAM beside Tenure, where Erlang is there (Debian's `erlang-base`): one scheduler, as one Trio thread is."""
+"""Erlang baselines, on a single BEAM scheduler to match Trio's single thread."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ SOURCE = Path(__file__).with_name("beam.erl")
 
 @contextlib.contextmanager
 def cases() -> Generator[list[Case], None, None]:
-    """Compile the source into a temporary folder and give its cases; `CaseFailed` where Erlang is missing.
+    """Compile `beam.erl` and yield its cases. Raises `CaseFailed` if Erlang is not installed.
 
-    The node listens nowhere, starts with the first case and ends with the block.
+    The VM opens no ports. It starts with the first case and stops when the block exits.
     """
     erl, erlc = shutil.which("erl"), shutil.which("erlc")
     if erl is None or erlc is None:
@@ -49,4 +49,4 @@ def _compile(erlc: str, folder: str) -> None:
     except (OSError, subprocess.TimeoutExpired) as failure:
         raise CaseFailed(f"erlc: {failure}") from failure
     if done.returncode != 0:
-        raise CaseFailed(f"erlc ended with status {done.returncode}: {done.stdout}{done.stderr}")
+        raise CaseFailed(f"erlc exited with status {done.returncode}: {done.stdout}{done.stderr}")

@@ -1,17 +1,17 @@
-"""Tenure's own cases: the same work as the floors of `_trio_baseline.py`, done by actors with every guarantee on."""
+"""Actor cases that do the same work as the baselines in `_trio_baseline.py`, with all guarantees enabled."""
 
 from __future__ import annotations
 
 import attrs
 
 from actors import Actor, Request, handles, open_system
-from benchmarks._common._harness import Case, Watch, trio_case
+from benchmarks._common._harness import Case, Stopwatch, trio_case
 from benchmarks._common._trio_baseline import BURST, Meter, bursts
 
 
 @attrs.frozen
 class Add:
-    """A message of two fields, told."""
+    """A one-way message with two fields."""
 
     amount: int
     label: str
@@ -19,13 +19,13 @@ class Add:
 
 @attrs.frozen
 class Take(Request[int]):
-    """A message that is asked."""
+    """A request whose reply is the running total."""
 
     amount: int
 
 
-class Tally(Actor[Add | Take]):
-    """Counts on a meter what it is told, and adds up what it is asked."""
+class CountingActor(Actor[Add | Take]):
+    """An actor that counts one-way messages and sums requests."""
 
     def __init__(self, meter: Meter) -> None:
         self.meter = meter
@@ -44,12 +44,12 @@ class Tally(Actor[Add | Take]):
         return self.total
 
 
-async def _tell(watch: Watch, n: int) -> int:
-    """The messages are there beforehand."""
+async def _tell(watch: Stopwatch, n: int) -> int:
+    """Time `tell` with prebuilt messages."""
     meter = Meter()
     batch = [Add(number, "label") for number in range(BURST)]
     async with open_system(name="bench") as system:
-        tell = (await system.spawn(Tally, meter)).tell
+        tell = (await system.spawn(CountingActor, meter)).tell
         with watch:
             for _ in range(bursts(n)):
                 meter.expect(BURST)
@@ -59,12 +59,12 @@ async def _tell(watch: Watch, n: int) -> int:
     return bursts(n) * BURST
 
 
-async def _tell_built(watch: Watch, n: int) -> int:
-    """A message is built for every tell."""
+async def _tell_built(watch: Stopwatch, n: int) -> int:
+    """Time `tell` including message construction."""
     meter = Meter()
     numbers = range(BURST)
     async with open_system(name="bench") as system:
-        tell = (await system.spawn(Tally, meter)).tell
+        tell = (await system.spawn(CountingActor, meter)).tell
         with watch:
             for _ in range(bursts(n)):
                 meter.expect(BURST)
@@ -74,38 +74,38 @@ async def _tell_built(watch: Watch, n: int) -> int:
     return bursts(n) * BURST
 
 
-async def _ask_inline(watch: Watch, n: int) -> None:
-    """The target is idle and its handler a plain `def`: run on the caller's stack."""
+async def _ask_inline(watch: Stopwatch, n: int) -> None:
+    """Time inline dispatch: an idle actor's synchronous handler runs on the caller's stack."""
     async with open_system(name="bench") as system:
-        ask = (await system.spawn(Tally, Meter())).ask
+        ask = (await system.spawn(CountingActor, Meter())).ask
         msg = Take(1)
         with watch:
             for _ in range(n):
                 await ask(msg)
 
 
-async def _ask_queued(watch: Watch, n: int) -> None:
-    """The same with inline dispatch switched off: by the mailbox and the actor's own task."""
+async def _ask_queued(watch: Stopwatch, n: int) -> None:
+    """Time `ask` through the mailbox, with inline dispatch disabled."""
     async with open_system(name="bench") as system:
-        ask = (await system.spawn(Tally, Meter(), inline=False)).ask
+        ask = (await system.spawn(CountingActor, Meter(), inline=False)).ask
         msg = Take(1)
         with watch:
             for _ in range(n):
                 await ask(msg)
 
 
-async def _spawn_stop(watch: Watch, n: int) -> None:
-    """Spawn until ready, stop until gone; one by one."""
+async def _spawn_stop(watch: Stopwatch, n: int) -> None:
+    """Spawn and stop actors sequentially, waiting for each step to complete."""
     meter = Meter()
     async with open_system(name="bench") as system:
         with watch:
             for _ in range(n):
-                ref = await system.spawn(Tally, meter)
+                ref = await system.spawn(CountingActor, meter)
                 await ref.stop()
 
 
 def cases() -> list[Case]:
-    """Tenure's rows, each in the family of its floor and of the peers' rows."""
+    """Return the cases, each in the family of its baseline and peers."""
     return [
         trio_case("tenure.tell", "tell", 400_000, _tell),
         trio_case("tenure.tell_built", "tell", 200_000, _tell_built),

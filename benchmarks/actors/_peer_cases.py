@@ -1,4 +1,4 @@
-"""The peers' cases: the same work as ours, each framework in a process of its own environment."""
+"""Run the actor cases on other frameworks, each in its own process and environment."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from collections.abc import Callable, Collection, Generator
 
 import attrs
 
-from benchmarks._common._harness import By, Case, CaseFailed, Results
+from benchmarks._common._harness import Case, CaseFailed, Results, TimeSource
 from benchmarks._common._processes import Worker
-from benchmarks._environments import PEERS, Peer, make
+from benchmarks._environments import PEERS, Peer, ensure_environment
 
-#: The rows of a peer's table: the key, the case of ours, the case of theirs.
+#: (result key, Tenure's case, the peer's case)
 ROWS = (
     ("tell", "tenure.tell", "tell"),
     ("ask", "tenure.ask_inline", "ask"),
@@ -24,44 +24,44 @@ _CASES = ("tell", "ask", "spawn_stop")
 
 
 @attrs.frozen
-class Bench:
-    """A peer that takes part, with the worker that runs its script."""
+class PeerBenchmark:
+    """A peer and the worker process that runs its script."""
 
     peer: Peer
     worker: Worker
 
     def cases(self) -> list[Case]:
-        """Its cases, in the families of ours."""
+        """Return the peer's cases, in the same families as Tenure's."""
         return [
             Case(f"{self.peer.name}.{name}", name, self.peer.n[name], functools.partial(self.worker.run, name), True)
             for name in _CASES
         ]
 
     def figures(self, results: Results) -> dict[str, object]:
-        """Ours over theirs for each row: the headline by the peer's own measure, then by CPU and by wall time.
+        """Return Tenure's rate relative to the peer's, by its headline clock, CPU time and wall time.
 
-        None where the peer has no such figure, such as CPU time over several processes.
+        Unavailable values, such as the CPU time of a multiprocess peer, are None.
         """
-        both: dict[By, dict[str, float | None]] = {
+        both: dict[TimeSource, dict[str, float | None]] = {
             "cpu": self._ratios(results, "cpu"),
             "wall": self._ratios(results, "wall"),
         }
         return {**both[self.peer.by], "by": self.peer.by, "cpu": both["cpu"], "wall": both["wall"], **self.worker.about}
 
-    def _ratios(self, results: Results, by: By) -> dict[str, float | None]:
+    def _ratios(self, results: Results, by: TimeSource) -> dict[str, float | None]:
         return {key: results.ratio(ours, f"{self.peer.name}.{theirs}", by) for key, ours, theirs in ROWS}
 
 
 @contextlib.contextmanager
 def benches(
     wanted: Collection[str], *, quick: bool, left_out: dict[str, str], progress: Callable[[str], None]
-) -> Generator[list[Bench], None, None]:
-    """The peers that take part: with `quick` those that have an environment, else all, made where they have none.
+) -> Generator[list[PeerBenchmark], None, None]:
+    """Yield the selected peers, creating missing environments unless `quick` is set.
 
-    Why one is missing goes to `left_out`. Their processes start with their first case and end with the block.
+    Reasons for skipping a peer go into `left_out`. Workers start on first use and stop when the block exits.
     """
     with contextlib.ExitStack() as stack:
-        found: list[Bench] = []
+        found: list[PeerBenchmark] = []
         for peer in PEERS:
             if peer.name not in wanted:
                 continue
@@ -71,15 +71,15 @@ def benches(
                 left_out[peer.name] = str(failure)
                 continue
             worker = Worker(peer.command(), env={**os.environ, **peer.variables})
-            found.append(Bench(peer, stack.enter_context(worker)))
+            found.append(PeerBenchmark(peer, stack.enter_context(worker)))
         yield found
 
 
 def _prepare(peer: Peer, quick: bool, progress: Callable[[str], None]) -> None:
     if quick and peer.costly:
-        raise CaseFailed("left out of a quick run: it starts a process for every actor")
+        raise CaseFailed("too slow for --quick: it starts a process for every actor")
     if quick and not peer.ready():
-        raise CaseFailed("no environment yet; a run without --quick makes it")
+        raise CaseFailed("no environment yet; a run without --quick creates it")
     if not peer.ready():
-        progress(f"making an environment for {peer.name}")
-    make(peer)
+        progress(f"creating an environment for {peer.name}")
+    ensure_environment(peer)

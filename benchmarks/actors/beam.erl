@@ -1,4 +1,4 @@
-%% The BEAM's own figures, for the rows that are measured against it: gen_server:call, a burst of casts, spawn and exit.
+%% Erlang baselines: gen_server:call, a burst of casts, spawn and exit.
 %% Reads lines "CASE N" and answers each with one line of JSON, as the peers' scripts do; see _beam.py.
 -module(beam).
 -export([main/0, init/1, handle_call/3, handle_cast/2]).
@@ -13,7 +13,7 @@ calls(P, N) -> gen_server:call(P, {take, 1}), calls(P, N - 1).
 casts(_, 0) -> ok;
 casts(P, N) -> gen_server:cast(P, {add, 1, label}), casts(P, N - 1).
 
-%% As Tenure's tell: bursts of 512, after each of them wait until the receiver has caught up.
+%% Matches Tenure's tell case: send bursts of 512 and wait for the receiver after each.
 bursts(_, N) when N =< 0 -> ok;
 bursts(P, N) -> casts(P, 512), gen_server:call(P, {take, 0}), bursts(P, N - 512).
 
@@ -31,7 +31,7 @@ ran("cast", N) ->
     gen_server:stop(P);
 ran("spawn_stop", N) -> timed("spawn_stop", N, fun() -> spawns(N) end).
 
-%% The CPU time counts in milliseconds: choose N so that a case takes a hundred of them.
+%% CPU time has millisecond resolution, so choose N for at least 100 ms per case.
 timed(Case, N, F) ->
     {Cpu, _} = erlang:statistics(runtime),
     Wall = erlang:monotonic_time(nanosecond),

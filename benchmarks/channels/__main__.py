@@ -1,7 +1,7 @@
-"""`python -m benchmarks.channels [--quick] [--json FILE]`: channels in one process, and between processes.
+"""`python -m benchmarks.channels [--quick] [--json FILE]`: channel throughput, latency and failover.
 
-Against a memory channel, `multiprocessing.Queue`, the streams of a Redis and of NATS, and against the times and rates
-that are promised. It starts the servers itself; what needs one that is not there is left out. See `README.md`.
+Compares with Trio memory channels, `multiprocessing.Queue`, Redis Streams and NATS JetStream. It starts its own
+servers, and skips cases whose server is not installed. See `README.md`.
 """
 
 from __future__ import annotations
@@ -20,26 +20,26 @@ from benchmarks._common._results import Figure, document, table
 from benchmarks.channels import _cases, _embedded, _handover
 from benchmarks.channels._jetstream import JetStream, jetstream
 from benchmarks.channels._servers import Servers, servers
-from benchmarks.channels._tables import Least, flow_lines, flows
-from benchmarks.channels._traffic import Crew
-from benchmarks.leases._distribution import Measured, Most, Spread, spread_lines
+from benchmarks.channels._tables import AbsoluteRate, flow_lines, flows
+from benchmarks.channels._traffic import WorkerPool
+from benchmarks.leases._distribution import BoundedFigure, Distribution, ResultsWithDistributions, distribution_lines
 
-#: The best that `fluxon-py` 0.2.4 was seen to do on two cores that it had for itself, in any of its configurations:
-#: messages of 100 bytes a second, and megabytes a second of messages of 1 MiB.
-ORIGINAL_MESSAGES: Final = 318
-ORIGINAL_MEGABYTES: Final = 308
+#: Best observed throughput of `fluxon-py` 0.2.4 on two dedicated cores, over all of its configurations:
+#: 100-byte messages per second, and MB/s with 1 MiB messages.
+FLUXON_MESSAGES: Final = 318
+FLUXON_MEGABYTES: Final = 308
 
 FIGURES: Final = (
     Figure(
         "embedded_1k_vs_channel",
-        "1 KiB, put, got and acknowledged in one process / a memory channel",
+        "1 KiB, put, get and ack in one process / a memory channel",
         "embedded.1to1.1K",
         "trio.1to1.1K",
         0.3,
     ),
     Figure(
         "embedded_1k_vs_queue",
-        "the same / multiprocessing.Queue between two processes",
+        "1 KiB in one process / multiprocessing.Queue between two processes",
         "embedded.1to1.1K",
         "queue.1to1.1K",
         0.3,
@@ -47,65 +47,69 @@ FIGURES: Final = (
     ),
     Figure(
         "streams_batch_10",
-        "1 KiB between processes, on etcd, in batches of 10 / streams of a Redis",
+        "1 KiB between processes, on etcd, in batches of 10 / Redis Streams",
         "etcd.1K.b10",
         "streams.1K.b10",
         0.2,
         by="wall",
     ),
-    Figure("streams_batch_100", "the same in batches of 100", "etcd.1K.b100", "streams.1K.b100", 0.5, by="wall"),
+    Figure("streams_batch_100", "batches of 100 / Redis Streams", "etcd.1K.b100", "streams.1K.b100", 0.5, by="wall"),
     Figure("batch_100_vs_10", "batches of 100 / batches of 10", "etcd.1K.b100", "etcd.1K.b10", 1, by="wall"),
-    Least(
+    AbsoluteRate(
         "messages_100b",
-        "messages of 100 B a second, in batches of 10",
+        "100 B messages per second, in batches of 10",
         "etcd.100B.b10",
-        wanted=10 * ORIGINAL_MESSAGES,
+        target=10 * FLUXON_MESSAGES,
     ),
-    Least(
+    AbsoluteRate(
         "megabytes_1m",
-        "MB a second in messages of 1 MiB, in the memory of a Redis",
+        "MB/s with 1 MiB payloads in a non-persistent Redis",
         "memory.1M.b10",
-        wanted=ORIGINAL_MEGABYTES,
+        target=FLUXON_MEGABYTES,
         unit=1e6 / 1024**2,
     ),
-    Most("fleet_silent", "of 160 producers and 8 consumers, how many did nothing", "fleet", wanted=0, key="silent"),
-    Most("fleet_failed", "and how many failed", "fleet", wanted=0, key="failed"),
-    Most(
+    BoundedFigure(
+        "fleet_silent", "starved members among 160 producers and 8 consumers", "fleet", target=0, key="silent"
+    ),
+    BoundedFigure("fleet_failed", "failed puts in that run", "fleet", target=0, key="failed"),
+    BoundedFigure(
         "handover_killed",
-        "seconds until another one has all of a killed consumer, TTL 3",
+        "failover seconds after a consumer is killed, TTL 3",
         "handover.killed",
-        wanted=_handover.TTL + 2,
+        target=_handover.TTL + 2,
         key="max",
     ),
-    Most("handover_closed", "the same of one that is closed", "handover.closed", wanted=0.2, key="max"),
+    BoundedFigure(
+        "handover_closed", "failover seconds after a consumer closes", "handover.closed", target=0.2, key="max"
+    ),
 )
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print the tables, write the JSON; the status is 0 whatever the figures are."""
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     options = _command.parser("channels", "Measure channels, in one process and between processes.").parse_args(argv)
     rounds, scale = _command.size(options)
     left_out: dict[str, str] = {}
     with ExitStack() as stack:
-        stack.enter_context(_undisturbed())
+        stack.enter_context(_isolated())
         cases = [*_embedded.cases(), *_cases.queue_cases(stack)]
         some = min(rounds, 2) if options.quick else rounds
         results = interleave(cases, some, scale=scale, progress=_progress("one process"))
         large = _embedded.large_cases(quick=options.quick)
-        _add(results, interleave(large, min(some, 3), scale=scale, progress=_progress("large messages in it")))
-        spreads: dict[str, Spread] = {}
+        _add(results, interleave(large, min(some, 3), scale=scale, progress=_progress("large messages, one process")))
+        distributions: dict[str, Distribution] = {}
         try:
             found = stack.enter_context(servers())
-            spreads = _with_servers(found, results, options, left_out)
+            distributions = _with_servers(found, results, options, left_out)
         except CaseFailed as failure:
             left_out["servers"] = str(failure)
-    measured = Measured(results, spreads)
+    measured = ResultsWithDistributions(results, distributions)
 
     between = flows(measured, _cases.sizes_of(list(results.samples)))
     figures = document(measured, quick=options.quick, rounds=rounds, scale=scale, left_out=left_out, figures=FIGURES)
-    figures["seconds"] = {name: spread.figures() for name, spread in spreads.items()}
+    figures["seconds"] = {name: spread.figures() for name, spread in distributions.items()}
     figures["flows"] = between
-    print("\n".join([table(measured, (), left_out, FIGURES), *flow_lines(between), *spread_lines(spreads)]))
+    print("\n".join([table(measured, (), left_out, FIGURES), *flow_lines(between), *distribution_lines(distributions)]))
     if options.json is not None:
         _command.write(figures, options.json)
     return 0
@@ -113,38 +117,38 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 def _with_servers(
     found: Servers, results: Results, options: argparse.Namespace, left_out: dict[str, str]
-) -> dict[str, Spread]:
-    """Everything between processes; only the spreads are returned, the rest is added to the results."""
+) -> dict[str, Distribution]:
+    """Run the multiprocess cases. Add their samples to `results` and return the failover times."""
     rounds, scale = _command.size(options)
     with ExitStack() as stack:
-        crew = stack.enter_context(Crew())
+        pool = stack.enter_context(WorkerPool())
         other: JetStream | None = None
         try:
             other = stack.enter_context(jetstream(quick=options.quick))
         except CaseFailed as failure:
             left_out["jetstream"] = str(failure)
         some = 1 if options.quick else min(rounds, 5)
-        cases = _cases.server_cases(found, crew, other, quick=options.quick, scale=scale)
+        cases = _cases.server_cases(found, pool, other, quick=options.quick, scale=scale)
         _add(results, interleave(cases, some, progress=_progress("servers")))
-        large = _cases.large_cases(found, crew, quick=options.quick, scale=scale)
+        large = _cases.large_cases(found, pool, quick=options.quick, scale=scale)
         _add(results, interleave(large, min(some, 3), progress=_progress("large messages")))
         many, seconds = (_cases.FLEET, 4 if options.quick else 10) if options.scale is None else (8, 1)
-        _add(results, interleave([_cases.fleet(found, crew, many, seconds)], 1))
-        return _hand_overs(found, crew, 1 if options.quick else 6, left_out)
+        _add(results, interleave([_cases.fleet(found, pool, many, seconds)], 1))
+        return _failover_times(found, pool, 1 if options.quick else 6, left_out)
 
 
-def _hand_overs(found: Servers, crew: Crew, times: int, left_out: dict[str, str]) -> dict[str, Spread]:
-    spreads: dict[str, Spread] = {}
+def _failover_times(found: Servers, pool: WorkerPool, times: int, left_out: dict[str, str]) -> dict[str, Distribution]:
+    distributions: dict[str, Distribution] = {}
     for name, measure, number in (
         ("handover.closed", _handover.closed, 2 * times),
         ("handover.killed", _handover.killed, times),
     ):
         _command.progress(name)
         try:
-            spreads[name] = measure(found, crew, number)
+            distributions[name] = measure(found, pool, number)
         except CaseFailed as failure:
             left_out[name] = str(failure)
-    return spreads
+    return distributions
 
 
 def _add(results: Results, more: Results) -> None:
@@ -157,9 +161,8 @@ def _progress(part: str) -> Callable[[str], None]:
 
 
 @contextmanager
-def _undisturbed() -> Generator[None, None, None]:
-    """No case pays for what the others have imported, each time that the garbage collector runs; and no warnings of
-    consumers that are killed on purpose."""
+def _isolated() -> Generator[None, None, None]:
+    """Exclude existing objects from garbage collection, and silence warnings about killed consumers."""
     log = logging.getLogger("tenure")
     level = log.level
     log.setLevel(logging.CRITICAL)

@@ -1,4 +1,4 @@
-"""What a message costs when producers and consumers are in one process, beside a memory channel."""
+"""Single-process channel throughput, compared with a Trio memory channel."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from typing import Final
 import trio
 
 from actors.mq import Consumer, open_kv_client
-from benchmarks._common._harness import Case, Watch, trio_case
+from benchmarks._common._harness import Case, Stopwatch, trio_case
 from benchmarks.channels._engines import as_array
 from benchmarks.channels._sizes import SHAPES, SIZES
 
 LARGE: Final = 7 * 1024**2
-FULL: Final = 64
-"""A capacity that keeps producers waiting."""
+SMALL_CAPACITY: Final = 64
+"""A capacity small enough to apply constant backpressure."""
 
 Step = Callable[[], Awaitable[object]]
 
 
-async def _flow(watch: Watch, n: int, puts: Sequence[Step], takes: Sequence[Step]) -> int:
-    """A task for each way to put, and one for each way to take; it ends when all messages were taken."""
+async def _flow(watch: Stopwatch, n: int, puts: Sequence[Step], takes: Sequence[Step]) -> int:
+    """Run one task per producer and consumer until all messages are consumed."""
     each = max(1, n // len(puts))
     n = each * len(puts)
     left = count(1)
@@ -46,13 +46,13 @@ async def _flow(watch: Watch, n: int, puts: Sequence[Step], takes: Sequence[Step
     return n
 
 
-async def _memory_channel(watch: Watch, n: int, size: int, producers: int, consumers: int) -> int:
-    sender, receiver = trio.open_memory_channel[bytes](256)  # as many as a consumer has in hand
+async def _memory_channel(watch: Stopwatch, n: int, size: int, producers: int, consumers: int) -> int:
+    sender, receiver = trio.open_memory_channel[bytes](256)  # matches a consumer's window
     return await _flow(watch, n, [partial(sender.send, b"x" * size)] * producers, [receiver.receive] * consumers)
 
 
 async def _channel(
-    watch: Watch,
+    watch: Stopwatch,
     n: int,
     size: int,
     producers: int,
@@ -76,7 +76,7 @@ async def _channel(
 
 
 def cases() -> list[Case]:
-    """All sizes and shapes, each in a family with its memory channel; and a channel that is always full."""
+    """Return a case and its baseline for every size and shape, plus one under backpressure."""
     found: list[Case] = []
     for shape, (producers, consumers) in SHAPES.items():
         for label, size in SIZES.items():
@@ -87,18 +87,18 @@ def cases() -> list[Case]:
                 trio_case(f"trio.{family}", family, 20_000, theirs),
                 trio_case(f"embedded.{family}", family, 10_000, ours),
             ]
-    full = partial(_channel, size=SIZES["1K"], producers=1, consumers=1, capacity=FULL)
+    full = partial(_channel, size=SIZES["1K"], producers=1, consumers=1, capacity=SMALL_CAPACITY)
     return [*found, trio_case("embedded.full.1K", "1to1.1K", 10_000, full)]
 
 
 def large_cases(*, quick: bool = False) -> list[Case]:
-    """7 MiB by eight producers: bytes, which are not copied, and arrays, which are once, since they may be changed."""
+    """Return 7 MiB cases with eight producers. Bytes are not copied; arrays are mutable and copied once."""
     return [
         trio_case(
             f"embedded.7M.{consumers}.{'arrays' if arrays else 'bytes'}",
             "large",
             400,
-            partial(_channel, size=LARGE, producers=8, consumers=consumers, arrays=arrays, capacity=FULL),
+            partial(_channel, size=LARGE, producers=8, consumers=consumers, arrays=arrays, capacity=SMALL_CAPACITY),
         )
         for consumers in ((1,) if quick else (1, 2, 4, 8))
         for arrays in (False, True)

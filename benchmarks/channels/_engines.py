@@ -1,4 +1,4 @@
-"""What carries messages between processes: our channels, and the streams of a Redis by `coredis`."""
+"""Benchmark adapters for Tenure channels and for Redis Streams through `coredis`."""
 
 from __future__ import annotations
 
@@ -15,29 +15,29 @@ if TYPE_CHECKING:
     from actors.mq import KvClient
 
 Put = Callable[[list[bytes]], Awaitable[object]]
-"""Puts a batch; returns when all of it is durable."""
+"""Puts a batch and returns when it is durable."""
 Take = Callable[[], Awaitable[list[bytes]]]
-"""Takes what is there, waits for something, and settles it."""
+"""Waits for messages, then acknowledges and returns them."""
 
 GROUP: Final = "readers"
 LIMITS: Final = StoreLimits(min_ttl=2)
-"""What etcd takes by itself."""
+"""The minimum TTL of an etcd with default settings."""
 
 
 class Engine(Protocol):
-    """What a worker needs of a message queue."""
+    """The message queue interface that workers use."""
 
     def producer(self) -> AbstractAsyncContextManager[Put]:
-        """One that puts."""
+        """Open a producer."""
         ...
 
     def consumer(self) -> AbstractAsyncContextManager[Take]:
-        """One that takes."""
+        """Open a consumer."""
         ...
 
 
 class Channel:
-    """Ours, by one client for all members."""
+    """The Tenure adapter. All members share one client."""
 
     def __init__(self, client: KvClient, job: Job) -> None:
         self._client = client
@@ -61,7 +61,7 @@ class Channel:
     @asynccontextmanager
     async def consumer(self) -> AsyncGenerator[Take, None]:
         job = self._job
-        most = job.taken_at_once
+        most = job.fetch_size
         async with self._client.consumer(
             job.channel, ttl=job.ttl, capacity=job.capacity, window=max(256, most)
         ) as consumer:
@@ -77,7 +77,7 @@ class Channel:
 
 
 def as_array(body: bytes) -> memoryview:
-    """The same bytes as numbers of two bytes each, in two dimensions."""
+    """View `body` as a two-dimensional array of 16-bit integers."""
     return memoryview(body).cast("H", (len(body) // 1024, 512))
 
 
@@ -88,8 +88,8 @@ async def _channels(job: Job) -> AsyncGenerator[Engine, None]:
         yield Channel(client, job)
 
 
-class Stream:
-    """A stream of a Redis, read by a group. Nothing is deleted before the end, which is the less to do for it."""
+class RedisStream:
+    """The Redis Streams adapter, with one consumer group. Entries are not trimmed, which favors Redis."""
 
     def __init__(self, client: Any, job: Job) -> None:
         self._client = client
@@ -113,7 +113,7 @@ class Stream:
     @asynccontextmanager
     async def consumer(self) -> AsyncGenerator[Take, None]:
         name, self._members = self._job.channel, self._members + 1
-        member, most = str(self._members), self._job.taken_at_once
+        member, most = str(self._members), self._job.fetch_size
 
         async def take() -> list[bytes]:
             found: Any = await self._client.xreadgroup(GROUP, member, count=most, streams={name: ">"}, block=1000)
@@ -133,7 +133,7 @@ async def _streams(job: Job) -> AsyncGenerator[Engine, None]:
     async with coredis.Redis(host=host, port=int(port)) as client:
         if job.role == "consumer":
             await client.xgroup_create(job.channel, GROUP, identifier="0", mkstream=True)
-        yield Stream(client, job)
+        yield RedisStream(client, job)
         if job.role == "consumer":
             await client.unlink([job.channel])
 

@@ -1,7 +1,6 @@
-"""`python -m benchmarks.channels._multiprocessing_queue`: `multiprocessing.Queue`, with a process for each producer and
-consumer.
+"""The `multiprocessing.Queue` baseline, with one process per producer and consumer.
 
-`benchmarks.channels` runs it in a process of its own, from which small ones are forked.
+It runs as a separate worker so that the forked processes stay small.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from multiprocessing import get_context
 from multiprocessing.queues import Queue
 from multiprocessing.synchronize import Barrier
 
-from benchmarks._peers._worker import Watch, main
+from benchmarks._peers._worker import Stopwatch, main
 from benchmarks.channels._sizes import SHAPES, SIZES
 
 _processes = get_context("fork")
@@ -31,8 +30,8 @@ def _take(queue: Queue[bytes | None], start: Barrier) -> None:
         pass
 
 
-def flow(watch: Watch, n: int, size: int, producers: int, consumers: int) -> int:
-    """It has no acknowledgements; a consumer ends at its None."""
+def flow(watch: Stopwatch, n: int, size: int, producers: int, consumers: int) -> int:
+    """Transfer `n` messages without acknowledgments. A None sentinel stops each consumer."""
     queue: Queue[bytes | None] = _processes.Queue(256)
     start = _processes.Barrier(producers + consumers + 1)
     each = max(1, n // producers)

@@ -1,6 +1,6 @@
-"""The servers that channels of several processes need: an etcd, and two Redis, of which one loses nothing.
+"""Servers for the multiprocess cases: etcd, a non-persistent Redis and a durable Redis.
 
-`python -m benchmarks.channels._servers` starts them, prints their URLs, and ends them when its input ends.
+`python -m benchmarks.channels._servers` starts them, prints their URLs and stops them at end of input.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from benchmarks.leases._server import child
 from examples._etcd import NoEtcd, etcd_server
 from examples._redis import NoRedis, redis_server
 
-READY_WITHIN: Final = 30.0
+STARTUP_TIMEOUT: Final = 30.0
 """Seconds."""
 DURABLE: Final = ("--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0")
-"""What a Redis says to have is on the disk."""
+"""Redis options that fsync before every reply."""
 
 
 @attrs.frozen
 class Server:
-    """One that runs: its URL, and its process id."""
+    """The URL and process id of a running server."""
 
     url: str
     pid: int
@@ -35,7 +35,7 @@ class Server:
 
 @attrs.frozen
 class Servers:
-    """An etcd, a Redis that keeps its data in memory, and one that has them on the disk."""
+    """The three running servers."""
 
     etcd: Server
     redis: Server
@@ -44,9 +44,9 @@ class Servers:
 
 @contextmanager
 def servers() -> Generator[Servers, None, None]:
-    """They run for the length of the block; `CaseFailed` says why there are none."""
+    """Run the servers for the duration of the block. Raises `CaseFailed` if they cannot start."""
     with child("channels._servers") as worker:
-        answer = worker.ask("start", within=2 * READY_WITHIN)
+        answer = worker.ask("start", within=2 * STARTUP_TIMEOUT)
         if "error" in answer:
             raise CaseFailed(str(answer["error"]))
         yield Servers(**{name: Server(*place) for name, place in answer.items()})

@@ -1,10 +1,10 @@
-"""The sizes and shapes that everything is measured with."""
+"""Message sizes and producer-to-consumer shapes shared by the channel cases."""
 
 from __future__ import annotations
 
 from typing import Final
 
 SIZES: Final = {"100B": 100, "1K": 1024, "64K": 64 * 1024, "1M": 1024**2}
-"""Bytes of a message."""
+"""Message sizes in bytes."""
 SHAPES: Final = {"1to1": (1, 1), "4to2": (4, 2)}
-"""Producers and consumers."""
+"""Numbers of (producers, consumers)."""

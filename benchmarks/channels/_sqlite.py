@@ -10,8 +10,8 @@ from typing import Final
 from benchmarks._common._harness import Case, CaseFailed, Results, interleave
 from benchmarks._common._processes import Worker
 from benchmarks._common._results import Figure
-from benchmarks._environments import Peer, make
-from benchmarks.channels._traffic import Crew, Traffic
+from benchmarks._environments import Peer, ensure_environment
+from benchmarks.channels._traffic import Traffic, WorkerPool
 
 HUEY: Final = Peer("huey", "huey_peer.py", "huey>=3.5,<4", by="wall")
 
@@ -29,20 +29,20 @@ def measure(rounds: int, scale: float, left_out: dict[str, str], *, quick: bool)
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-sqlite-"))
         urls = [f"sqlite:{directory}/tenure.db", ""]  # no separate payload store
-        cases = list(_cases("sqlite", urls, stack.enter_context(Crew()), scale))
+        cases = list(_cases("sqlite", urls, stack.enter_context(WorkerPool()), scale))
         try:
             if quick and not HUEY.ready():
                 raise CaseFailed("not installed; run once without --quick")
-            make(HUEY)
+            ensure_environment(HUEY)
         except CaseFailed as failure:
             left_out["huey"] = str(failure)
         else:
-            workers = stack.enter_context(Crew(lambda: Worker(HUEY.command())))
+            workers = stack.enter_context(WorkerPool(lambda: Worker(HUEY.command())))
             cases += _cases("huey", [f"{directory}/huey.db"], workers, scale)
         return interleave(cases, 1 if quick else min(rounds, 5))
 
 
-def _cases(name: str, urls: list[str], workers: Crew, scale: float) -> Iterator[Case]:
+def _cases(name: str, urls: list[str], workers: WorkerPool, scale: float) -> Iterator[Case]:
     for family, producers, jobs, pause in _WORKLOADS:
         traffic = Traffic("channels", (), 1024, producers=producers, more={"urls": urls, "calls": 1, "pause": pause})
         yield traffic.case(workers, f"{name}.{family}", family, jobs * scale)

@@ -1,4 +1,4 @@
-"""What only channels have: figures that are no ratio, and a table of their flow between processes."""
+"""Absolute rates and the throughput table of the channel benchmarks."""
 
 from __future__ import annotations
 
@@ -7,29 +7,31 @@ from math import inf
 
 import attrs
 
-from benchmarks._common._harness import By, Results
+from benchmarks._common._harness import Results, TimeSource
 from benchmarks._common._results import Figure
 
 
 @attrs.frozen
-class Least(Figure):
-    """A rate by itself, by the wall: of `unit` operations a second."""
+class AbsoluteRate(Figure):
+    """A wall-time rate, in multiples of `unit` operations per second, with a minimum target."""
 
     theirs: str = ""
-    wanted: float = 0.0
-    by: By = "wall"
+    target: float = 0.0
+    by: TimeSource = "wall"
     unit: float = 1.0
 
-    def value(self, results: Results, by: By | None = None) -> float | None:
-        """None when the case did not run."""
+    def value(self, results: Results, by: TimeSource | None = None) -> float | None:
+        """Return the rate, or None if the case did not run."""
         rate = results.rate(self.ours, "wall")
         return None if rate is None else rate / self.unit
 
 
 def flows(results: Results, sizes: Mapping[str, int]) -> dict[str, dict[str, float]]:
-    """Of each case between processes: messages and megabytes a second; in milliseconds, how long a call to put a batch
-    took, and, where one message is under way at a time, how long that was; in microseconds, what a message costs the
-    processors of the clients, and of all."""
+    """Summarize each multiprocess case.
+
+    Returns messages and MB per second, put and end-to-end latency in milliseconds (the latter for unloaded cases only),
+    and CPU microseconds per message for the clients and for all processes.
+    """
     found: dict[str, dict[str, float]] = {}
     for name, size in sizes.items():
         rate = results.rate(name, "wall")
@@ -43,7 +45,7 @@ def flows(results: Results, sizes: Mapping[str, int]) -> dict[str, dict[str, flo
 
 
 def flow_lines(found: Mapping[str, Mapping[str, float]]) -> list[str]:
-    """The same for people."""
+    """Format the result of `flows` as a table."""
     head = f"{'between processes':<24}{'msg/s':>10}{'MB/s':>8}{'put p50':>10}{'p99 ms':>8}{'sent p50':>10}{'p99 ms':>8}"
     lines = ["", f"{head}{'CPU us':>9}{'all':>8}", "-" * 95]
     for name, flow in sorted(found.items()):

@@ -1,4 +1,4 @@
-"""Messages from producers in some processes to consumers in others."""
+"""Drive traffic between producer and consumer processes."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ from benchmarks._common._processes import Worker
 from benchmarks.channels._servers import Server
 from benchmarks.leases._server import child
 
-WITHIN: Final = 120.0
-"""Seconds after which a process that does not answer is given up, and messages that do not come."""
+TIMEOUT: Final = 120.0
+"""Timeout in seconds for worker replies and message delivery."""
 
-_POLL: Final = 0.02
+_POLL_INTERVAL: Final = 0.02
 _channels: Final[Iterator[int]] = count(1)
 
 
-class Crew(AbstractContextManager["Crew", None]):
-    """Processes that stay for all rounds: each is a producer's or a consumer's, of this channel or that."""
+class WorkerPool(AbstractContextManager["WorkerPool", None]):
+    """A pool of producer and consumer processes that is reused across rounds."""
 
     def __init__(self, make: Callable[[], Worker] = lambda: child("channels._worker")) -> None:
         self._make = make
@@ -39,41 +39,41 @@ class Crew(AbstractContextManager["Crew", None]):
         self._stack.close()
 
     def workers(self, role: str, number: int) -> list[Worker]:
-        """So many processes; new ones if there are too few."""
+        """Return `number` workers for `role`, creating them as needed."""
         there = self._workers[role]
         while len(there) < number:
             there.append(self._stack.enter_context(self._make()))
         return there[:number]
 
 
-def order(worker: Worker, do: str, **more: object) -> dict[str, Any]:
-    """Have a process do something; its answer. Raises CaseFailed with what it says is wrong."""
-    answer = worker.ask(json.dumps({"do": do, **more}), within=WITHIN)
+def send_command(worker: Worker, do: str, **more: object) -> dict[str, Any]:
+    """Send a command and return the reply. Raises `CaseFailed` if the worker reports an error."""
+    answer = worker.ask(json.dumps({"do": do, **more}), within=TIMEOUT)
     if "error" in answer:
         worker.close()
         raise CaseFailed(str(answer["error"]))
     return answer
 
 
-def order_all(
+def send_command_to_all(
     threads: ThreadPoolExecutor, workers: Sequence[Worker], do: str, more: Mapping[str, object]
 ) -> list[dict[str, Any]]:
-    """The same for several processes at a time."""
+    """Send a command to several workers concurrently."""
 
     def ask(worker: Worker) -> dict[str, Any]:
-        return order(worker, do, **more)
+        return send_command(worker, do, **more)
 
     return list(threads.map(ask, workers))
 
 
 def new_channel() -> str:
-    """A name that nobody has used."""
+    """Return a unique channel name."""
     return f"bench-{os.getpid()}-{next(_channels)}"
 
 
 @attrs.frozen
 class Traffic:
-    """Who puts what, and who takes it. Members are spread over their processes."""
+    """A workload. Its producers and consumers are divided evenly among their processes."""
 
     engine: str
     servers: Sequence[Server]
@@ -83,25 +83,25 @@ class Traffic:
     consumers: int = 1
     processes: tuple[int, int] = (1, 1)
     more: Mapping[str, object] = MappingProxyType({})
-    """What else a `Job` can have."""
+    """Additional `Job` fields."""
 
-    def case(self, crew: Crew, name: str, family: str, n: float) -> Case:
-        """It as a case, of about `n` messages in whole batches. It has no warm-up: each run has clients of its own."""
+    def case(self, pool: WorkerPool, name: str, family: str, n: float) -> Case:
+        """Return a case of about `n` messages in whole batches. Each run opens new clients, so there is no warm-up."""
         least = self.batch * self.producers
         whole = max(1, round(n / least)) * least
-        return Case(name, family, whole, lambda wanted: self.run(crew, n=wanted), optional=True, fixed=True)
+        return Case(name, family, whole, lambda wanted: self.run(pool, n=wanted), optional=True, fixed=True)
 
-    def run(self, crew: Crew, **goal: float) -> Sample:
-        """Put `n` messages, or for so many `seconds`, and wait until all have come."""
+    def run(self, pool: WorkerPool, **goal: float) -> Sample:
+        """Put `n` messages, or put for `seconds`, and wait until all are received."""
         puts, takes = self.processes
-        producers, consumers = crew.workers("producer", puts), crew.workers("consumer", takes)
+        producers, consumers = pool.workers("producer", puts), pool.workers("consumer", takes)
         if "n" in goal:
             goal["n"] = goal["n"] // puts
         try:
             with ThreadPoolExecutor(puts + takes) as threads:
                 return self._run(threads, producers, consumers, goal)
         except CaseFailed:
-            for worker in (*producers, *consumers):  # what they still do would disturb the next; new ones will start
+            for worker in (*producers, *consumers):  # leftover traffic would disturb the next case
                 worker.close()
             raise
 
@@ -114,14 +114,14 @@ class Traffic:
     ) -> Sample:
         self._open(threads, producers, consumers)
         before = self._servers_cpu()
-        put = order_all(threads, producers, "put", goal)
-        got = self._all_of(sum(int(answer["n"]) for answer in put), consumers, threads)
+        put = send_command_to_all(threads, producers, "put", goal)
+        got = self._wait_for_delivery(sum(int(answer["n"]) for answer in put), consumers, threads)
         after = self._servers_cpu()
-        order_all(threads, [*producers, *consumers], "close", {})
+        send_command_to_all(threads, [*producers, *consumers], "close", {})
         return _sample(put, got, None if before is None or after is None else after - before)
 
     def _servers_cpu(self) -> float | None:
-        """Seconds of processors that the servers have used; None where the system does not tell."""
+        """Return the servers' total CPU seconds, or None without /proc."""
         seconds = 0.0
         for server in self.servers:
             try:
@@ -139,24 +139,23 @@ class Traffic:
             ("producer", self.producers, producers),
         ):
             more = {"role": role, "members": members // len(workers), **job, **self.more}
-            order_all(threads, workers, "open", more)
+            send_command_to_all(threads, workers, "open", more)
 
     @staticmethod
-    def _all_of(n: int, consumers: Sequence[Worker], threads: ThreadPoolExecutor) -> list[dict[str, Any]]:
-        end = time.monotonic() + WITHIN
+    def _wait_for_delivery(n: int, consumers: Sequence[Worker], threads: ThreadPoolExecutor) -> list[dict[str, Any]]:
+        end = time.monotonic() + TIMEOUT
         while True:
-            got = order_all(threads, consumers, "got", {})
+            got = send_command_to_all(threads, consumers, "got", {})
             there = sum(answer["n"] for answer in got)
             if there >= n:
                 return got
             if time.monotonic() > end:
-                raise CaseFailed(f"{there} of {n} messages came within {WITHIN:g} s")
-            time.sleep(_POLL)
+                raise CaseFailed(f"{there} of {n} messages arrived within {TIMEOUT:g} s")
+            time.sleep(_POLL_INTERVAL)
 
 
 def _sample(put: Sequence[dict[str, Any]], got: Sequence[dict[str, Any]], servers: float | None) -> Sample:
-    """From the first call until the last message was settled. The processors' time is that of all processes, and of
-    the clients alone beside it."""
+    """Build a sample from the first put to the last ack. `extra` has the clients' CPU time without the servers'."""
     n = sum(answer["n"] for answer in put)
     both = [*put, *got]
     clients = sum(answer["cpu"] for answer in both)

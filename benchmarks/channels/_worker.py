@@ -1,7 +1,4 @@
-"""`python -m benchmarks.channels._worker`: producers or consumers in a process of their own, which can be killed.
-
-It is ordered about in lines of JSON; see `_peers/_flow.py`.
-"""
+"""A killable producer or consumer process. See `_peers/_flow.py` for its control protocol."""
 
 from __future__ import annotations
 
@@ -15,49 +12,49 @@ from typing import Any, cast
 
 import trio
 
-from benchmarks._peers._flow import Job, Notes
+from benchmarks._peers._flow import FlowStats, Job
 from benchmarks.channels._engines import ENGINES, Put, Take
 
 
-class Side:
-    """The members of this process at one channel, and what they have done."""
+class Endpoints:
+    """This process's producers or consumers on one channel, and their statistics."""
 
     def __init__(self, job: Job) -> None:
         self.job = job
-        self.notes = Notes(job.members)
-        self._ends = trio.Event()
-        self._ended = trio.Event()
+        self.stats = FlowStats(job.members)
+        self._close_requested = trio.Event()
+        self._closed = trio.Event()
         self._puts: list[Put] = []
 
     async def run(self, task_status: trio.TaskStatus[None]) -> None:
-        """Open all members, and close them in the end; consumers take meanwhile."""
+        """Open all members and keep them open until `close`. Consumers receive in the meantime."""
         try:
             async with AsyncExitStack() as stack:
                 engine = await stack.enter_async_context(ENGINES[self.job.engine](self.job))
                 if self.job.role == "producer":
                     self._puts = [await stack.enter_async_context(engine.producer()) for _ in range(self.job.members)]
                     task_status.started()
-                    await self._ends.wait()
+                    await self._close_requested.wait()
                     return
                 takes = [await stack.enter_async_context(engine.consumer()) for _ in range(self.job.members)]
-                self.notes = Notes(self.job.members)
+                self.stats = FlowStats(self.job.members)
                 async with trio.open_nursery() as nursery:
                     for member, take in enumerate(takes):
                         nursery.start_soon(self._consume, member, take)
                     task_status.started()
-                    await self._ends.wait()
+                    await self._close_requested.wait()
                     nursery.cancel_scope.cancel()
         finally:
-            self._ended.set()
+            self._closed.set()
 
     async def _consume(self, member: int, take: Take) -> None:
         while True:
             bodies = await take()
-            self.notes.got(member, bodies, stamped=self.job.is_stamped)
+            self.stats.got(member, bodies, stamped=self.job.is_stamped)
 
     async def put(self, order: dict[str, float]) -> None:
-        """Every member puts its part, by several calls at a time."""
-        self.notes = Notes(self.job.members)
+        """Put each producer's share of the messages, with several calls in flight."""
+        self.stats = FlowStats(self.job.members)
         async with trio.open_nursery() as nursery:
             for member, put in enumerate(self._puts):
                 batches = self.job.batches(order)
@@ -72,21 +69,21 @@ class Side:
             try:
                 await put(bodies)
             except Exception as failure:
-                self.notes.failures.append(f"{type(failure).__name__}: {failure}")
+                self.stats.failures.append(f"{type(failure).__name__}: {failure}")
                 return
-            self.notes.put(member, batch, since)
+            self.stats.put(member, batch, since)
 
     async def close(self) -> float:
-        """Leave, and say when that began."""
+        """Close all members and return the time at which closing started."""
         began = time.monotonic()
-        self._ends.set()
-        await self._ended.wait()
+        self._close_requested.set()
+        await self._closed.wait()
         return began
 
 
-async def _obey() -> None:
+async def _serve_commands() -> None:
     async with trio.open_nursery() as nursery:
-        side: Side | None = None
+        side: Endpoints | None = None
         while line := await trio.to_thread.run_sync(sys.stdin.readline):
             order: dict[str, Any] = json.loads(line)
             answer: dict[str, object] = {}
@@ -94,34 +91,34 @@ async def _obey() -> None:
                 case "who":
                     answer["pid"] = os.getpid()
                 case "open":
-                    side = Side(Job(**order))
+                    side = Endpoints(Job(**order))
                     await nursery.start(side.run)
                 case "put" if side is not None:
                     await side.put(order)
-                    answer = side.notes.answer()
+                    answer = side.stats.answer()
                 case "got" if side is not None:
-                    answer = side.notes.answer()
+                    answer = side.stats.answer()
                 case "close" if side is not None:
                     answer["began"] = await side.close()
                 case unknown:
-                    answer["error"] = f"there is no order {unknown!r} now"
-            _say(answer)
+                    answer["error"] = f"unexpected command {unknown!r}"
+            _reply(answer)
         nursery.cancel_scope.cancel()
 
 
-def _say(answer: dict[str, object]) -> None:
+def _reply(answer: dict[str, object]) -> None:
     print(json.dumps(answer), flush=True)
 
 
 def main() -> None:
-    """What goes wrong is said too, and ends the process."""
+    """Serve commands. On an error, report it as a reply and exit."""
     try:
-        trio.run(_obey)
+        trio.run(_serve_commands)
     except Exception as error:
         first: BaseException = error
         while isinstance(first, BaseExceptionGroup):
             first = cast("BaseExceptionGroup[BaseException]", first).exceptions[0]
-        _say({"error": f"{type(first).__name__}: {first}"})
+        _reply({"error": f"{type(first).__name__}: {first}"})
 
 
 if __name__ == "__main__":

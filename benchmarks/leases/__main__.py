@@ -1,7 +1,7 @@
-"""`python -m benchmarks.leases [--quick] [--json FILE]`: leases kept alive, lost and taken over.
+"""`python -m benchmarks.leases [--quick] [--json FILE]`: lease renewal, loss detection and failover.
 
-Against etcd3-py as it comes from PyPI, and against the times that are promised. On the embedded store, and on an etcd
-that the command starts, if there is one. See `README.md`.
+Compares with unmodified etcd3-py and with the documented time limits. Runs on the embedded store, and on its own etcd
+if one is installed. See `README.md`.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ from benchmarks._common import _command
 from benchmarks._common._harness import Case, CaseFailed, Results, interleave
 from benchmarks._common._results import Figure, document, table
 from benchmarks.leases import _handles, _keepalive, _loss, _messages, _takeover, _transports
-from benchmarks.leases._distribution import Measured, Most, Spread, spread_lines
-from benchmarks.leases._server import Server, etcd
+from benchmarks.leases._distribution import BoundedFigure, Distribution, ResultsWithDistributions, distribution_lines
+from benchmarks.leases._server import EtcdProcess, etcd
 
 FIGURES: Final = (
     Figure(
         "keepalive_vs_stock",
-        "leases renewed on etcd by a lease manager / one a call by etcd3-py",
+        "leases renewed on etcd by a lease manager / one per call with etcd3-py",
         "tenure.keepalive_etcd",
         "etcd3py.keepalive_once",
         15,
     ),
     Figure(
         "embedded_vs_stock",
-        "the same on the embedded store / etcd3-py on etcd",
+        "renewals on the embedded store / etcd3-py on etcd",
         "tenure.keepalive_embedded",
         "etcd3py.keepalive_once",
         15,
@@ -47,42 +47,44 @@ FIGURES: Final = (
     ),
     Figure(
         "heard_vs_channel",
-        "the same until the listener of a view has heard of it / a message through a memory channel",
+        "a commit until a view's listener runs / a message through a memory channel",
         "tenure.commit_heard",
         "raw.channel_message",
         2,
         "cost",
     ),
-    Most(
+    BoundedFigure(
         "renewals_per_cadence",
-        "renewals of a lease with 100 handles in a cadence",
+        "renewals per interval of a lease with 100 handles",
         "tenure.handles",
-        wanted=1.12,
+        target=1.12,
         key="renewals",
     ),
-    Most("bytes_per_handle", "resident memory of a handle among 10,000", "tenure.handles", wanted=1024),
-    Most(
+    BoundedFigure("bytes_per_handle", "resident memory of a handle among 10,000", "tenure.handles", target=1024),
+    BoundedFigure(
         "loss_late_embedded",
-        "ms by which the last loss was announced too late",
+        "worst loss notification delay past the deadline, ms",
         "loss.embedded",
-        wanted=0,
+        target=0,
         key="late_ms",
     ),
-    # The machine wakes a process a little late. Half of the margin is for that.
-    Most("loss_late_etcd", "the same for an etcd that is stopped", "loss.etcd", wanted=100, key="late_ms"),
-    Most(
+    # Half of the safety margin is allowed for OS scheduling delay.
+    BoundedFigure("loss_late_etcd", "notification delay with etcd paused, ms", "loss.etcd", target=100, key="late_ms"),
+    BoundedFigure(
         "takeover_embedded",
-        "claims of a dead holder: the longest wait, in TTLs",
+        "longest lock failover, in TTLs",
         "takeover.embedded",
-        wanted=1,
+        target=1,
         key="ttls",
     ),
-    Most("takeover_etcd", "the same for processes on etcd, by kill -9", "takeover.etcd", wanted=1.5, key="ttls"),
+    BoundedFigure(
+        "takeover_etcd", "lock failover on etcd after kill -9, in TTLs", "takeover.etcd", target=1.5, key="ttls"
+    ),
 )
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print the tables, write the JSON; the status is 0 whatever the figures are."""
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     options = _command.parser("leases", "Measure leases, on the embedded store and on etcd.").parse_args(argv)
     rounds, scale = _command.size(options)
     left_out: dict[str, str] = {}
@@ -93,31 +95,31 @@ def main(argv: Sequence[str] | None = None) -> int:
             cases += stack.enter_context(_keepalive.on_etcd(server))
         except CaseFailed as failure:
             left_out["etcd"] = str(failure)
-        stack.enter_context(_undisturbed())
+        stack.enter_context(_isolated())
         results = interleave(cases, rounds, scale=scale, progress=_command.progress)
-        measured = _with_the_rest(results, server, options, left_out)
+        measured = _run_remaining(results, server, options, left_out)
 
     figures = document(measured, quick=options.quick, rounds=rounds, scale=scale, left_out=left_out, figures=FIGURES)
-    figures["seconds"] = {name: spread.figures() for name, spread in measured.spreads.items()}
-    lines = [table(measured, (), left_out, FIGURES), *spread_lines(measured.spreads)]
+    figures["seconds"] = {name: spread.figures() for name, spread in measured.distributions.items()}
+    lines = [table(measured, (), left_out, FIGURES), *distribution_lines(measured.distributions)]
     print("\n".join([*lines, *_transports.lines(results)]))
     if options.json is not None:
         _command.write(figures, options.json)
     return 0
 
 
-def _with_the_rest(
-    results: Results, server: Server | None, options: argparse.Namespace, left_out: dict[str, str]
-) -> Measured:
-    """What is compared with nothing, or waits more than it computes: some of it at the same time."""
-    _command.progress("transports, many handles, losses and take-overs")
+def _run_remaining(
+    results: Results, server: EtcdProcess | None, options: argparse.Namespace, left_out: dict[str, str]
+) -> ResultsWithDistributions:
+    """Run the transport, memory, loss and failover measurements. The mostly idle etcd failover runs concurrently."""
+    _command.progress("transports, many handles, losses and failovers")
     many, (rounds, scale) = _command.idle_count(options), _command.size(options)
     times = 1 if options.quick else 3
-    spreads: dict[str, Spread] = {}
+    distributions: dict[str, Distribution] = {}
 
-    def measure(name: str, body: Callable[..., Spread], *args: object) -> None:
+    def measure(name: str, body: Callable[..., Distribution], *args: object) -> None:
         try:
-            spreads[name] = body(*args)
+            distributions[name] = body(*args)
         except CaseFailed as failure:
             left_out[name] = str(failure)
 
@@ -126,9 +128,9 @@ def _with_the_rest(
         results.samples |= more.samples
         results.failed |= more.failed
 
-    with ThreadPoolExecutor(1) as beside:
+    with ThreadPoolExecutor(1) as background:
         kills = _takeover.on_etcd, server, max(1, many // 500), 2 * times
-        killing = None if server is None else beside.submit(measure, "takeover.etcd", *kills)
+        killing = None if server is None else background.submit(measure, "takeover.etcd", *kills)
         if server is not None:
             rounds_of(_transports.cases(server), min(rounds, 2) if options.quick else rounds)
         rounds_of([_handles.case(many)], times)
@@ -137,13 +139,12 @@ def _with_the_rest(
         if killing is not None:
             killing.result()
             measure("loss.etcd", _loss.on_etcd, server, max(1, many // 40), times)  # it stops the server
-    return Measured(results, dict(sorted(spreads.items())))
+    return ResultsWithDistributions(results, dict(sorted(distributions.items())))
 
 
 @contextmanager
-def _undisturbed() -> Generator[None, None, None]:
-    """Leases are lost here on purpose: no warnings of it. And no case pays for what the others have imported, each time
-    that the garbage collector runs."""
+def _isolated() -> Generator[None, None, None]:
+    """Exclude existing objects from garbage collection, and silence warnings about deliberately lost leases."""
     log = logging.getLogger("tenure.leases")
     level = log.level
     log.setLevel(logging.CRITICAL)

@@ -1,6 +1,6 @@
-"""etcd3-py as it comes from PyPI: one renewal a call, by 16 threads that share a client.
+"""Baseline: unmodified etcd3-py, with one renewal per call and 16 threads that share a client.
 
-`benchmarks.leases` runs it in a process of its own, where nothing of ours is in its way.
+It runs in a separate process, isolated from Tenure.
 """
 
 from __future__ import annotations
@@ -14,20 +14,20 @@ from typing import Any
 
 import etcd3  # type: ignore[import-untyped]  # pyright: ignore[reportMissingTypeStubs]
 
-from benchmarks._peers._worker import Watch, main
+from benchmarks._peers._worker import Stopwatch, main
 
 THREADS = 16
 
 
 @cache
 def client() -> Any:
-    """One for all rounds, as a service has it."""
+    """Return one client for all rounds, as a service would use."""
     host, _, port = os.environ["TENURE_BENCH_ETCD"].rpartition(":")
     return etcd3.Client(host, int(port))  # pyright: ignore[reportUnknownMemberType, reportUnknownVariableType]
 
 
-def keepalive(watch: Watch, n: int) -> int:
-    """Each thread renews its part of the leases, one after the other."""
+def keepalive(watch: Stopwatch, n: int) -> int:
+    """Renew the leases, divided among the threads."""
     first, count = map(int, os.environ["TENURE_BENCH_LEASES"].split("+"))
     leases = list(islice(cycle(range(first, first + count)), n))
     once = client().lease_keep_alive_once

@@ -1,7 +1,7 @@
-"""Leases kept alive by a lease manager, on the embedded store and on etcd, and by etcd3-py one at a time.
+"""Renewal throughput of `LeaseManager` on the embedded store and etcd, compared with etcd3-py.
 
-The manager is the whole path: handles, registry, deadlines, the default transport. How many leases share a call depends
-on how many there are, not on how often they are renewed; so each is renewed every 0.2 seconds, not every few.
+This covers the full path: handles, registry, deadlines and the default transport. Batch size depends on the number of
+leases and not on the interval, so the interval is shortened to 0.2 seconds.
 """
 
 from __future__ import annotations
@@ -13,40 +13,40 @@ from typing import Final
 
 import trio
 
-from benchmarks._common._harness import Case, CaseFailed, Watch
-from benchmarks.leases._server import LEASE_TTL, Server, child, lease_ids, store_case
+from benchmarks._common._harness import Case, CaseFailed, Stopwatch
+from benchmarks.leases._server import LEASE_TTL, EtcdProcess, child, lease_ids, store_case
 from leases import CoordinationStore, EtcdStore, KeepaliveSettings, LeaseManager, MemoryStore
 
-EVERY: Final = 0.2
-"""Seconds between two renewals of a lease."""
-WITHIN: Final = 60.0
-SETTINGS: Final = KeepaliveSettings(cadence=EVERY / LEASE_TTL)
+RENEWAL_INTERVAL: Final = 0.2
+"""Seconds between renewals of a lease."""
+TIMEOUT: Final = 60.0
+SETTINGS: Final = KeepaliveSettings(cadence=RENEWAL_INTERVAL / LEASE_TTL)
 
 
 async def _keep(
-    watch: Watch, n: int, opened: Callable[[], AbstractAsyncContextManager[CoordinationStore]], *, paced: bool
+    watch: Stopwatch, n: int, opened: Callable[[], AbstractAsyncContextManager[CoordinationStore]], *, paced: bool
 ) -> int:
-    """A thousand leases, each with a handle, until there were about `n` renewals."""
+    """Keep 1,000 leases alive until about `n` renewals have completed."""
     manager = LeaseManager(settings=SETTINGS)
     async with opened() as store, trio.open_nursery() as nursery:
         nursery.start_soon(manager.run)
         handles = [await manager.register(lease, LEASE_TTL, store, probe=False) for lease in lease_ids()]
         before = manager.snapshot(most=0).renewals  # on a busy machine some are due before the last is registered
-        with watch, trio.move_on_after(WITHIN):
-            while manager.snapshot(most=0).renewals < before + n:  # noqa: ASYNC110 (an event would be one more thing to pay for)
-                await trio.sleep(EVERY)
+        with watch, trio.move_on_after(TIMEOUT):
+            while manager.snapshot(most=0).renewals < before + n:  # noqa: ASYNC110 (an event would add overhead)
+                await trio.sleep(RENEWAL_INTERVAL)
         found = manager.snapshot(most=0)
         nursery.cancel_scope.cancel()
     done = found.renewals - before
     if found.losses or done < n:
-        raise CaseFailed(f"{done} renewals of {len(handles)} leases in {WITHIN:g} s, {found.losses} losses")
+        raise CaseFailed(f"{done} renewals of {len(handles)} leases in {TIMEOUT:g} s, {found.losses} losses")
     if paced:
-        watch.wall = 0.0  # no more than was asked for, which is no measure of what it could do
+        watch.wall = 0.0  # renewals are paced, so wall time says nothing about capacity
     return done
 
 
 class _Embedded(MemoryStore):
-    """An embedded store that has the leases."""
+    """An embedded store with the benchmark's leases already granted."""
 
     async def __aenter__(self) -> _Embedded:
         await super().__aenter__()
@@ -56,15 +56,15 @@ class _Embedded(MemoryStore):
 
 
 def embedded() -> Case:
-    """On the embedded store, in virtual time: only the work is left."""
+    """Return the embedded case. Virtual time removes the waiting."""
     return store_case(
         "tenure.keepalive_embedded", "keepalive", 40_000, partial(_keep, opened=_Embedded, paced=False), virtual=True
     )
 
 
 @contextmanager
-def on_etcd(server: Server) -> Generator[list[Case], None, None]:
-    """On etcd, by us and by etcd3-py."""
+def on_etcd(server: EtcdProcess) -> Generator[list[Case], None, None]:
+    """Yield the etcd cases for Tenure and etcd3-py."""
     first, count = lease_ids()[0], len(lease_ids())
     opened = partial(EtcdStore, server.url)
     with child(

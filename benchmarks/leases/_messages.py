@@ -1,4 +1,4 @@
-"""What a message costs on the embedded store: a commit, and that somebody hears of it."""
+"""The cost of a commit and of a watch notification on the embedded store."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Final
 import trio
 import trio.testing
 
-from benchmarks._common._harness import Case, Watch, trio_case
+from benchmarks._common._harness import Case, Stopwatch, trio_case
 from leases import Compare, MemoryStore, Put, WatchHub
 
 VALUE: Final = b"x" * 150
 
 
-async def _channel(watch: Watch, n: int) -> None:
-    """The floor: sent to a memory channel and received from it, one by one."""
+async def _channel(watch: Stopwatch, n: int) -> None:
+    """Time the baseline: alternating send and receive on a memory channel."""
     sender, receiver = trio.open_memory_channel[int](1)
     with watch:
         for number in range(n):
@@ -22,8 +22,8 @@ async def _channel(watch: Watch, n: int) -> None:
             await receiver.receive()
 
 
-async def _commit(watch: Watch, n: int) -> None:
-    """A new key under a lease, guarded by a claim and by an offset, as a producer writes it."""
+async def _commit(watch: Stopwatch, n: int) -> None:
+    """Commit new leased keys, guarded by a claim and an offset as a producer's are."""
     store = MemoryStore()
     lease = (await store.grant(60)).id
     claim, offset = [await store.put(key, b"", lease=lease) for key in ("claims/1", "offsets/1")]
@@ -33,15 +33,15 @@ async def _commit(watch: Watch, n: int) -> None:
             await store.commit(guards, [Put(f"channels/1/messages/{number:016x}", VALUE, lease=lease)])
 
 
-async def _hear(watch: Watch, n: int) -> None:
-    """A new key, written when the listener of a view has heard of the one before."""
-    store, heard, told = MemoryStore(), 0, trio.Event()
+async def _commit_and_notify(watch: Stopwatch, n: int) -> None:
+    """Commit new keys, waiting for a view's listener after each."""
+    store, changes_seen, notified = MemoryStore(), 0, trio.Event()
     hub = WatchHub(store)
 
     def listen(changes: tuple[object, ...], _: object) -> None:
-        nonlocal heard
-        heard += len(changes)
-        told.set()
+        nonlocal changes_seen
+        changes_seen += len(changes)
+        notified.set()
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(hub.run)
@@ -51,16 +51,16 @@ async def _hear(watch: Watch, n: int) -> None:
             with watch:
                 for number in range(n):
                     await store.commit((), [Put(f"channels/1/messages/{number:016x}", VALUE, lease=0)])
-                    if heard <= number:
-                        told = trio.Event()
-                        await told.wait()
+                    if changes_seen <= number:
+                        notified = trio.Event()
+                        await notified.wait()
         nursery.cancel_scope.cancel()
 
 
 def cases() -> list[Case]:
-    """All of them, in one family."""
+    """Return the cases and their baseline."""
     return [
         trio_case("raw.channel_message", "messages", 20_000, _channel),
         trio_case("tenure.commit", "messages", 20_000, _commit),
-        trio_case("tenure.commit_heard", "messages", 20_000, _hear),
+        trio_case("tenure.commit_heard", "messages", 20_000, _commit_and_notify),
     ]

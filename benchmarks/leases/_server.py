@@ -1,6 +1,6 @@
-"""An etcd for the benchmarks of leases, in a process of its own, and what runs a case that may fail for it.
+"""Run etcd for the lease benchmarks, and turn store errors into skipped cases.
 
-`python -m benchmarks.leases._server` starts one, prints its URL and process id, and ends it when its input ends.
+`python -m benchmarks.leases._server` starts etcd, prints its URL and process id, and stops it at end of input.
 """
 
 from __future__ import annotations
@@ -16,61 +16,61 @@ import attrs
 import trio
 import trio.testing
 
-from benchmarks._common._harness import Case, CaseFailed, Sample, Watch
+from benchmarks._common._harness import Case, CaseFailed, Sample, Stopwatch
 from benchmarks._common._processes import ROOT, Worker
 from examples._etcd import NoEtcd, etcd_server
 from leases import EtcdStore, LeasesError, StoreLimits
 
 LEASES: Final = 1000
-"""How many are there to be renewed, under ids of the length that a lease manager gives."""
+"""Number of leases to renew. Their ids are as long as those that a lease manager generates."""
 LEASE_TTL: Final = 600
-"""Seconds. They outlive a run, however busy the machine is."""
+"""Seconds. Long enough to outlast a run on a loaded machine."""
 LIMITS: Final = StoreLimits(min_ttl=2)
-"""What etcd takes by itself."""
+"""The minimum TTL of an etcd with default settings."""
 
 _FIRST_ID = 10**18
 
 
 @attrs.frozen
-class Server:
-    """An etcd that runs: the URL of a store on it, and its process id."""
+class EtcdProcess:
+    """The store URL and process id of a running etcd."""
 
     url: str
     pid: int
 
     @property
     def address(self) -> str:
-        """Its `host:port`."""
+        """The server's `host:port`."""
         return self.url.split("/")[2]
 
 
 def lease_ids(count: int = LEASES) -> range:
-    """The ids of the first so many leases."""
+    """Return the ids of the first `count` leases."""
     return range(_FIRST_ID, _FIRST_ID + count)
 
 
 def child(module: str, **variables: str) -> Worker:
-    """A module of the benchmarks as a process that answers, with some variables in its environment."""
+    """Return a worker that runs a benchmark module with additional environment variables."""
     path = os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
     env = {**os.environ, "PYTHONPATH": path, "NO_PROXY": "127.0.0.1", **variables}
     return Worker([sys.executable, "-m", f"benchmarks.{module}"], env=env)
 
 
 @contextmanager
-def etcd() -> Generator[Server, None, None]:
-    """A server with its leases for the length of the block; `CaseFailed` says why there is none."""
+def etcd() -> Generator[EtcdProcess, None, None]:
+    """Run etcd with the leases granted for the duration of the block. Raises `CaseFailed` if it cannot start."""
     with child("leases._server") as worker:
         answer = worker.ask("start", within=60)
         if "error" in answer:
             raise CaseFailed(str(answer["error"]))
-        server = Server(str(answer["url"]), int(answer["pid"]))
+        server = EtcdProcess(str(answer["url"]), int(answer["pid"]))
         run(_grant_all, server.url)
         yield server
 
 
 async def _grant_all(url: str) -> None:
     async with EtcdStore(url):
-        pass  # the default transport imports etcd3-py, or says that it is missing
+        pass  # fail early if etcd3-py, which the default transport needs, is missing
     async with EtcdStore(f"{url}?rpc=gateway") as store, trio.open_nursery() as nursery:
         left = iter(lease_ids())
 
@@ -83,8 +83,7 @@ async def _grant_all(url: str) -> None:
 
 
 def run(body: Callable[..., Awaitable[object]], *args: object, virtual: bool = False) -> None:
-    """`trio.run`, on a clock that skips every wait if it is virtual. What a store says is a failed case: that etcd3-py
-    is missing, that the server does not answer."""
+    """Call `trio.run`, optionally in virtual time, and convert store errors to `CaseFailed`."""
     clock = trio.testing.MockClock(autojump_threshold=0) if virtual else None
     try:
         trio.run(body, *args, clock=clock)
@@ -98,12 +97,12 @@ def run(body: Callable[..., Awaitable[object]], *args: object, virtual: bool = F
 
 
 def store_case(
-    name: str, family: str, n: int, body: Callable[[Watch, int], Awaitable[int]], *, virtual: bool = False
+    name: str, family: str, n: int, body: Callable[[Stopwatch, int], Awaitable[int]], *, virtual: bool = False
 ) -> Case:
-    """A case that is left out if its store fails. The body says how many operations it did."""
+    """Return a case that is skipped on store errors. `body` returns its operation count."""
 
     def measured(wanted: int) -> Sample:
-        watch, done = Watch(), 0
+        watch, done = Stopwatch(), 0
 
         async def main() -> None:
             nonlocal done

@@ -1,7 +1,7 @@
-"""The holder of claims is killed: how long until the next in line has them.
+"""Measure distributed lock failover after the holder is killed.
 
-`python -m benchmarks.leases._takeover` is a contender, in a process that can be killed. It answers to *stand* when it
-is in line for all claims, and to *hold* when it has them, with the times at which it got them.
+`python -m benchmarks.leases._takeover` runs one contender. It replies to `stand` once it is queued for all claims, and
+to `hold` with the acquisition times once it holds them all.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ import attrs
 import trio
 
 from benchmarks._common._processes import Worker
-from benchmarks.leases._distribution import Spread
-from benchmarks.leases._server import LIMITS, Server, child, run
+from benchmarks.leases._distribution import Distribution
+from benchmarks.leases._server import LIMITS, EtcdProcess, child, run
 from leases import Leases, MemoryStore, PrefixView, open_leases
 
 PREFIX: Final = "bench"
-WITHIN: Final = 60.0
-"""Seconds after which a contender that does not answer is given up."""
+TIMEOUT: Final = 60.0
+"""Timeout in seconds for a contender's reply."""
 
 
 @attrs.define
 class Contender:
-    """One that stands in line for a number of claims, each under a lease of its own."""
+    """A client that queues for several claims, each with its own lease."""
 
     leases: Leases
     claims: int
@@ -40,14 +40,14 @@ class Contender:
     entered: list[float] = attrs.field(factory=list[float])
     has_all: trio.Event = attrs.field(factory=trio.Event)
 
-    async def stand(self, nursery: trio.Nursery) -> None:
-        """Returns when it is in line for all of them."""
+    async def enqueue(self, nursery: trio.Nursery) -> None:
+        """Request all claims and return once every request is queued."""
         for number in range(self.claims):
             nursery.start_soon(self._contend, f"{PREFIX}/{number}")
         async with self.leases.hub.view(f"claims/{PREFIX}/") as line:
-            await line.until(self._is_in_line)
+            await line.until(self._is_queued)
 
-    def _is_in_line(self, line: PrefixView) -> bool:
+    def _is_queued(self, line: PrefixView) -> bool:
         mine = {kept.lease_id for kept in self.leases.manager.snapshot().leases}
         return sum(item.lease in mine for item in line.items.values()) == self.claims
 
@@ -63,26 +63,26 @@ class Contender:
 # ---------------------------------------------------------------- on the embedded store
 
 
-def embedded(claims: int, *, ttl: int = 10) -> Spread:
-    """Of a client that is cut off for good, in virtual time: exact."""
-    found: list[Spread] = []
+def embedded(claims: int, *, ttl: int = 10) -> Distribution:
+    """Measure failover from a permanently partitioned client. Virtual time makes the result exact."""
+    found: list[Distribution] = []
 
     async def main() -> None:
         store = MemoryStore()
         dead = store.client("dead")
         async with open_leases(store) as leases, trio.open_nursery() as living:
-            heir = Contender(leases, claims, ttl, trio.current_time)
+            successor = Contender(leases, claims, ttl, trio.current_time)
             async with open_leases(dead) as others, trio.open_nursery() as dying:
-                await Contender(others, claims, ttl).stand(dying)
-                await heir.stand(living)
+                await Contender(others, claims, ttl).enqueue(dying)
+                await successor.enqueue(living)
                 await trio.sleep(3 * ttl)
                 since = trio.current_time()
                 dead.partition()
                 dying.cancel_scope.cancel()
             with trio.fail_after(10 * ttl):
-                await heir.has_all.wait()
+                await successor.has_all.wait()
             living.cancel_scope.cancel()
-        found.append(Spread(ttl, tuple(at - since for at in heir.entered)))
+        found.append(Distribution(ttl, tuple(at - since for at in successor.entered)))
 
     run(main, virtual=True)
     return found[0]
@@ -91,25 +91,25 @@ def embedded(claims: int, *, ttl: int = 10) -> Spread:
 # ---------------------------------------------------------------- processes on etcd
 
 
-def on_etcd(server: Server, claims: int, kills: int, *, ttl: int = 2) -> Spread:
-    """Of processes that are killed one after the other, as by `kill -9`."""
+def on_etcd(server: EtcdProcess, claims: int, kills: int, *, ttl: int = 2) -> Distribution:
+    """Measure failover as successive holder processes receive SIGKILL."""
     taken: list[float] = []
     with ExitStack() as stack:
 
-        def stand() -> tuple[Worker, int]:
+        def enqueue() -> tuple[Worker, int]:
             variables = {"TENURE_BENCH_STORE": f"{server.url}?rpc=gateway", "TENURE_BENCH_CLAIMS": f"{claims} {ttl}"}
             worker = stack.enter_context(child("leases._takeover", **variables))
-            return worker, int(worker.ask("stand", within=WITHIN)["pid"])
+            return worker, int(worker.ask("stand", within=TIMEOUT)["pid"])
 
-        (_, holder), heir = stand(), stand()
+        (_, holder), successor = enqueue(), enqueue()
         for left in reversed(range(kills)):
             since = time.monotonic()
             os.kill(holder, signal.SIGKILL)
-            following = stand() if left else heir
-            taken += [at - since for at in heir[0].ask("hold", within=WITHIN)["entered"]]
-            holder, heir = heir[1], following
-        os.kill(holder, signal.SIGKILL)  # it need not leave in order
-    return Spread(ttl, tuple(taken))
+            following = enqueue() if left else successor
+            taken += [at - since for at in successor[0].ask("hold", within=TIMEOUT)["entered"]]
+            holder, successor = successor[1], following
+        os.kill(holder, signal.SIGKILL)  # no graceful shutdown needed
+    return Distribution(ttl, tuple(taken))
 
 
 async def _contend() -> None:
@@ -119,7 +119,7 @@ async def _contend() -> None:
         while line := await trio.to_thread.run_sync(sys.stdin.readline):
             answer: dict[str, object] = {"pid": os.getpid()}
             if line.strip() == "stand":
-                await contender.stand(nursery)
+                await contender.enqueue(nursery)
             else:
                 await contender.has_all.wait()
                 answer["entered"] = contender.entered

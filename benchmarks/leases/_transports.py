@@ -1,4 +1,4 @@
-"""The two transports of a store on etcd side by side: what a call costs its caller."""
+"""Compare the client CPU cost of the two etcd transports."""
 
 from __future__ import annotations
 
@@ -9,20 +9,22 @@ from typing import Final
 import attrs
 import trio
 
-from benchmarks._common._harness import Case, Results, Watch
-from benchmarks.leases._server import Server, lease_ids, store_case
+from benchmarks._common._harness import Case, Results, Stopwatch
+from benchmarks.leases._server import EtcdProcess, lease_ids, store_case
 from leases import NO_LEASE, Compare, EtcdStore, Put
 
 KEY: Final = "bench/key"
 VALUE: Final = b"v" * 128
-TOGETHER: Final = 100
-"""Leases in one renewal, as a lease manager has them."""
+RENEWAL_BATCH: Final = 100
+"""Leases per renewal call, as a lease manager batches them."""
 
 
 @attrs.frozen
 class Operation:
-    """One call, which says how many operations it did; how many of them are made at a time, and how many operations in
-    all by either transport, chosen so that both take about as long."""
+    """A store call that returns its operation count, its concurrency, and the totals per transport.
+
+    The totals are chosen so that both transports run for about the same time.
+    """
 
     call: Callable[[EtcdStore], Awaitable[int]]
     callers: int
@@ -31,7 +33,7 @@ class Operation:
 
 
 async def _renew(store: EtcdStore) -> int:
-    return len(await store.keep_alive(lease_ids(TOGETHER)))
+    return len(await store.keep_alive(lease_ids(RENEWAL_BATCH)))
 
 
 async def _put(store: EtcdStore) -> int:
@@ -57,7 +59,7 @@ OPERATIONS: Final = {
 }
 
 
-async def _repeat(watch: Watch, n: int, url: str, operation: Operation) -> int:
+async def _repeat(watch: Stopwatch, n: int, url: str, operation: Operation) -> int:
     done = 0
 
     async def repeat(store: EtcdStore, goal: int) -> None:
@@ -73,15 +75,15 @@ async def _repeat(watch: Watch, n: int, url: str, operation: Operation) -> int:
 
     async with EtcdStore(url) as store:
         await _put(store)
-        await together(store, 1)  # connections are there, and threads
+        await together(store, 1)  # warm up connections and threads
         done = 0
         with watch:
             await together(store, n)
     return done
 
 
-def cases(server: Server) -> list[Case]:
-    """Each operation by each transport, in one family."""
+def cases(server: EtcdProcess) -> list[Case]:
+    """Return a case for each operation and transport."""
     return [
         store_case(
             f"{rpc}.{name}", f"rpc.{name}", n, partial(_repeat, url=f"{server.url}?rpc={rpc}", operation=operation)
@@ -92,8 +94,8 @@ def cases(server: Server) -> list[Case]:
 
 
 def lines(results: Results) -> list[str]:
-    """Both for people; none if they did not run."""
-    head = ["", f"{'per CPU second':<24}{'gateway':>14}{'etcd3py':>14}{'times':>8}", "-" * 60]
+    """Format the comparison, or return no lines if the cases did not run."""
+    head = ["", f"{'per CPU second':<24}{'gateway':>14}{'etcd3py':>14}{'ratio':>8}", "-" * 60]
     rows: list[str] = []
     for name in OPERATIONS:
         native, threads = results.rate(f"gateway.{name}", "cpu"), results.rate(f"etcd3py.{name}", "cpu")

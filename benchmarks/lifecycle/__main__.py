@@ -25,7 +25,7 @@ FIGURES: Final = (
     ),
     Figure(
         "spawn_handle_vs_scope",
-        "the same with a handle / in a nursery with a scope for each",
+        "spawn with a handle / in a nursery with a scope for each",
         "tenure.group_spawn_handle",
         "raw.nursery_spawn_scope",
         0.6,
@@ -43,7 +43,7 @@ FIGURES: Final = (
     ),
     Figure(
         "metadata_vs_naive",
-        "contents of a hot resource made durable / each by itself",
+        "coalesced durable writes to one file / one fsync per write",
         "tenure.metadata_writes",
         "raw.naive_writes",
         20,
@@ -62,7 +62,7 @@ FIGURES: Final = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print the tables, write the JSON; the status is 0 whatever the figures are."""
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     options = _command.parser("lifecycle", "Measure the runtime.").parse_args(argv)
     channel = next(case for case in _trio_baseline.cases() if case.name == "raw.channel_burst")
     cases = [attrs.evolve(channel, family="channel"), *_cases.cases()]

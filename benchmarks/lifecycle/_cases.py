@@ -1,4 +1,4 @@
-"""The runtime's own cases, and the floors of plain Trio that they are measured against."""
+"""Runtime cases and their raw Trio baselines."""
 
 from __future__ import annotations
 
@@ -10,65 +10,65 @@ from pathlib import Path
 import trio
 import trio.testing
 
-from benchmarks._common._harness import Case, Watch, trio_case
+from benchmarks._common._harness import Case, Stopwatch, trio_case
 from benchmarks._common._trio_baseline import BURST, Meter, bursts
 from lifecycle import Budget, BudgetedQueue, MetadataTargets, MetadataWriter, open_runtime
 
-#: Tasks that are started before the starter waits for their end.
-CROWD = 100
+#: Tasks spawned before waiting for them to finish.
+BATCH = 100
 CONTENT = b"x" * 1024
 
 
 # ---------------------------------------------------------------- spawn
 
 
-async def _nothing() -> None:
+async def _noop() -> None:
     pass
 
 
-async def _nursery_spawn(watch: Watch, n: int) -> int:
-    """Tasks that do nothing, in a bare nursery."""
+async def _nursery_spawn(watch: Stopwatch, n: int) -> int:
+    """Spawn empty tasks in a nursery."""
     with watch:
-        for _ in range(max(1, n // CROWD)):
+        for _ in range(max(1, n // BATCH)):
             async with trio.open_nursery() as nursery:
-                for _ in range(CROWD):
-                    nursery.start_soon(_nothing)
-    return max(1, n // CROWD) * CROWD
+                for _ in range(BATCH):
+                    nursery.start_soon(_noop)
+    return max(1, n // BATCH) * BATCH
 
 
-async def _nursery_spawn_scope(watch: Watch, n: int) -> int:
-    """The same, each under a scope of its own, as it must be to be cancelled singly."""
+async def _nursery_spawn_scope(watch: Stopwatch, n: int) -> int:
+    """Spawn empty tasks with a cancel scope each, which individual cancellation requires."""
 
     async def scoped(scope: trio.CancelScope) -> None:
         with scope:
-            await _nothing()
+            await _noop()
 
     with watch:
-        for _ in range(max(1, n // CROWD)):
+        for _ in range(max(1, n // BATCH)):
             async with trio.open_nursery() as nursery:
-                for _ in range(CROWD):
+                for _ in range(BATCH):
                     nursery.start_soon(scoped, trio.CancelScope())
-    return max(1, n // CROWD) * CROWD
+    return max(1, n // BATCH) * BATCH
 
 
-async def _group_spawn(watch: Watch, n: int, *, handles: bool = False) -> int:
-    """The same in a task group, with every guarantee on; with `handles`, each can be cancelled singly and joined."""
+async def _group_spawn(watch: Stopwatch, n: int, *, handles: bool = False) -> int:
+    """Spawn empty tasks in a task group. With `handles`, each can be cancelled and joined."""
     async with open_runtime() as context:
         group = context.component("part").group
         start = group.spawn if handles else group.start_soon
         with watch:
-            for _ in range(max(1, n // CROWD)):
-                for _ in range(CROWD):
-                    start(_nothing)
-                while group.task_count:  # noqa: ASYNC110 (an event would be one more thing to pay for)
+            for _ in range(max(1, n // BATCH)):
+                for _ in range(BATCH):
+                    start(_noop)
+                while group.task_count:  # noqa: ASYNC110 (an event would add overhead)
                     await trio.lowlevel.checkpoint()
-    return max(1, n // CROWD) * CROWD
+    return max(1, n // BATCH) * BATCH
 
 
 # ---------------------------------------------------------------- budgets
 
 
-async def _permit(watch: Watch, n: int) -> None:
+async def _permit(watch: Stopwatch, n: int) -> None:
     """Reserve and release, three levels deep, by count and bytes."""
     root = Budget.root("process", count=1_000_000, bytes=1 << 40)
     leaf = root.child("tenant", count=10_000, bytes=1 << 30).child("requests", count=1000, bytes=1 << 20)
@@ -77,8 +77,8 @@ async def _permit(watch: Watch, n: int) -> None:
             leaf.reserve(100).release()
 
 
-async def _queue_burst(watch: Watch, n: int) -> int:
-    """`push` without a wait in bursts, received in another task, until that has caught up; as with the channel."""
+async def _queue_burst(watch: Stopwatch, n: int) -> int:
+    """Push bursts without blocking, waiting after each for the receiver to catch up."""
     queue = BudgetedQueue[int](Budget.root("queue", count=1000))
     meter = Meter()
     batch = list(range(BURST))
@@ -107,7 +107,7 @@ async def _queue_burst(watch: Watch, n: int) -> int:
 
 
 def _replace(target: Path, data: bytes) -> None:
-    """Write, sync, replace, sync the directory: what a careful program does for each content by itself."""
+    """Replace a file atomically: write, fsync, rename and fsync the directory."""
     fresh = target.with_suffix(".new")
     with fresh.open("wb") as file:
         file.write(data)
@@ -121,8 +121,8 @@ def _replace(target: Path, data: bytes) -> None:
         os.close(folder)
 
 
-async def _naive_writes(watch: Watch, n: int) -> None:
-    """One content after the other, each durable before the next."""
+async def _naive_writes(watch: Stopwatch, n: int) -> None:
+    """Make each write durable before starting the next."""
     with tempfile.TemporaryDirectory(prefix="tenure-bench-") as folder:
         target = Path(folder) / "state"
         with watch:
@@ -130,8 +130,8 @@ async def _naive_writes(watch: Watch, n: int) -> None:
                 await trio.to_thread.run_sync(_replace, target, CONTENT)
 
 
-async def _metadata_writes(watch: Watch, n: int) -> None:
-    """As many contents of one hot resource handed to the writer, timed until the last is durable."""
+async def _metadata_writes(watch: Stopwatch, n: int) -> None:
+    """Submit writes to one resource and wait until the last is durable."""
     with tempfile.TemporaryDirectory(prefix="tenure-bench-") as folder:
         target = Path(folder) / "state"
         writer = MetadataWriter("bench", MetadataTargets())
@@ -141,7 +141,7 @@ async def _metadata_writes(watch: Watch, n: int) -> None:
             with watch:
                 for number in range(n):
                     receipt = writer.submit_next("state", target, CONTENT)
-                    if number % CROWD == 0:
+                    if number % BATCH == 0:
                         await trio.lowlevel.checkpoint()
                 await receipt.durable()  # type: ignore[union-attr]  # the target is the resource's own
             writer.stop_admission()
@@ -150,16 +150,16 @@ async def _metadata_writes(watch: Watch, n: int) -> None:
 # ---------------------------------------------------------------- lanes
 
 
-async def _to_thread(watch: Watch, n: int) -> None:
-    """A call in a thread, one after the other."""
+async def _to_thread(watch: Stopwatch, n: int) -> None:
+    """Time sequential `trio.to_thread.run_sync` calls."""
     await trio.to_thread.run_sync(_blocking)
     with watch:
         for _ in range(n):
             await trio.to_thread.run_sync(_blocking)
 
 
-async def _lane_call(watch: Watch, n: int) -> None:
-    """The same through a lane: admitted, recorded, with both of its time limits."""
+async def _lane_call(watch: Stopwatch, n: int) -> None:
+    """Time sequential lane calls, including admission, accounting and both timeouts."""
     async with open_runtime() as context:
         run = context.lanes.storage_io.run
         await run(_blocking)
@@ -173,7 +173,7 @@ def _blocking() -> None:
 
 
 def cases() -> list[Case]:
-    """Each with its floor, in one family."""
+    """Return the cases, each in the family of its baseline."""
     return [
         trio_case("raw.nursery_spawn", "spawn", 30_000, _nursery_spawn),
         trio_case("raw.nursery_spawn_scope", "spawn", 30_000, _nursery_spawn_scope),

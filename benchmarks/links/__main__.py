@@ -16,7 +16,7 @@ from benchmarks._common._harness import interleave
 from benchmarks._common._results import Figure, document, table
 from benchmarks.links import _cases
 from benchmarks.links._tables import cost_lines, costs
-from benchmarks.tubes._tables import Beside
+from benchmarks.tubes._tables import ExtraRatio
 
 FIGURES: Final = (
     Figure("ask_256_vs_tcp", "asks, 256 in flight / raw Trio TCP", "tenure.ask_256", "tcp.ask_256", 0.7),
@@ -27,7 +27,7 @@ FIGURES: Final = (
         "websocket.oneway_100B",
         5,
     ),
-    Beside(
+    ExtraRatio(
         "bulk_p99_ratio",
         "p99 of asks while payloads of 1 MiB stream / without them",
         "tenure.ask_beside_1M",
@@ -40,7 +40,7 @@ FIGURES: Final = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print the tables, write the JSON; the status is 0 whatever the figures are."""
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     options = _command.parser("links", "Measure messages between nodes in two processes.").parse_args(argv)
     rounds, scale = _command.size(options)
     left_out: dict[str, str] = {}

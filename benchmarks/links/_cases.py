@@ -1,4 +1,4 @@
-"""What is measured between two processes, and by whom."""
+"""The workloads and transports of the link benchmarks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Final
 
 from benchmarks._common._harness import Case, CaseFailed
 from benchmarks._common._processes import ROOT, Worker
-from benchmarks._environments import SCRIPTS, Peer, make
+from benchmarks._environments import SCRIPTS, Peer, ensure_environment
 
 LOADS: Final[Mapping[str, int]] = {
     "ask_1": 500,
@@ -22,28 +22,30 @@ LOADS: Final[Mapping[str, int]] = {
     "ask_alone": 1_000,
     "ask_beside_1M": 400,
 }
-"""Each load of `_peers/_link.py`, and how many messages it has."""
+"""Message counts for the workloads in `_peers/_link.py`."""
 
 PEERS: Final = (
-    Peer("xoscar", "xoscar_link.py", "xoscar>=0.12.2,<0.13"),  # in the environment that other benchmarks have for it
+    Peer("xoscar", "xoscar_link.py", "xoscar>=0.12.2,<0.13"),  # shares the actor benchmark's environment
     Peer("grpc", "grpc_link.py", "grpcio>=1.78,<2"),
 )
 
 
 def cases(stack: ExitStack, *, quick: bool, left_out: dict[str, str]) -> list[Case]:
-    """All loads on all, each in two processes that run until the stack is left. With `quick` only those peers take part
-    that have an environment; why one is missing goes to `left_out`."""
+    """Return a case for each workload and transport. Their processes run until `stack` closes.
+
+    With `quick`, peers without an environment are skipped, and the reason goes into `left_out`.
+    """
     made = [
-        *_cases(stack, "tenure", _here("tenure_link.py")),
-        *_cases(stack, "tcp", _here("tcp_link.py")),
-        *_cases(stack, "tcp_tasks", _here("tcp_link.py", TENURE_BENCH_TASKS="1")),
-        *_cases(stack, "websocket", _here("trio_websocket_link.py")),
+        *_cases(stack, "tenure", _local_worker("tenure_link.py")),
+        *_cases(stack, "tcp", _local_worker("tcp_link.py")),
+        *_cases(stack, "tcp_tasks", _local_worker("tcp_link.py", TENURE_BENCH_TASKS="1")),
+        *_cases(stack, "websocket", _local_worker("trio_websocket_link.py")),
     ]
     for peer in PEERS:
         try:
             if quick and not peer.ready():
-                raise CaseFailed("no environment yet; a run without --quick makes it")
-            make(peer)
+                raise CaseFailed("no environment yet; a run without --quick creates it")
+            ensure_environment(peer)
         except CaseFailed as failure:
             left_out[peer.name] = str(failure)
         else:
@@ -51,8 +53,8 @@ def cases(stack: ExitStack, *, quick: bool, left_out: dict[str, str]) -> list[Ca
     return made
 
 
-def _here(script: str, **variables: str) -> Worker:
-    """A script that needs nothing but what Tenure does."""
+def _local_worker(script: str, **variables: str) -> Worker:
+    """Return a worker for a script that runs in the current environment."""
     path = os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
     return Worker([sys.executable, "-B", str(SCRIPTS / script)], env={**os.environ, "PYTHONPATH": path, **variables})
 

@@ -1,4 +1,4 @@
-"""What only links have: tables of what a message costs both processes, and of how long an answer takes."""
+"""The cost and latency table of the link benchmarks."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from benchmarks._common._harness import Results
 
 
 def costs(results: Results) -> dict[str, dict[str, float]]:
-    """Of each case, for one message: microseconds of the processors of both ends, and of the wall. Where latency was
-    measured, in milliseconds, and the megabytes a second that streamed meanwhile."""
+    """Return CPU (both processes) and wall microseconds per message for each case.
+
+    Latency cases also have percentiles in milliseconds and the concurrent bulk throughput in MB/s.
+    """
     found: dict[str, dict[str, float]] = {}
     for name in results.samples:
         cpu, wall = results.rate(name, "cpu"), results.rate(name, "wall")
@@ -24,7 +26,7 @@ def costs(results: Results) -> dict[str, dict[str, float]]:
 
 
 def cost_lines(found: Mapping[str, Mapping[str, float]]) -> list[str]:
-    """The same for people: all that had one load stand together."""
+    """Format the result of `costs` as a table grouped by workload."""
     head = f"{'between two processes':<28}{'CPU us':>10}{'wall us':>10}{'p50 ms':>10}{'p99 ms':>10}{'MB/s':>10}"
     lines = ["", head, "-" * len(head)]
     for name in sorted(found, key=lambda name: name.partition(".")[::-1]):

@@ -1,4 +1,4 @@
-"""`python -m benchmarks.metrics [--quick] [--json FILE]`: what a scrape costs when there are many actors.
+"""`python -m benchmarks.metrics [--quick] [--json FILE]`: the cost of a scrape with many actors.
 
 Ratios of cases that ran interleaved, the median over at least five rounds. See `README.md`.
 """
@@ -11,7 +11,7 @@ from typing import Final
 
 from benchmarks._common import _command
 from benchmarks._common._results import Figure
-from benchmarks.leases._distribution import Most
+from benchmarks.leases._distribution import BoundedFigure
 from benchmarks.metrics import _cases
 
 FIGURES: Final = (
@@ -19,17 +19,17 @@ FIGURES: Final = (
         "scrape_10000_vs_100", "metrics of 10,000 actors / of 100", "actors.many", "actors.few", 1.2, "cost",
     ),
     Figure(
-        "page_10000_vs_100", "the same with those of the runtime", "program.many", "program.few", 1.2, "cost",
+        "page_10000_vs_100", "including runtime metrics", "program.many", "program.few", 1.2, "cost",
     ),
-    Most(
-        "longest_pause", "seconds that the loop was away, scraped and counted", "program.pause", wanted=0.005,
+    BoundedFigure(
+        "longest_pause", "longest event loop stall while scraping, seconds", "program.pause", target=0.005,
         key="longest",
     ),
 )  # fmt: skip
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print the tables, write the JSON; the status is 0 whatever the figures are."""
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     options = _command.parser("metrics", "Measure scrapes.").parse_args(argv)
     cases = _cases.cases(_command.idle_count(options))
     return _command.measure(options, cases, FIGURES)

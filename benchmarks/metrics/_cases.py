@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from actors import ActorMetrics, Inbox, open_system
-from benchmarks._common._harness import Case, Watch, trio_case
+from benchmarks._common._harness import Case, Stopwatch, trio_case
 from lifecycle import DiagnosticsSampler, RuntimeMetrics, metrics_page
 
 if TYPE_CHECKING:
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
     from actors import System
 
-#: Classes that the actors are of.
+#: Number of distinct actor classes.
 CLASSES = 20
-#: Seconds between two looks at all actors: fifty times as often as it is usual, so that they fall between the scrapes.
-EVERY = 0.1
-#: Seconds that the one sleeps who feels the pauses.
+#: Seconds. Fifty times the default frequency, so that sampling overlaps the scrapes.
+SAMPLE_INTERVAL = 0.1
+#: Sleep interval in seconds of the task that detects stalls.
 TICK = 0.0005
 
 
@@ -36,17 +36,17 @@ def _body(number: int) -> Any:
 
 
 def _actors(system: System) -> Callable[[], object]:
-    return ActorMetrics(system, every=EVERY).page
+    return ActorMetrics(system, every=SAMPLE_INTERVAL).page
 
 
 def _program(system: System) -> Callable[[], object]:
     sampler = DiagnosticsSampler(system.service)
-    system.service.group.spawn_cancellable(sampler.run, EVERY)
-    return metrics_page(RuntimeMetrics(sampler.sample), ActorMetrics(system, every=EVERY))
+    system.service.group.spawn_cancellable(sampler.run, SAMPLE_INTERVAL)
+    return metrics_page(RuntimeMetrics(sampler.sample), ActorMetrics(system, every=SAMPLE_INTERVAL))
 
 
-async def _scrape(watch: Watch, n: int, *, actors: int, page_of: Callable[[System], Callable[[], object]]) -> None:
-    """Read the page. What is done between scrapes, in the background, is not in the time."""
+async def _scrape(watch: Stopwatch, n: int, *, actors: int, page_of: Callable[[System], Callable[[], object]]) -> None:
+    """Time rendering of the metrics page, excluding background sampling."""
     async with open_system(name="bench") as system:
         page = page_of(system)
         bodies = [_body(number) for number in range(CLASSES)]
@@ -62,20 +62,19 @@ async def _scrape(watch: Watch, n: int, *, actors: int, page_of: Callable[[Syste
         watch.wall, watch.cpu = wall, cpu
 
 
-async def _pause(watch: Watch, n: int, *, actors: int) -> None:
-    """Scrape and tell, and note the longest time for which the loop worked before a task that sleeps had its turn. By
-    the CPU time of the thread: other programs are not in it."""
+async def _pause(watch: Stopwatch, n: int, *, actors: int) -> None:
+    """Measure the longest event loop stall during scrapes, in thread CPU time to exclude other processes."""
     longest = 0.0
-    felt = trio.Event()
+    ticked = trio.Event()
 
-    async def feel() -> None:
+    async def detect_stalls() -> None:
         nonlocal longest
         last = time.thread_time()
         while True:
             await trio.sleep(TICK)
             now = time.thread_time()
             longest, last = max(longest, now - last), now
-            felt.set()
+            ticked.set()
 
     async with open_system(name="bench") as system:
         page = _program(system)
@@ -84,25 +83,25 @@ async def _pause(watch: Watch, n: int, *, actors: int) -> None:
         page()
         await trio.testing.wait_all_tasks_blocked()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(feel)
+            nursery.start_soon(detect_stalls)
             with watch:
                 for number in range(n):
                     refs[number % actors].tell(number)
                     await page.render_async_()  # as the HTTP server does
                     await trio.sleep(10 * TICK)
-            await felt.wait()
+            await ticked.wait()
             nursery.cancel_scope.cancel()
     watch.extra["longest"] = longest
 
 
-def cases(most: int) -> list[Case]:
-    """Those of one page are in one family. `most` is the number of many actors."""
-    few = max(1, most // 100)
+def cases(many: int) -> list[Case]:
+    """Return cases with `many` actors and with a hundredth as many."""
+    few = max(1, many // 100)
     return [
         *(
             trio_case(f"{name}.{label}", name, 1000, partial(_scrape, actors=count, page_of=page_of))
             for name, page_of in (("actors", _actors), ("program", _program))
-            for label, count in (("few", few), ("many", most))
+            for label, count in (("few", few), ("many", many))
         ),
-        trio_case("program.pause", "pause", 300, partial(_pause, actors=most)),
+        trio_case("program.pause", "pause", 300, partial(_pause, actors=many)),
     ]

@@ -1,6 +1,6 @@
-"""`python -m benchmarks.page [--quick] [--json FILE]`: what it costs a node that somebody looks at its page.
+"""`python -m benchmarks.page [--quick] [--json FILE]`: the cost of a dashboard viewer.
 
-10,000 actors get 2,000 messages a second. See `README.md`.
+The workload is 2,000 messages per second across 10,000 actors. See `README.md`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from benchmarks.page._viewer import frames, viewer
 
 ACTORS: Final = 10_000
 SECONDS: Final = 15
-"""How long each case is looked at, in a full run."""
+"""Duration of each case in a full run."""
 
 FIGURES: Final = (
     Figure(
@@ -35,8 +35,8 @@ FIGURES: Final = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print the tables, write the JSON; the status is 0 whatever the figures are."""
-    options = _command.parser("page", "Measure what the live page costs.").parse_args(argv)
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
+    options = _command.parser("page", "Measure the dashboard's overhead.").parse_args(argv)
     rounds, scale = _command.size(options)
     actors = ACTORS if options.scale is None else max(100, int(ACTORS * options.scale))
     with ExitStack() as stack:
@@ -46,23 +46,23 @@ def main(argv: Sequence[str] | None = None) -> int:
             _cases(stack, node, f"http://{host}:{port}"), rounds, scale=scale, progress=_command.progress
         )
 
-    seen = {name: results.extra(case, name) for case, name, _ in SEEN}
+    seen = {name: results.extra(case, name) for case, name, _ in EXTRA_FIGURES}
     found = document(results, quick=options.quick, rounds=rounds, scale=scale, left_out={}, figures=FIGURES) | seen
     print(table(results, (), {}, FIGURES))
-    for (_, name, says), value in zip(SEEN, seen.values(), strict=True):
-        print(f"{name:<24}{'-' if value is None else format(value, ',.1f'):>8}  {says}")
+    for (_, name, description), value in zip(EXTRA_FIGURES, seen.values(), strict=True):
+        print(f"{name:<24}{'-' if value is None else format(value, ',.1f'):>8}  {description}")
     if options.json is not None:
         _command.write(found, options.json)
     return 0
 
 
-SEEN: Final = (
-    ("page.viewer", "bytes_per_second", "bytes to the viewer in a second"),
-    ("page.scrolled", "frame", "milliseconds between two frames of a browser that scrolls through all actors"),
-    ("page.scrolled", "frame_p99", "the same for the slowest frame in a hundred"),
-    ("page.scrolled", "busy", "milliseconds of CPU that its main thread takes in each second"),
+EXTRA_FIGURES: Final = (
+    ("page.viewer", "bytes_per_second", "bytes per second sent to the viewer"),
+    ("page.scrolled", "frame", "median frame time while scrolling, ms"),
+    ("page.scrolled", "frame_p99", "p99 frame time while scrolling, ms"),
+    ("page.scrolled", "busy", "browser main thread CPU, ms per second"),
 )
-"""Of which case, by what name, and what it is."""
+"""Additional results, as (case, key, description)."""
 
 
 def _node(actors: int) -> Worker:
@@ -80,17 +80,17 @@ def _cases(stack: ExitStack, node: Worker, url: str) -> list[Case]:
 
 
 def _with_viewer(node: Worker, url: str, n: int) -> Sample:
-    async def look() -> Sample:
+    async def measure() -> Sample:
         async with viewer(url) as seen:
             before = seen.received
             sample = await trio.to_thread.run_sync(partial(node.run, "viewer", n, within=120))
             return attrs.evolve(sample, extra={"bytes_per_second": (seen.received - before) / sample.wall})
 
-    return trio.run(look)
+    return trio.run(measure)
 
 
 def _scroller(stack: ExitStack, url: str) -> Callable[[int], Sample]:
-    """The browser is started at its first case, and stays."""
+    """Return the scrolling case. The browser starts on first use and is reused."""
     address: list[str] = []
 
     def scroll(n: int) -> Sample:

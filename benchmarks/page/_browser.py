@@ -1,4 +1,4 @@
-"""A browser for benchmarks and tests of pages: headless Chromium, driven over its DevTools protocol."""
+"""Drive headless Chromium through the DevTools protocol, for benchmarks and tests."""
 
 from __future__ import annotations
 
@@ -24,56 +24,55 @@ OPTIONS = (
     "--disable-dev-shm-usage", "--remote-debugging-port=0", "--window-size=1280,800",
 )  # fmt: skip
 
-LARGEST = 64 << 20
-"""Bytes of a message: a screenshot is one."""
+MAX_BYTES = 64 << 20
+"""Maximum DevTools message size, large enough for a screenshot."""
 
 KEYS = {"Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}
 
 
 class NoBrowser(Exception):
-    """There is none on this machine."""
+    """Chromium is not installed."""
 
     def __str__(self) -> str:
-        return "there is no chromium: apt install chromium"
+        return "Chromium is not installed: apt install chromium"
 
 
 @contextmanager
 def browser(folder: Path | None = None) -> Generator[str]:
-    """A browser for the length of a block: the address at which it is driven. Its files are below `folder`. Raises
-    `NoBrowser`."""
+    """Run a browser with its profile under `folder`, and yield its DevTools URL. Raises `NoBrowser`."""
     program = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
     if program is None:
         raise NoBrowser
-    place = Path(tempfile.mkdtemp(prefix="tenure-browser-", dir=folder))
+    profile = Path(tempfile.mkdtemp(prefix="tenure-browser-", dir=folder))
     sandbox = ("--no-sandbox",) if os.geteuid() == 0 else ()
     process = subprocess.Popen(
-        [program, *OPTIONS, *sandbox, f"--user-data-dir={place}", "about:blank"],
-        env={**os.environ, "TMPDIR": str(place)},  # or else it leaves a folder behind
+        [program, *OPTIONS, *sandbox, f"--user-data-dir={profile}", "about:blank"],
+        env={**os.environ, "TMPDIR": str(profile)},  # or else it leaves a folder behind
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
     try:
-        yield _address(process, place / "DevToolsActivePort")
+        yield _address(process, profile / "DevToolsActivePort")
     finally:
-        os.killpg(process.pid, signal.SIGKILL)  # not waited for before: until then the id belongs to no one else
+        os.killpg(process.pid, signal.SIGKILL)  # before reaping, so that the group id cannot have been reused
         process.wait()
-        _remove(place)
+        _remove(profile)
 
 
-def _remove(place: Path) -> None:
-    """Remove the files of a browser, whose last processes may still be ending."""
-    given_up = time.monotonic() + 10
-    while place.exists() and time.monotonic() < given_up:
-        shutil.rmtree(place, ignore_errors=True)
+def _remove(profile: Path) -> None:
+    """Delete the profile, retrying while the browser's processes exit."""
+    deadline = time.monotonic() + 10
+    while profile.exists() and time.monotonic() < deadline:
+        shutil.rmtree(profile, ignore_errors=True)
         time.sleep(0.01)
 
 
 def _address(process: subprocess.Popen[bytes], file: Path) -> str:
-    given_up = time.monotonic() + 60
+    deadline = time.monotonic() + 60
     while True:
-        assert process.poll() is None, "the browser has ended"
-        assert time.monotonic() < given_up, "the browser does not start"
+        assert process.poll() is None, "the browser exited during startup"
+        assert time.monotonic() < deadline, "browser startup timed out"
         lines = file.read_text().split() if file.exists() else []
         if len(lines) == 2:
             return f"ws://127.0.0.1:{lines[0]}{lines[1]}"
@@ -81,7 +80,7 @@ def _address(process: subprocess.Popen[bytes], file: Path) -> str:
 
 
 class Tab:
-    """A tab of the browser. `problems` are all errors, warnings of the console and broken policies so far."""
+    """A browser tab. `problems` collects exceptions, console warnings and policy violations."""
 
     def __init__(self, connection: WebSocketConnection) -> None:
         self.problems: list[str] = []
@@ -92,7 +91,7 @@ class Tab:
         self._answered = trio.Condition()
 
     async def call(self, method: str, **parameters: object) -> dict[str, Any]:
-        """A command of the protocol; what it answers."""
+        """Send a DevTools command and return its result."""
         self._serial += 1
         number = self._serial
         message: dict[str, Any] = {"id": number, "method": method, "params": parameters}
@@ -109,7 +108,7 @@ class Tab:
         return result
 
     async def listen(self) -> None:
-        """Take what the browser says, until it has ended."""
+        """Dispatch replies and events until the connection closes."""
         try:
             while True:
                 message = json.loads(await self._connection.get_message())
@@ -118,11 +117,11 @@ class Tab:
                         self._answers[message["id"]] = message
                         self._answered.notify_all()
                 else:
-                    self._note(message["method"], message["params"])
+                    self._record_event(message["method"], message["params"])
         except ConnectionClosed:
             pass
 
-    def _note(self, event: str, details: dict[str, Any]) -> None:
+    def _record_event(self, event: str, details: dict[str, Any]) -> None:
         match event:
             case "Runtime.exceptionThrown":
                 self.problems.append(json.dumps(details["exceptionDetails"]))
@@ -134,7 +133,7 @@ class Tab:
                 pass
 
     async def open(self) -> None:
-        """Make the tab."""
+        """Create the tab and attach to it."""
         target = await self.call("Target.createTarget", url="about:blank")
         session = await self.call("Target.attachToTarget", targetId=target["targetId"], flatten=True)
         self._session = session["sessionId"]
@@ -142,17 +141,17 @@ class Tab:
             await self.call(f"{domain}.enable")
 
     async def go(self, url: str) -> None:
-        """Open an address."""
+        """Navigate to `url`."""
         await self.call("Page.navigate", url=url)
 
     async def run(self, script: str) -> Any:
-        """The value of an expression in the page."""
+        """Evaluate a JavaScript expression and return its value."""
         answer = await self.call("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
         assert "exceptionDetails" not in answer, answer["exceptionDetails"]
         return answer["result"].get("value")
 
     async def until(self, script: str, within: float = 40) -> Any:
-        """Wait until an expression is true; its value."""
+        """Poll an expression until it is truthy, and return its value."""
         with trio.move_on_after(within):
             while True:
                 found = await self.run(script)
@@ -162,7 +161,7 @@ class Tab:
         raise AssertionError(f"never true: {script}; problems: {self.problems}")
 
     async def click(self, selector: str) -> None:
-        """Click into the middle of an element, as a mouse does."""
+        """Send a mouse click to the center of an element."""
         find = f"document.querySelector({json.dumps(selector)})"
         await self.until(find + " !== null")
         x, y = await self.run(
@@ -181,33 +180,33 @@ class Tab:
         await self.call("Input.dispatchKeyEvent", type="keyUp", key=key, windowsVirtualKeyCode=code)
 
     async def type(self, text: str) -> None:
-        """Type a text where the cursor is."""
+        """Insert text at the cursor."""
         await self.call("Input.insertText", text=text)
 
     async def resize(self, width: int, height: int, *, dark: bool = False, scale: float = 1) -> None:
-        """Let it be a screen of that size, with light or dark colours."""
+        """Set the viewport size and color scheme."""
         await self.call(
             "Emulation.setDeviceMetricsOverride",
             width=width, height=height, deviceScaleFactor=scale, mobile=False,
         )  # fmt: skip
-        colours = [{"name": "prefers-color-scheme", "value": "dark" if dark else "light"}]
-        await self.call("Emulation.setEmulatedMedia", features=colours)
+        colors = [{"name": "prefers-color-scheme", "value": "dark" if dark else "light"}]
+        await self.call("Emulation.setEmulatedMedia", features=colors)
 
     async def picture(self) -> bytes:
-        """What it looks like, as PNG."""
+        """Return a PNG screenshot."""
         return base64.b64decode((await self.call("Page.captureScreenshot", format="png"))["data"])
 
 
 @asynccontextmanager
 async def open_tab(address: str) -> AsyncGenerator[Tab]:
-    """A tab for the length of a block."""
-    async with trio.open_nursery() as nursery, open_websocket_url(address, max_message_size=LARGEST) as connection:
+    """Open a tab for the duration of the block."""
+    async with trio.open_nursery() as nursery, open_websocket_url(address, max_message_size=MAX_BYTES) as connection:
         tab = Tab(connection)
         nursery.start_soon(tab.listen)
         await tab.open()
         try:
             yield tab
         finally:
-            with trio.move_on_after(5, shield=True):  # it would go on, and slow down the others
+            with trio.move_on_after(5, shield=True):  # an open tab would slow down later ones
                 await tab.call("Page.close")
         nursery.cancel_scope.cancel()

@@ -1,7 +1,7 @@
-"""The node whose page is looked at: many actors, and a steady stream of messages to any of them.
+"""The process under test: many actors, a steady message stream and a dashboard.
 
-Reads lines `LOAD MESSAGES` and answers each in JSON, when so many messages have been handled, with the CPU time that
-this took. The line `address` is answered with where the page is.
+It replies in JSON to `LOAD MESSAGES` with the CPU time for that many messages, and to `address` with the dashboard's
+address.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ import trio
 from actors import Actor, Child, Ref, handles, one_for_one, open_system
 from actors.page import GetAddress, LivePage
 
-GROUP: Final = 100
-"""Actors below each parent."""
+GROUP_SIZE: Final = 100
+"""Actors per subtree."""
 
 PER_SECOND: Final = 2000
 TICK: Final = 0.01
 
 
-class Job:
-    """Something to do."""
+class Increment:
+    """An empty message."""
 
 
-class Counter(Actor[Job]):
-    """Counts, and may have children."""
+class Counter(Actor[Increment]):
+    """An actor that counts messages and optionally spawns children."""
 
     def __init__(self, children: int = 0) -> None:
         self.children = children
@@ -40,15 +40,15 @@ class Counter(Actor[Job]):
         for number in range(self.children):
             await self.context.spawn(Counter, name=f"worker-{number}")
 
-    @handles(Job)
-    def job(self, msg: Job) -> None:
+    @handles(Increment)
+    def job(self, msg: Increment) -> None:
         """Count."""
         self.count += 1
 
 
-async def send(refs: list[Ref[Job]]) -> None:
-    """The load, for ever."""
-    job, choose = Job(), random.Random(0)
+async def send(refs: list[Ref[Increment]]) -> None:
+    """Send messages to random actors at a fixed rate until cancelled."""
+    job, choose = Increment(), random.Random(0)
     due = trio.current_time()
     while True:
         due += TICK
@@ -59,8 +59,8 @@ async def send(refs: list[Ref[Job]]) -> None:
 
 async def main(actors: int) -> None:
     async with open_system(name="node") as system, trio.open_nursery() as nursery:
-        for number in range(max(1, actors // GROUP)):
-            await system.spawn(Counter, GROUP - 1, name=f"group-{number}")
+        for number in range(max(1, actors // GROUP_SIZE)):
+            await system.spawn(Counter, GROUP_SIZE - 1, name=f"group-{number}")
         await system.supervise(one_for_one(), Child(LivePage, name="page"))
         address = await system.find("/page", LivePage).ask(GetAddress())
         nursery.start_soon(
@@ -76,7 +76,7 @@ async def main(actors: int) -> None:
 
 
 async def measure(messages: int) -> dict[str, float]:
-    """How long so many messages take, and everything else beside them."""
+    """Measure the whole process for as long as `messages` messages take to send."""
     cpu, wall = time.process_time(), time.perf_counter()
     await trio.sleep(messages / PER_SECOND)
     return {"n": messages, "cpu": time.process_time() - cpu, "wall": time.perf_counter() - wall}

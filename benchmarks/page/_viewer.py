@@ -1,4 +1,4 @@
-"""Those who look at the page: one that only counts bytes, and a browser whose frames are timed."""
+"""Dashboard clients: a minimal WebSocket viewer, and a browser that records frame times."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ SCROLL: Final = """new Promise((resolve) => {
     else resolve(frames.slice(1));
   });
 })"""
-"""Scrolls by a line and a half in each frame; the milliseconds between frames."""
+"""A script that scrolls 40 pixels per frame and returns the frame times in milliseconds."""
 
 
 @attrs.define
 class Viewer:
-    """What a page would do, without drawing it."""
+    """Statistics of a viewer that renders nothing."""
 
     received: int = 0
-    """Bytes of messages."""
+    """Total message bytes."""
 
 
 @asynccontextmanager
 async def viewer(url: str) -> AsyncGenerator[Viewer]:
-    """Somebody who looks at the first lines for the length of a block, and has got them."""
+    """Subscribe to the first 60 rows for the duration of the block. Waits for the first update."""
     seen, begun = Viewer(), trio.Event()
     async with (
         trio.open_nursery() as nursery,
@@ -46,7 +46,7 @@ async def viewer(url: str) -> AsyncGenerator[Viewer]:
     ):
         await socket.send_message(json.dumps({"wish": {"count": 60}}))
 
-        async def look() -> None:
+        async def receive() -> None:
             try:
                 while True:
                     message = await socket.get_message()
@@ -56,22 +56,21 @@ async def viewer(url: str) -> AsyncGenerator[Viewer]:
             except ConnectionClosed:
                 pass
 
-        nursery.start_soon(look)
+        nursery.start_soon(receive)
         await begun.wait()
         yield seen
         nursery.cancel_scope.cancel()
 
 
 async def frames(browser: str, url: str, seconds: float) -> dict[str, float]:
-    """Milliseconds between the frames of a browser that scrolls through all actors: median, the slowest in a hundred,
-    and how many milliseconds of CPU its main thread takes in each second."""
+    """Scroll the table. Return median and p99 frame time, and main thread CPU per second, in milliseconds."""
     async with open_tab(browser) as tab:
         await tab.go(url)
         await tab.until("document.querySelectorAll('.line').length > 20")
         await tab.call("Performance.enable", timeDomain="threadTicks")
-        before = await _worked(tab.call)
+        before = await _main_thread_cpu(tab.call)
         times: list[float] = await tab.run(SCROLL.replace("SECONDS", str(seconds)))
-        worked = await _worked(tab.call) - before
+        worked = await _main_thread_cpu(tab.call) - before
     return {
         "frame": statistics.median(times),
         "frame_p99": sorted(times)[int(len(times) * 0.99)],
@@ -79,6 +78,6 @@ async def frames(browser: str, url: str, seconds: float) -> dict[str, float]:
     }
 
 
-async def _worked(call: Any) -> float:
+async def _main_thread_cpu(call: Any) -> float:
     metrics = (await call("Performance.getMetrics"))["metrics"]
     return float(next(metric["value"] for metric in metrics if metric["name"] == "TaskDuration"))

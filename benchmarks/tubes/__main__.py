@@ -1,7 +1,6 @@
 """`python -m benchmarks.tubes [--quick] [--json FILE]`: `tenure tubes` against beanstalkd, with the same clients.
 
-By the CPU time of the server's processes, as Linux tells it; and against a bare Trio server that sends back what it
-gets, and what the disk does by itself. See `README.md`.
+Measures server CPU time (Linux only). A Trio echo server and raw disk writes are further baselines. See `README.md`.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from benchmarks._common import _command
 from benchmarks._common._harness import interleave
 from benchmarks._common._results import Figure, document, table
 from benchmarks.tubes import _cases
-from benchmarks.tubes._tables import Beside, busy_clients, cost_lines, costs
+from benchmarks.tubes._tables import ExtraRatio, busy_clients, cost_lines, costs
 
 FIGURES: Final = (
     Figure(
@@ -27,16 +26,16 @@ FIGURES: Final = (
     ),
     Figure(
         "sequential_vs_echo",
-        "the same / a bare Trio server that sends them back",
+        "sequential commands / Trio echo server",
         "tenure.sequential",
         "trio.sequential",
         0.85,
     ),
-    Figure("pipelined_16", "one client, 16 in one write", "tenure.pipelined", "beanstalkd.pipelined", 1.5),
-    Figure("clients_16x16", "16 such clients", "tenure.clients", "beanstalkd.clients", 1),
+    Figure("pipelined_16", "one client, pipeline depth 16", "tenure.pipelined", "beanstalkd.pipelined", 1.5),
+    Figure("clients_16x16", "16 clients, pipeline depth 16", "tenure.clients", "beanstalkd.clients", 1),
     Figure(
         "four_processes",
-        "the same, by two owners and two frontends, each a process / one process",
+        "two owner and two frontend processes / one process",
         "processes.clients",
         "tenure.clients",
         1,
@@ -44,7 +43,7 @@ FIGURES: Final = (
     ),
     Figure(
         "synced_16",
-        "16 clients, one at a time each, all on the disk before the answer",
+        "16 clients, fsync before every reply / beanstalkd",
         "tenure.synced",
         "beanstalkd.synced",
         5,
@@ -52,18 +51,18 @@ FIGURES: Final = (
     ),
     Figure(
         "synced_16_vs_disk",
-        "or: the same / records that the disk takes in groups of 16",
+        "alternative target: the same load / raw disk, 16 records per fsync",
         "tenure.synced",
         "disk.synced",
         1,
         by="wall",
     ),
-    Beside(
+    ExtraRatio(
         "bytes_per_job", "resident memory of a ready job of 100 bytes / beanstalkd", "tenure.kept", "beanstalkd.kept", 3
     ),
     Figure(
         "idle_1000_vs_10",
-        "a job is put and taken while 1,000 clients wait / 10",
+        "cost per job with 1,000 waiting clients / with 10",
         "tenure.many_idle",
         "tenure.few_idle",
         1.2,
@@ -73,7 +72,7 @@ FIGURES: Final = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Measure, print the tables, write the JSON; the status is 0 whatever the figures are."""
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     options = _command.parser("tubes", "Measure the tube server against beanstalkd.").parse_args(argv)
     rounds, scale = _command.size(options)
     with ExitStack() as stack:

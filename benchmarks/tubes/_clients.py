@@ -1,7 +1,7 @@
-"""Clients that cost little: what they send is made beforehand, and of most answers they only count the lines.
+"""Low-overhead beanstalk clients that send prebuilt requests and mostly just count reply lines.
 
-A *cycle* is put, reserve and delete of a job: three commands. What a client sends in one write is `depth` commands of
-one kind, as a program must that learns the ids of its jobs from the answers.
+A *cycle* is the put, reserve and delete of one job. Each write pipelines `depth` commands of the same kind, because a
+real client needs the job ids from earlier replies.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from typing import Final
 from benchmarks._common._harness import CaseFailed
 
 SIZE: Final = 100
-"""Bytes of a body."""
+"""Job body size in bytes."""
 COMMANDS: Final = 3
-"""How many a cycle has."""
+"""Commands per cycle."""
 PUT: Final = b"put 0 0 600 %d\r\n" % SIZE + b"x" * SIZE + b"\r\n"
 
-_READ = 1 << 16
+_READ_SIZE = 1 << 16
 
 Steps = Generator[tuple[bytes, int], bytes, None]
-"""Gives what to send, and how many lines the answers to it have together; is sent these answers."""
+"""A generator that yields (request, expected reply lines) and receives the reply."""
 
 
 def cycles(n: int, depth: int) -> Steps:
-    """So many cycles with the jobs of a tube that is the client's own, in whole writes."""
+    """Run about `n` cycles on the client's own tube."""
     puts, reserves, gone = PUT * depth, b"reserve\r\n" * depth, b"DELETED\r\n" * depth
     for _ in range(max(1, n // depth)):
         inserted = yield puts, depth
@@ -34,11 +34,11 @@ def cycles(n: int, depth: int) -> Steps:
         reserved = yield reserves, 2 * depth
         deleted = yield b"delete " + b"\r\ndelete ".join(ids) + b"\r\n", depth
         if deleted != gone or reserved.count(b"RESERVED ") != depth:
-            raise CaseFailed(f"answers that do not fit: {inserted[:80]!r}, {reserved[:80]!r}, {deleted[:80]!r}")
+            raise CaseFailed(f"unexpected replies: {inserted[:80]!r}, {reserved[:80]!r}, {deleted[:80]!r}")
 
 
 def echoes(n: int, depth: int) -> Steps:
-    """The same bytes to a server that sends them back."""
+    """Send the same traffic as `cycles` to an echo server."""
     puts, reserves, deletes = PUT * depth, b"reserve\r\n" * depth, b"delete 100000\r\n" * depth
     for _ in range(max(1, n // depth)):
         yield puts, 2 * depth
@@ -47,59 +47,59 @@ def echoes(n: int, depth: int) -> Steps:
 
 
 def puts(n: int, depth: int) -> Steps:
-    """So many jobs that stay."""
+    """Put about `n` jobs without consuming them."""
     for _ in range(max(1, n // depth)):
         yield PUT * depth, depth
 
 
 class Client:
-    """A connection that takes its steps."""
+    """A connection that executes a `Steps` generator."""
 
     def __init__(self, stream: socket.socket) -> None:
         self.stream = stream
         self._steps: Steps = cycles(0, 1)
         self._lines = 0
-        self._said = b""
+        self._received = b""
 
-    def settle(self, tube: str, *others: str) -> None:
-        """Use a tube, and watch only it and the others."""
+    def select_tubes(self, tube: str, *others: str) -> None:
+        """Use `tube`, and watch only `tube` and `others`."""
         names = [b"use", *([b"watch"] * (1 + len(others))), b"ignore"]
         places = [tube, tube, *others, "default"]
         self.ask(b"".join(b"%s %s\r\n" % (verb, name.encode()) for verb, name in zip(names, places, strict=True)))
 
     def ask(self, commands: bytes) -> bytes:
-        """Send commands, and return their answers, which must have one line each."""
+        """Send commands that have one-line replies, and return the replies."""
         self.stream.sendall(commands)
         return self.read(commands.count(b"\r\n"))
 
     def read(self, lines: int) -> bytes:
-        """Wait for so many lines, which must be all that comes."""
-        said = self.stream.recv(_READ)
-        while said.count(b"\r\n") < lines:
-            more = self.stream.recv(_READ)
+        """Read `lines` lines. No further data may be pending."""
+        received = self.stream.recv(_READ_SIZE)
+        while received.count(b"\r\n") < lines:
+            more = self.stream.recv(_READ_SIZE)
             if not more:
-                raise CaseFailed(f"the server has closed a connection after {said[:80]!r}")
-            said += more
-        return said
+                raise CaseFailed(f"the server has closed a connection after {received[:80]!r}")
+            received += more
+        return received
 
     def begin(self, steps: Steps) -> None:
-        """Take the first of these steps."""
+        """Send the first request of `steps`."""
         self._steps = steps
         request, self._lines = next(steps)
         self.stream.sendall(request)
 
     def advance(self) -> bool:
-        """Read once, and take the next step if the answers are complete. False when there is none."""
-        more = self.stream.recv(_READ)
-        said = self._said + more if self._said else more
-        if said.count(b"\r\n") < self._lines:
+        """Read once, and send the next request if the reply is complete. Return False when finished."""
+        more = self.stream.recv(_READ_SIZE)
+        received = self._received + more if self._received else more
+        if received.count(b"\r\n") < self._lines:
             if not more:
-                raise CaseFailed(f"the server has closed a connection after {said[:80]!r}")
-            self._said = said
+                raise CaseFailed(f"the server has closed a connection after {received[:80]!r}")
+            self._received = received
             return True
-        self._said = b""
+        self._received = b""
         try:
-            request, self._lines = self._steps.send(said)
+            request, self._lines = self._steps.send(received)
         except StopIteration:
             return False
         self.stream.sendall(request)
@@ -107,7 +107,7 @@ class Client:
 
 
 def run(clients: Sequence[Client], steps: Sequence[Steps]) -> None:
-    """All clients at the same time, each with its steps, until the last one is through."""
+    """Drive all clients concurrently until they finish."""
     for client, its in zip(clients, steps, strict=True):
         client.begin(its)
     if len(clients) == 1:

@@ -1,4 +1,4 @@
-"""`python -m benchmarks.tubes._echo PORT`: the floor, a bare Trio server that sends back what it gets."""
+"""`python -m benchmarks.tubes._echo PORT`: a minimal Trio echo server, as a baseline."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""`python -m benchmarks.tubes._load`: a server and its clients, ordered about in lines of JSON.
+"""A load generator that starts a server and takes commands as JSON lines.
 
-`server` is its command: another one than before ends the running server, and so does the end of the input. The clients
-have the last processor of this machine, the server the first. `do` names a load, a function of this module.
+`server` is the server's command line; the running server stops when it changes, or at end of input. `do` names a
+workload in `LOADS`. The server is pinned to the first CPU and the clients to the last.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from typing import Any, Final
 
 from benchmarks._common._harness import CaseFailed
 from benchmarks.tubes._clients import COMMANDS, PUT, Client, Steps, cycles, echoes, puts, run
-from benchmarks.tubes._server import PROCESSORS, Server
+from benchmarks.tubes._server import PROCESSORS, ServerProcess
 
-#: So many jobs are put before the memory is read for the first time, and then so many in one write.
-_FIRST, _BURST = 1000, 100
+#: Jobs put before the baseline memory reading, and jobs per write.
+_WARMUP_JOBS, _BURST = 1000, 100
 
 Answer = dict[str, float]
 
 
 @contextmanager
-def watch(server: Server, answer: Answer) -> Generator[None, None, None]:
-    """Measure the block: seconds of the wall, of the server's processors, and `load`, those of the clients."""
+def watch(server: ServerProcess, answer: Answer) -> Generator[None, None, None]:
+    """Record the block's wall time, server CPU time and client CPU time (`load`) in seconds."""
     wall, cpu, load = time.perf_counter(), server.cpu(), time.process_time()
     yield
     answer["load"] = time.process_time() - load
@@ -37,8 +37,10 @@ def watch(server: Server, answer: Answer) -> Generator[None, None, None]:
     answer["cpu"] = server.cpu() - cpu
 
 
-def work(server: Server, n: int, clients: int = 1, depth: int = 1, watched: int = 1, *, echo: bool = False) -> Answer:
-    """About `n` commands in cycles, by so many clients, each with a tube of its own and so many watched ones."""
+def work(
+    server: ServerProcess, n: int, clients: int = 1, depth: int = 1, watched: int = 1, *, echo: bool = False
+) -> Answer:
+    """Run about `n` commands in cycles. Each client has its own tube and watches `watched` tubes."""
     steps: Callable[[int, int], Steps] = echoes if echo else cycles
     each = max(1, n // COMMANDS // clients // depth) * depth
     answer: Answer = {"n": each * clients * COMMANDS}
@@ -46,18 +48,18 @@ def work(server: Server, n: int, clients: int = 1, depth: int = 1, watched: int 
         all_ = [Client(stack.enter_context(server.connect())) for _ in range(clients)]
         if not echo:
             for number, client in enumerate(all_):
-                client.settle(f"load-{number}", *(f"load-{number}-{more}" for more in range(1, watched)))
+                client.select_tubes(f"load-{number}", *(f"load-{number}-{more}" for more in range(1, watched)))
         with watch(server, answer):
             run(all_, [steps(each, depth) for _ in all_])
     return answer
 
 
-def keep(server: Server, n: int) -> Answer:
-    """Put `n` jobs that stay: `bytes_each` is the memory of one."""
+def keep(server: ServerProcess, n: int) -> Answer:
+    """Store `n` jobs and measure the memory per job."""
     answer: Answer = {"n": max(1, n // _BURST) * _BURST}
     with server.connect() as stream:
         client = Client(stream)
-        run([client], [puts(_FIRST, _BURST)])
+        run([client], [puts(_WARMUP_JOBS, _BURST)])
         before = server.resident()
         with watch(server, answer):
             run([client], [puts(n, _BURST)])
@@ -65,18 +67,17 @@ def keep(server: Server, n: int) -> Answer:
     return answer
 
 
-def wait(server: Server, n: int, idle: int) -> Answer:
-    """Put `n` jobs, one by one, while so many clients wait: half of them for these jobs, the others at tubes of their
-    own. Each job is taken, deleted and its worker waits again before the next one is put."""
+def wait(server: ServerProcess, n: int, idle: int) -> Answer:
+    """Process `n` jobs sequentially while `idle` clients block in reserve, half of them on unrelated tubes."""
     answer: Answer = {"n": n}
     with ExitStack() as stack:
         producer = Client(stack.enter_context(server.connect()))
-        producer.settle("busy")
+        producer.select_tubes("busy")
         waiting: dict[int, Client] = {}
         poll = stack.enter_context(select.epoll())
         for number in range(idle):
             client = Client(stack.enter_context(server.connect()))
-            client.settle("busy" if number % 2 else f"idle-{number}")
+            client.select_tubes("busy" if number % 2 else f"idle-{number}")
             client.stream.sendall(b"reserve\r\n")
             waiting[client.stream.fileno()] = client
             poll.register(client.stream, select.EPOLLIN)
@@ -87,77 +88,77 @@ def wait(server: Server, n: int, idle: int) -> Answer:
                 producer.read(1)
                 events = poll.poll(60)
                 if len(events) != 1:
-                    raise CaseFailed(f"{len(events)} of the waiting clients were told of one job")
+                    raise CaseFailed(f"{len(events)} waiting clients woke for one job")
                 worker = waiting[events[0][0]]
                 job = worker.read(2).split(b" ", 2)[1]
                 worker.stream.sendall(b"delete %s\r\nreserve\r\n" % job)
                 worker.read(1)
     with server.connect() as stream:
-        _until(Client(stream), b"current-connections", 1)  # so that no other load pays for their end
+        _until(Client(stream), b"current-connections", 1)  # keep disconnect costs out of the next case
     return answer
 
 
 def _until(client: Client, name: bytes, wanted: int) -> None:
-    """Wait until the server's statistics show this number."""
-    end, said = time.monotonic() + 30, b""
+    """Poll `stats` until field `name` equals `wanted`."""
+    end, output = time.monotonic() + 30, b""
     while time.monotonic() < end:
         client.stream.sendall(b"stats\r\n")
-        said = client.read(2)
-        if b"\n%s: %d\n" % (name, wanted) in said:
+        output = client.read(2)
+        if b"\n%s: %d\n" % (name, wanted) in output:
             return
         time.sleep(0.01)
-    raise CaseFailed(f"there was no {name.decode()}: {wanted} within 30 seconds: {said!r}")
+    raise CaseFailed(f"{name.decode()} did not reach {wanted} within 30 seconds: {output!r}")
 
 
 LOADS: Final[Mapping[str, Callable[..., Answer]]] = {"work": work, "keep": keep, "wait": wait}
 
 
-class Place:
-    """The server of this process, if one runs."""
+class LoadRunner:
+    """The owner of this process's current server."""
 
     def __init__(self) -> None:
         self._command: list[str] = []
-        self._server: Server | None = None
+        self._server: ServerProcess | None = None
 
-    def obey(self, order: dict[str, Any]) -> Answer:
-        """Put a load on the server that is wanted; a `fresh` one if that is asked for."""
+    def execute(self, order: dict[str, Any]) -> Answer:
+        """Run a workload, first restarting the server if its command line changed or `fresh` is set."""
         command, fresh, load = order.pop("server"), order.pop("fresh", False), LOADS[order.pop("do")]
         if self._server is None or fresh or command != self._command:
             self.close()
-            self._command, self._server = command, Server(command)
+            self._command, self._server = command, ServerProcess(command)
         return load(self._server, **order)
 
     def close(self) -> None:
-        """End the server."""
+        """Stop the server."""
         if self._server is not None:
             self._server.close()
             self._server = None
 
 
-def _end(*_: object) -> None:
-    """Told to end in the middle of a load."""
+def _on_sigterm(*_: object) -> None:
+    """Exit on SIGTERM through an exception, so that the server is stopped."""
     sys.exit(1)
 
 
 def main() -> None:
-    """Obey until the input ends. What goes wrong is the answer, and then the server is ended."""
+    """Serve commands until end of input. An error stops the server and becomes the reply."""
     os.sched_setaffinity(0, {PROCESSORS[-1]})
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    signal.signal(signal.SIGTERM, _end)
-    place = Place()
+    hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    signal.signal(signal.SIGTERM, _on_sigterm)
+    runner = LoadRunner()
     try:
         for line in iter(sys.stdin.readline, ""):
             answer: dict[str, Any]
             try:
-                answer = place.obey(json.loads(line))
+                answer = runner.execute(json.loads(line))
             except (CaseFailed, OSError) as failure:
-                place.close()
+                runner.close()
                 answer = {"error": f"{type(failure).__name__}: {failure}"}
             print(json.dumps(answer), flush=True)
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
-        place.close()
+        runner.close()
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""A server as a child process: started with a place of its own, watched by the kernel's figures, ended by its id."""
+"""Run a server as a subprocess and read its CPU and memory usage from the kernel."""
 
 from __future__ import annotations
 
@@ -17,79 +17,81 @@ from typing import Final
 from benchmarks._common._harness import CaseFailed
 from benchmarks._common._processes import ROOT
 
-READY_WITHIN: Final = 20.0
-"""Seconds until a server must have answered for the first time."""
-ENDS_WITHIN: Final = 3.0
-"""Seconds that it has after SIGTERM."""
+STARTUP_TIMEOUT: Final = 20.0
+"""Startup timeout in seconds."""
+STOP_TIMEOUT: Final = 3.0
+"""Seconds between SIGTERM and SIGKILL."""
 PROCESSORS: Final = sorted(os.sched_getaffinity(0))
-"""Those of this process when it began: a server has the first, its clients the last."""
+"""The CPUs available at startup. The server uses the first, and the clients the last."""
 HOST: Final = "127.0.0.1"
 STORE: Final = ROOT / ".bench"
-"""Where the servers write; on a disk, which a folder for temporary files need not be."""
+"""The servers' data directory. The system's temporary directory might not be on a real disk."""
 
 
-class Server:
-    """One that runs, on the first processor of this machine, until `close`.
+class ServerProcess:
+    """A server process that runs until `close`.
 
-    In its command `{port}` stands for a free port, and `{store}` for a folder that is removed in the end. Raises
-    CaseFailed when it does not answer.
+    In `command`, `{port}` is replaced by a free port and `{store}` by a temporary directory. Raises `CaseFailed` if the
+    server does not respond.
     """
 
     def __init__(self, command: Sequence[str]) -> None:
         self.port = _free_port()
         self._stack = ExitStack()
-        places = {"{port}": str(self.port)}
+        substitutions = {"{port}": str(self.port)}
         if "{store}" in command:
             STORE.mkdir(exist_ok=True)
-            places["{store}"] = self._stack.enter_context(tempfile.TemporaryDirectory(prefix="tubes-", dir=STORE))
-        self._said = tempfile.TemporaryFile()  # noqa: SIM115 - the stack closes it
-        self._stack.enter_context(self._said)
+            substitutions["{store}"] = self._stack.enter_context(
+                tempfile.TemporaryDirectory(prefix="tubes-", dir=STORE)
+            )
+        self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - the stack closes it
+        self._stack.enter_context(self._stderr)
         try:
             self._child = subprocess.Popen(
-                [places.get(word, word) for word in command],
+                [substitutions.get(word, word) for word in command],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
-                stderr=self._said,
+                stderr=self._stderr,
             )
         except OSError as failure:
             self._stack.close()
             raise CaseFailed(str(failure)) from failure
-        self._stack.callback(self._end)
+        self._stack.callback(self._terminate)
         try:
-            self._settle()
+            self._wait_until_ready()
         except BaseException:
             self.close()
             raise
 
     def close(self) -> None:
-        """End it, and remove what it has written."""
+        """Stop the server and delete its data."""
         self._stack.close()
 
     def cpu(self) -> float:
-        """Seconds of processors that it and its children have used, those that have ended included.
+        """Return the CPU seconds of the server and its descendants, including exited ones.
 
-        By the kernel's clock of each process, which is finer than the ticks in its `stat`.
+        Uses per-process CPU clocks, which have finer resolution than the ticks in /proc/PID/stat.
         """
         seconds = 0.0
-        for pid in self._family():
-            with suppress(OSError):  # it has ended meanwhile; its parent's figure has it then
+        for pid in self._process_tree():
+            with suppress(OSError):  # an exited process is included in its parent's total
                 seconds += time.clock_gettime((~pid << 3) | 2)
                 words = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
                 seconds += (int(words[13]) + int(words[14])) / os.sysconf("SC_CLK_TCK")
         return seconds
 
     def resident(self) -> int:
-        """Bytes of memory that it and its children have."""
-        pages = (int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in self._family())
+        """Return the resident memory of the server and its descendants, in bytes."""
+        pages = (int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in self._process_tree())
         return sum(pages) * resource.getpagesize()
 
     def connect(self) -> socket.socket:
-        """A new connection to it, without delays; reads and writes fail after a minute."""
+        """Open a connection with TCP_NODELAY and a 60-second timeout."""
         made = socket.create_connection((HOST, self.port), timeout=60)
         made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return made
 
-    def _family(self) -> list[int]:
+    def _process_tree(self) -> list[int]:
         found = [self._child.pid]
         for pid in found:  # grows meanwhile
             for children in Path(f"/proc/{pid}/task").glob("*/children"):
@@ -97,14 +99,13 @@ class Server:
                     found += map(int, children.read_text().split())
         return found
 
-    def _settle(self) -> None:
-        """Give it a processor and as many files as may be, and wait for its first answer. One in several processes has
-        all processors."""
+    def _wait_until_ready(self) -> None:
+        """Pin a single-process server to one CPU, raise its file limit, and wait for its first reply."""
         if "--processes" not in list(self._child.args):
             os.sched_setaffinity(self._child.pid, {PROCESSORS[0]})
-        most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        resource.prlimit(self._child.pid, resource.RLIMIT_NOFILE, (most, most))
-        end = time.monotonic() + READY_WITHIN
+        hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.prlimit(self._child.pid, resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+        end = time.monotonic() + STARTUP_TIMEOUT
         while self._child.poll() is None and time.monotonic() < end:
             try:
                 with self.connect() as client:
@@ -113,14 +114,14 @@ class Server:
                         return
             except OSError:
                 time.sleep(0.02)
-        self._said.seek(0)
-        said = " ".join(self._said.read().decode(errors="replace").split())[-300:]
-        raise CaseFailed(f"{self._child.args!r} does not answer, its status is {self._child.poll()}: {said}")
+        self._stderr.seek(0)
+        output = " ".join(self._stderr.read().decode(errors="replace").split())[-300:]
+        raise CaseFailed(f"{self._child.args!r} does not answer, its status is {self._child.poll()}: {output}")
 
-    def _end(self) -> None:
+    def _terminate(self) -> None:
         self._child.send_signal(signal.SIGTERM)
         try:
-            self._child.wait(ENDS_WITHIN)
+            self._child.wait(STOP_TIMEOUT)
         except subprocess.TimeoutExpired:
             self._child.kill()
             self._child.wait()

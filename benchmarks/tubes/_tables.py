@@ -1,4 +1,4 @@
-"""What tubes have: a ratio of what is measured beside time, and a table of what a command costs each server."""
+"""Memory ratios and the per-command cost table of the tube benchmarks."""
 
 from __future__ import annotations
 
@@ -6,26 +6,28 @@ from collections.abc import Mapping
 
 import attrs
 
-from benchmarks._common._harness import By, Results
+from benchmarks._common._harness import Results, TimeSource
 from benchmarks._common._results import Figure, Kind
 
 
 @attrs.frozen
-class Beside(Figure):
-    """Ours / theirs, of what two cases have measured beside their time: memory, unless `key` says otherwise."""
+class ExtraRatio(Figure):
+    """The ratio of an additional measurement (`key`, memory by default) between two cases."""
 
     kind: Kind = "bytes"
     key: str = "bytes_each"
 
-    def value(self, results: Results, by: By | None = None) -> float | None:
-        """By the medians of the rounds; None when one of the two did not run."""
+    def value(self, results: Results, by: TimeSource | None = None) -> float | None:
+        """Return the ratio of the medians, or None if either case did not run."""
         ours, theirs = results.extra(self.ours, self.key), results.extra(self.theirs, self.key)
         return ours / theirs if ours is not None and theirs else None
 
 
 def costs(results: Results) -> dict[str, dict[str, float | None]]:
-    """Of each load on each server, for one command: microseconds of the server's processors, of its clients', and of
-    the wall; `vs` is the rate by the server's processors against that of beanstalkd in the same round."""
+    """Return server CPU, client CPU and wall microseconds per command for each case.
+
+    `vs` is the rate per server CPU second relative to beanstalkd's in the same round.
+    """
     found: dict[str, dict[str, float | None]] = {}
     for name in results.samples:
         clients = results.extra(name, "clients")
@@ -41,7 +43,7 @@ def costs(results: Results) -> dict[str, dict[str, float | None]]:
 
 
 def busy_clients(found: Mapping[str, Mapping[str, float | None]]) -> list[str]:
-    """The loads of many clients that took more of their own processor than of the server's: the server may do more."""
+    """Return the multi-client cases in which the clients used more CPU than the server."""
     return [
         name
         for name, cost in found.items()
@@ -50,8 +52,8 @@ def busy_clients(found: Mapping[str, Mapping[str, float | None]]) -> list[str]:
 
 
 def cost_lines(found: Mapping[str, Mapping[str, float | None]]) -> list[str]:
-    """The same for people."""
-    head = f"{'us for a command':<24}{'server':>10}{'clients':>10}{'wall':>10}{'/ beanstalkd':>14}"
+    """Format the result of `costs` as a table."""
+    head = f"{'us per command':<24}{'server':>10}{'clients':>10}{'wall':>10}{'/ beanstalkd':>14}"
     lines = ["", head, "-" * len(head)]
     for name, cost in sorted(found.items(), key=lambda item: item[0].partition(".")[::-1]):
         numbers = "".join(f"{_short(cost[key]):>10}" for key in ("server", "clients", "wall"))

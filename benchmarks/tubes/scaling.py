@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 def steps(jobs: int) -> Iterator[str]:
     """Take `jobs` jobs through every state, and yield the name of each step after it."""
     store, client = TubeStore(IdSequences()), ClientState(None)
-    desk = CommandExecutor(store)
+    executor = CommandExecutor(store)
 
     def run(*batch: commands.Command) -> None:
-        assert desk.answer(client, batch)[-1] not in (b"NOT_FOUND\r\n", b"KICKED 0\r\n")
+        assert executor.answer(client, batch)[-1] not in (b"NOT_FOUND\r\n", b"KICKED 0\r\n")
 
     def each(name: str, batch: Callable[[int], list[commands.Command]]) -> str:
         for job in range(1, jobs + 1):

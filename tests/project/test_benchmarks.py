@@ -15,28 +15,24 @@ import pytest
 import trio
 
 from benchmarks import _environments, start
-from benchmarks._common._harness import Case, CaseFailed, Results, Sample, Watch, interleave, trio_case
+from benchmarks._common._harness import Case, CaseFailed, Results, Sample, Stopwatch, interleave, trio_case
 from benchmarks._common._processes import Worker, run_once
 from benchmarks._common._results import FIGURES
 from benchmarks._environments import PEERS, Peer
-from benchmarks._peers._flow import Job, Notes
-from benchmarks._peers._worker import Watch as PeerWatch
+from benchmarks._peers._flow import FlowStats, Job
+from benchmarks._peers._worker import Stopwatch as PeerStopwatch
 from benchmarks.actors.__main__ import main
 from benchmarks.channels import __main__ as channels
-from benchmarks.channels._tables import Least
-from benchmarks.leases import __main__ as leases
-from benchmarks.leases import _loss
-from benchmarks.leases._distribution import Spread
-from benchmarks.lifecycle.__main__ import FIGURES as RUNTIME_FIGURES
-from benchmarks.lifecycle.__main__ import main as runtime_main
-from benchmarks.links import __main__ as links
-from benchmarks.links import _cases
+from benchmarks.channels._tables import AbsoluteRate
+from benchmarks.leases import __main__ as leases, _loss
+from benchmarks.leases._distribution import Distribution
+from benchmarks.lifecycle.__main__ import FIGURES as RUNTIME_FIGURES, main as runtime_main
+from benchmarks.links import __main__ as links, _cases
 from benchmarks.metrics import __main__ as metrics
 from benchmarks.page import __main__ as page
-from benchmarks.tubes import __main__ as tubes
-from benchmarks.tubes import _cases as _tubes_cases
+from benchmarks.tubes import __main__ as tubes, _cases as _tubes_cases
 from benchmarks.tubes._clients import Client, cycles
-from benchmarks.tubes._server import Server
+from benchmarks.tubes._server import ServerProcess
 
 FIGURE_KEYS = {
     "tell_vs_channel",
@@ -165,7 +161,7 @@ class TestRatios:
 
 class TestCases:
     def test_a_trio_case_times_only_what_is_inside_its_watch(self) -> None:
-        async def body(watch: Watch, n: int) -> int:
+        async def body(watch: Stopwatch, n: int) -> int:
             await trio.sleep(0.02)
             with watch:
                 await trio.lowlevel.checkpoint()
@@ -204,14 +200,14 @@ class TestWorkers:
             assert worker.about == {"version": "7"}
 
     @pytest.mark.parametrize(
-        ("case", "within", "says"),
+        ("case", "within", "description"),
         [("bad", 20, "unknown"), ("die", 20, "ended"), ("noise", 20, "JSON"), ("hang", 0.5, "time limit")],
     )
     def test_what_goes_wrong_is_a_failed_case_and_the_next_one_has_a_new_child(
-        self, case: str, within: float, says: str
+        self, case: str, within: float, description: str
     ) -> None:
         with self.worker() as worker:
-            with pytest.raises(CaseFailed, match=says):
+            with pytest.raises(CaseFailed, match=description):
                 worker.run(case, 1, within=within)
             assert worker.run("tell", 1).n == 1
 
@@ -261,19 +257,19 @@ def figures(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Callable[...,
 
 
 def test_the_command_gives_every_key(figures: Callable[..., tuple[dict[str, object], str]]) -> None:
-    found, said = figures("--only", "raw,tenure")
+    found, output = figures("--only", "raw,tenure")
     assert set(found) == FIGURE_KEYS | {"peers", "environment", "cpu", "wall"}
     assert {figure.name for figure in FIGURES} == FIGURE_KEYS
     assert [key for key in FIGURE_KEYS if found[key] is None] == ["ask_inline_vs_beam"]
     assert found["peers"] == {}
     for name in FIGURE_KEYS:
-        assert name in said
+        assert name in output
 
 
 def test_a_part_alone_leaves_the_other_figures_empty(figures: Callable[..., tuple[dict[str, object], str]]) -> None:
-    found, said = figures("--only", "raw")
+    found, output = figures("--only", "raw")
     assert {found[key] for key in FIGURE_KEYS} == {None}
-    assert "raw.channel_burst" in said
+    assert "raw.channel_burst" in output
 
 
 RUNTIME_KEYS = {
@@ -312,11 +308,11 @@ def test_each_command_gives_every_key(
 ) -> None:
     target = tmp_path / "figures.json"
     assert command(["--quick", "--rounds", "1", "--scale", scale, "--json", str(target)]) == 0
-    found, said = json.loads(target.read_text()), capsys.readouterr().out
+    found, output = json.loads(target.read_text()), capsys.readouterr().out
     assert set(found) == names | {"peers", "environment", "cpu", "wall"}
     for name in names:
         assert found[name] > 0
-        assert name in said
+        assert name in output
 
 
 def test_a_figure_may_go_by_the_wall() -> None:
@@ -352,7 +348,7 @@ def lease_figures(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Callabl
 
 @pytest.mark.slow
 def test_the_command_for_leases_gives_every_key(lease_figures: Callable[[], tuple[dict[str, Any], str]]) -> None:
-    found, said = lease_figures()
+    found, output = lease_figures()
     left_out = found["environment"]["left_out"]
     if "etcd" in left_out:
         pytest.skip(left_out["etcd"])
@@ -361,7 +357,7 @@ def test_the_command_for_leases_gives_every_key(lease_figures: Callable[[], tupl
     assert {"gateway.put", "etcd3py.put", "tenure.keepalive_etcd"} <= set(found["cpu"])
     assert set(found["seconds"]) == {"loss.embedded", "loss.etcd", "takeover.embedded", "takeover.etcd"}
     for name in EMBEDDED_KEYS | ETCD_KEYS | set(found["seconds"]):
-        assert name in said
+        assert name in output
 
 
 def test_without_an_etcd_its_figures_are_left_out_with_a_reason(
@@ -371,9 +367,9 @@ def test_without_an_etcd_its_figures_are_left_out_with_a_reason(
         raise CaseFailed("there is none here")
 
     monkeypatch.setattr(leases, "etcd", missing)
-    found, said = lease_figures()
+    found, output = lease_figures()
     assert {key for key in EMBEDDED_KEYS | ETCD_KEYS if found[key] is None} == ETCD_KEYS
-    assert "left out: etcd: there is none here" in said
+    assert "skipped: etcd: there is none here" in output
 
 
 def test_a_loss_that_is_announced_too_late_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -383,7 +379,7 @@ def test_a_loss_that_is_announced_too_late_is_measured(monkeypatch: pytest.Monke
 
 
 def test_a_spread_is_told_by_its_percentiles() -> None:
-    spread = Spread.of([Spread(10, tuple(range(1, 51)), 2.0), Spread(10, tuple(range(51, 101)), 1.0)])
+    spread = Distribution.of([Distribution(10, tuple(range(1, 51)), 2.0), Distribution(10, tuple(range(51, 101)), 1.0)])
     assert spread.figures() == {"ttl": 10, "count": 100, "p50": 50, "p99": 99, "max": 100, "ttls": 10, "late_ms": 2.0}
 
 
@@ -416,7 +412,7 @@ def channel_figures(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Calla
 
 @pytest.mark.slow
 def test_the_command_for_channels_gives_every_key(channel_figures: Callable[[], tuple[dict[str, Any], str]]) -> None:
-    found, said = channel_figures()
+    found, output = channel_figures()
     left_out = found["environment"]["left_out"]
     if "servers" in left_out:
         pytest.skip(left_out["servers"])
@@ -426,7 +422,7 @@ def test_the_command_for_channels_gives_every_key(channel_figures: Callable[[], 
     assert {"etcd.1K.b10", "streams.1K.b10", "memory.7M.1.arrays"} <= set(found["flows"])
     assert found["flows"]["etcd.100B.alone"]["p50"] > 0
     for name in ONE_PROCESS_KEYS | SERVER_KEYS | set(found["flows"]) | set(found["seconds"]):
-        assert name in said
+        assert name in output
 
 
 def test_without_servers_channels_are_measured_in_one_process(
@@ -436,9 +432,9 @@ def test_without_servers_channels_are_measured_in_one_process(
         raise CaseFailed("there is none here")
 
     monkeypatch.setattr(channels, "servers", missing)
-    found, said = channel_figures()
+    found, output = channel_figures()
     assert {key for key in ONE_PROCESS_KEYS | SERVER_KEYS if found[key] is None} == SERVER_KEYS
-    assert "left out: servers: there is none here" in said
+    assert "skipped: servers: there is none here" in output
 
 
 def test_each_member_puts_its_part_of_the_messages() -> None:
@@ -448,10 +444,10 @@ def test_each_member_puts_its_part_of_the_messages() -> None:
 
 
 def test_a_member_that_did_nothing_is_told() -> None:
-    notes = Notes(3)
-    notes.put(0, 10, since=notes.first - 1)
-    notes.got(2, [b"x"], stamped=False)
-    answer = notes.answer()
+    stats = FlowStats(3)
+    stats.put(0, 10, since=stats.first - 1)
+    stats.got(2, [b"x"], stamped=False)
+    answer = stats.answer()
     assert (answer["n"], answer["silent"], answer["failed"]) == (11, 1, 0)
     assert answer["p99"] >= 1
 
@@ -459,7 +455,7 @@ def test_a_member_that_did_nothing_is_told() -> None:
 def test_a_rate_by_itself_has_a_unit() -> None:
     results = Results()
     results.samples = {"a": [Sample(500, wall=2.0, cpu=1.0)]}
-    figure = Least("a_rate", "", "a", wanted=300, unit=0.5)
+    figure = AbsoluteRate("a_rate", "", "a", target=300, unit=0.5)
     assert figure.value(results) == 500
     assert figure.met(500)
     assert not figure.met(299)
@@ -497,12 +493,12 @@ def test_the_command_for_tubes_gives_every_key(tube_figures: Callable[[], tuple[
         _tubes_cases.beanstalkd()
     except CaseFailed as missing:
         pytest.skip(str(missing))
-    found, said = tube_figures()
+    found, output = tube_figures()
     assert found["environment"]["left_out"] == {}
     assert [key for key in TUBE_KEYS if not found[key] > 0] == []
     assert {"tenure4.watching", "beanstalkd.many_idle", "trio.sequential"} <= set(found["costs"])
     for name in TUBE_KEYS | set(found["costs"]):
-        assert name in said
+        assert name in output
 
 
 @pytest.mark.slow
@@ -513,15 +509,15 @@ def test_without_a_beanstalkd_tubes_are_set_against_the_rest(
         raise CaseFailed("there is none here")
 
     monkeypatch.setattr(_tubes_cases, "beanstalkd", missing)
-    found, said = tube_figures()
+    found, output = tube_figures()
     others = {"sequential_vs_echo", "four_processes", "synced_16_vs_disk", "idle_1000_vs_10"}
     assert {key for key in TUBE_KEYS if found[key] is not None} == others, found["environment"]["left_out"]
-    assert "left out: beanstalkd.sequential: there is none here" in said
+    assert "skipped: beanstalkd.sequential: there is none here" in output
 
 
 def test_a_server_that_does_not_come_up_says_why() -> None:
     with pytest.raises(CaseFailed, match="status is 3: oh dear"):
-        Server([sys.executable, "-c", "import sys; print('oh dear', file=sys.stderr); sys.exit(3)"])
+        ServerProcess([sys.executable, "-c", "import sys; print('oh dear', file=sys.stderr); sys.exit(3)"])
 
 
 def test_answers_that_do_not_fit_end_a_load() -> None:
@@ -544,7 +540,7 @@ LINK_KEYS = {"ask_256_vs_tcp", "oneway_vs_plain_websocket", "bulk_p99_ratio", "a
 def test_the_command_for_links_gives_every_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     target = tmp_path / "figures.json"
     assert links.main(["--quick", "--rounds", "1", "--scale", "0.005", "--json", str(target)]) == 0
-    found, said = json.loads(target.read_text()), capsys.readouterr().out
+    found, output = json.loads(target.read_text()), capsys.readouterr().out
     assert set(found) == LINK_KEYS | {"peers", "environment", "cpu", "wall", "costs"}
     left_out = found["environment"]["left_out"]
     assert set(left_out) <= {"xoscar", "grpc"}
@@ -553,18 +549,18 @@ def test_the_command_for_links_gives_every_key(tmp_path: Path, capsys: pytest.Ca
     assert set(found["costs"]) == {f"{way}.{load}" for way in ways for load in _cases.LOADS}
     assert found["costs"]["tenure.ask_beside_1M"]["p99"] > 0
     for name in LINK_KEYS | set(found["costs"]):
-        assert name in said
+        assert name in output
 
 
 def test_the_command_for_the_page_gives_every_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     target = tmp_path / "figures.json"
     assert page.main(["--quick", "--rounds", "1", "--scale", "0.02", "--json", str(target)]) == 0
-    found, said = json.loads(target.read_text()), capsys.readouterr().out
-    keys = {"viewer_vs_nobody", "bytes_per_second"} | {name for _, name, _ in page.SEEN}
+    found, output = json.loads(target.read_text()), capsys.readouterr().out
+    keys = {"viewer_vs_nobody", "bytes_per_second"} | {name for _, name, _ in page.EXTRA_FIGURES}
     assert keys <= set(found)
     assert found["viewer_vs_nobody"] > 0
     assert found["bytes_per_second"] is not None
-    assert all(name in said for name in keys)
+    assert all(name in output for name in keys)
 
 
 def test_the_time_of_another_process_counts_where_it_is_asked_for() -> None:
@@ -573,7 +569,7 @@ def test_the_time_of_another_process_counts_where_it_is_asked_for() -> None:
     with subprocess.Popen([sys.executable, "-c", busy], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
         assert other.stdin is not None
         assert other.stdout is not None
-        watch = PeerWatch()
+        watch = PeerStopwatch()
         watch.others = [other.pid]
         with watch:
             other.stdin.write(b"\n")

@@ -6,12 +6,12 @@ from benchmarks._common._harness import interleave
 from benchmarks.channels._cases import fleet, large_cases, sizes_of
 from benchmarks.channels._servers import servers
 from benchmarks.channels._tables import flow_lines, flows
-from benchmarks.channels._traffic import Crew
+from benchmarks.channels._traffic import WorkerPool
 
 
 def soak_full_size(say):
     """Raise AssertionError if a message is missing or repeated, a call fails, or a member of A117 makes no progress."""
-    with servers() as running, Crew() as crew:
+    with servers() as running, WorkerPool() as crew:
         (sample,) = _run([fleet(running, crew, producers=160, seconds=30)]).samples["fleet"]
         assert sample.extra["silent"] == 0, f"{sample.extra['silent']} members made no progress"
         say(f"A117 passed: 160 producers and 8 consumers moved {sample.n} messages")

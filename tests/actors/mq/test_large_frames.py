@@ -14,7 +14,7 @@ from benchmarks.channels import _cases
 from benchmarks.channels._engines import Channel
 from benchmarks.channels._servers import servers
 from benchmarks.channels._tables import flow_lines, flows
-from benchmarks.channels._traffic import Crew
+from benchmarks.channels._traffic import WorkerPool
 from leases import MemoryStore
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ def test_throughput_is_recorded_for_each_number_of_consumers_as_bytes_and_as_arr
     assert (_cases.FRAMES, _cases.VIDEO) == (7 * 1024**2, 4_816_896)
     monkeypatch.setattr(_cases, "FRAMES", SMALL)
     monkeypatch.setattr(_cases, "VIDEO", SMALL)
-    with Crew() as crew:
+    with WorkerPool() as crew:
         cases = _cases.large_cases(running_servers, crew, quick=False, scale=0.125)
         results = interleave(cases, 1)
     assert results.failed == {}
