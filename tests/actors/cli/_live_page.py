@@ -1,4 +1,4 @@
-"""The live page of a program that there is not: it answers as the real one does, from rows that a test gives it."""
+"""A fake dashboard server that serves rows supplied by a test."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SORTS = ("path", "queued", "handled", "age", "restarts")
 
 
 def actor(path: str, **facts: object) -> dict[str, Any]:
-    """A row, with what a test says of it."""
+    """Build an actor row with the given fields overridden."""
     row = {
         "path": path,
         "level": path.count("/"),
@@ -34,24 +34,24 @@ def actor(path: str, **facts: object) -> dict[str, Any]:
     return {**row, **facts}
 
 
-class LivePage:
-    """What it answers, and what it was asked."""
+class FakeDashboard:
+    """The fake's response data and request log."""
 
     def __init__(self, url: str) -> None:
         self.url = url
         self.actors: list[dict[str, Any]] = []
-        self.asked: list[dict[str, str]] = []
+        self.queries: list[dict[str, str]] = []
         self.raw: tuple[int, bytes] | None = None
-        """An answer to everything instead."""
+        """A fixed (status, body) response to every request."""
         self.more: dict[str, list[str]] = {"stack": [], "children": [], "watchers": []}
-        """What it tells of one actor beside its row."""
+        """Additional fields of `/actor.json`."""
         self.handles = 0
-        """Messages that each actor handles between two looks."""
+        """Added to every actor's handled count on each request."""
 
     def answer(self, target: str) -> tuple[int, bytes]:
         parts = urlsplit(target)
         query = dict(parse_qsl(parts.query))
-        self.asked.append(query)
+        self.queries.append(query)
         if self.raw is not None:
             return self.raw
         if parts.path == "/actor.json":
@@ -80,8 +80,8 @@ class LivePage:
 
 
 @contextmanager
-def live_page() -> Iterator[LivePage]:
-    """It is there for the length of the block, on a port of its own."""
+def fake_dashboard() -> Iterator[FakeDashboard]:
+    """Serve the fake on a free port for the duration of the block."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -95,7 +95,7 @@ def live_page() -> Iterator[LivePage]:
             pass
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        page = LivePage(f"http://127.0.0.1:{server.server_port}")
+        page = FakeDashboard(f"http://127.0.0.1:{server.server_port}")
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         try:

@@ -1,4 +1,4 @@
-"""Topologies for `tenure run`."""
+"""Entry points for the tests of `tenure run`."""
 
 from __future__ import annotations
 
@@ -21,32 +21,32 @@ async def till(inbox: Inbox[int]) -> None:
 
 
 async def sell(system: System) -> None:
-    """Ends by itself: what is in the mailbox is done first."""
+    """Return with messages still queued."""
     ref = await system.spawn(till)
     for amount in (1, 2, 5):
         ref.tell(amount)
 
 
 async def serve(system: System) -> None:
-    """Until a signal."""
+    """Run until a signal arrives."""
     await system.supervise(one_for_one(), Child(till, name="till"))
     print("open", flush=True)
     await system.wait_stopped()
 
 
 async def fail(system: System) -> None:
-    """An actor without a supervisor crashes."""
+    """Crash an unsupervised actor."""
     (await system.spawn(till)).tell(0)
     await system.wait_stopped()
 
 
 async def clean(context: ServiceContext) -> None:
-    """Takes the context instead."""
+    """Take a `ServiceContext` instead of a `System`."""
     context.group.spawn_service(trio.sleep, 0)
 
 
 async def busy(context: ServiceContext) -> None:
-    """Has more in hand than there is time for."""
+    """Start work that outlasts any shutdown timeout."""
 
     async def work() -> None:
         print("open", flush=True)
@@ -57,22 +57,22 @@ async def busy(context: ServiceContext) -> None:
 
 
 async def deaf(context: ServiceContext) -> None:
-    """Does not end."""
+    """Ignore cancellation."""
     os.kill(os.getpid(), signal.SIGTERM)
     with trio.CancelScope(shield=True):
         await trio.sleep_forever()
 
 
 async def nothing() -> None:
-    """Takes nothing."""
+    """Invalid: no parameter."""
 
 
 async def other(inbox: Inbox[int]) -> None:
-    """Is an actor, and no topology."""
+    """Invalid: wrong parameter type."""
 
 
 def plain(system: System) -> None:
-    """Is not async."""
+    """Invalid: not async."""
 
 
 async def slow_start(system: System) -> None:

@@ -14,7 +14,7 @@ from actors.cli._commands._bench_cases import PAIRS
 from actors.cli._registry import COMMANDS
 
 
-def test_the_benchmark_sets_actors_against_raw_trio(
+def test_bench_compares_actors_with_raw_trio(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("actors.cli._commands._bench_cases.ROUNDS", 1)
@@ -65,7 +65,7 @@ def test_bash_completes_commands_options_and_values(completed: Path) -> None:
     assert others == ["tubes", "--slots --stall", "check", "rate restarts", str(completed)]
 
 
-def test_the_completion_is_installed_where_the_shell_looks(
+def test_completion_installs_without_editing_bashrc(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))

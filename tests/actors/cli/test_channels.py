@@ -1,4 +1,4 @@
-"""`tenure channels`: what it shows of an etcd, what it exits with, and what it keeps to itself."""
+"""`tenure channels` against etcd: output, exit status and password redaction."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def etcd() -> Iterator[EtcdServer]:
 
 @pytest.fixture
 def quiet() -> Iterator[None]:
-    """The command silences the log, which is right for a program that ends with it."""
+    """Restore the log level that the command changes."""
     log = logging.getLogger("tenure")
     level = log.level
     yield
@@ -40,13 +40,13 @@ def quiet() -> Iterator[None]:
 
 @pytest.fixture
 async def kv(etcd: EtcdServer, request: pytest.FixtureRequest) -> AsyncIterator[KvClient]:
-    """A client on an etcd, below a prefix of the test's own."""
+    """Open a client under a key prefix unique to the test."""
     async with open_kv_client(etcd.url(request.node.name), instance="ship-1") as client:
         yield client
 
 
-class Shown:
-    """What the command has printed, and its status."""
+class CommandResult:
+    """A command's exit status and output."""
 
     def __init__(self, status: int, output: str, errors: str) -> None:
         self.status = status
@@ -55,19 +55,19 @@ class Shown:
         self.lines = output.splitlines()
 
     def row(self, begin: str) -> list[str]:
-        """The cells of the line that begins so."""
+        """Return the cells of the line that starts with `begin`."""
         (line,) = [line for line in self.lines if line.strip().startswith(begin)]
         return line.split()
 
 
-async def tenure_channels(capsys: pytest.CaptureFixture[str], *arguments: str) -> Shown:
+async def tenure_channels(capsys: pytest.CaptureFixture[str], *arguments: str) -> CommandResult:
     capsys.readouterr()
     status = await trio.to_thread.run_sync(main, ["channels", *arguments])
-    return Shown(status, *capsys.readouterr())
+    return CommandResult(status, *capsys.readouterr())
 
 
 @pytest.mark.usefixtures("quiet")
-async def test_all_channels_are_a_table_and_one_is_told_in_detail(
+async def test_list_and_detail_output(
     kv: KvClient, etcd: EtcdServer, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
     url = etcd.url(request.node.name)
@@ -109,7 +109,7 @@ async def test_all_channels_are_a_table_and_one_is_told_in_detail(
 
 
 @pytest.mark.usefixtures("quiet")
-async def test_what_cannot_be_read_is_named_and_makes_the_status(
+async def test_unreadable_record_is_listed_and_exits_1(
     kv: KvClient, etcd: EtcdServer, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async with kv.producer("orders") as orders, kv.producer("others"):
@@ -121,7 +121,7 @@ async def test_what_cannot_be_read_is_named_and_makes_the_status(
     assert shown.lines[-1].startswith(f"unreadable record: {key}: ")
 
 
-def test_the_program_shows_an_etcd_and_writes_nothing_to_it(etcd: EtcdServer) -> None:
+def test_listing_does_not_write_to_etcd(etcd: EtcdServer) -> None:
     url = etcd.url("program")
 
     async def put() -> None:
@@ -170,7 +170,7 @@ SECRET = "hunter2"
         ([f"etcdd://me:{SECRET}@127.0.0.1/"], 2, "'etcd://HOST:PORT'"),
     ],
 )
-def test_what_goes_wrong_is_one_line_that_says_what_to_do(
+def test_store_error_is_one_line(
     capsys: pytest.CaptureFixture[str], arguments: list[str], status: int, words: str
 ) -> None:
     assert main(["channels", *arguments]) == status
@@ -183,9 +183,7 @@ def test_what_goes_wrong_is_one_line_that_says_what_to_do(
 
 
 @pytest.mark.usefixtures("quiet")
-def test_a_channel_that_there_is_not_and_a_payload_store_that_cannot_be_used(
-    etcd: EtcdServer, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_unknown_channel_or_invalid_payload_url_exits_2(etcd: EtcdServer, capsys: pytest.CaptureFixture[str]) -> None:
     url = etcd.url("nothing")
     for arguments, words in (
         ([url, "orders"], "there is no channel 'orders'"),
@@ -208,9 +206,7 @@ def test_a_channel_that_there_is_not_and_a_payload_store_that_cannot_be_used(
         ["etcd://h", f"--json=redis:me:{SECRET}@h"],
     ],
 )
-def test_arguments_that_cannot_be_used_are_refused_without_their_passwords(
-    capsys: pytest.CaptureFixture[str], arguments: list[str]
-) -> None:
+def test_usage_errors_redact_passwords(capsys: pytest.CaptureFixture[str], arguments: list[str]) -> None:
     assert main(["channels", *arguments]) == 2
     errors = capsys.readouterr().err
     assert errors.startswith("tenure channels: ")
@@ -218,7 +214,7 @@ def test_arguments_that_cannot_be_used_are_refused_without_their_passwords(
     assert SECRET not in errors
 
 
-def test_the_help_tells_the_exit_status_and_loads_no_trio() -> None:
+def test_help_does_not_import_trio() -> None:
     program = (
         "import sys\n"
         "from actors.cli import main\n"
@@ -231,7 +227,7 @@ def test_the_help_tells_the_exit_status_and_loads_no_trio() -> None:
     assert output.splitlines()[-1] == "[]"
 
 
-def test_numbers_are_short_and_names_cannot_steer_the_terminal() -> None:
+def test_size_duration_and_escape_formatting() -> None:
     assert [size(n) for n in (0, 999, 1000, 99_949, 99_950, 999_499, 999_500, 10**12, 10**16)] == [
         "0 B", "999 B", "1.0 kB", "99.9 kB", "100 kB", "999 kB", "1.0 MB", "1.0 TB", "10000 TB",
     ]  # fmt: skip

@@ -1,4 +1,4 @@
-"""docs/reference/cli.md is in step with the program: every command and option is there, and its topology runs."""
+"""The CLI reference covers every command and option, and its example runs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PAGE = (ROOT / "docs/reference/cli.md").read_text()
 
 
 def options(app: App) -> Iterator[str]:
-    """Those of a command and of its own commands."""
+    """Yield the options of a command and its subcommands."""
     if app.default_command is not None:
         for argument in app.assemble_argument_collection():
             yield from (name for name in argument.names if name.startswith("-"))
@@ -40,7 +40,7 @@ def test_a_command_is_described_with_all_its_options(name: str) -> None:
     assert {option for option in found if not re.search(rf"`[^`]*{option}\b", PAGE)} == set()
 
 
-def test_the_first_sentence_about_a_command_is_that_of_the_list() -> None:
+def test_completion_uses_command_summaries() -> None:
     program = completion_spec()
     for name, command in COMMANDS.items():
         assert program[name].help.partition("\n")[0] == command.summary
@@ -56,10 +56,10 @@ async def main(system):
         await trio.testing.wait_all_tasks_blocked()
         os.kill(os.getpid(), signal.SIGTERM)
 """
-"""Tells the topology to end as soon as it stands."""
+"""Sends SIGTERM once the example has started."""
 
 
-def test_the_topology_of_the_page_runs(tmp_path: Path) -> None:
+def test_documented_example_runs(tmp_path: Path) -> None:
     assert "tenure run shop:open_shop\n" in PAGE
     (program,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
     (tmp_path / "shop.py").write_text(program)

@@ -1,4 +1,4 @@
-"""`tenure nodes`: who it shows of an etcd, and what it exits with."""
+"""`tenure nodes` against etcd: output and exit status."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def etcd() -> Iterator[EtcdServer]:
 
 @pytest.fixture(autouse=True)
 def quiet() -> Iterator[None]:
-    """The command silences the log, which is right for a program that ends with it."""
+    """Restore the log level that the command changes."""
     log = logging.getLogger("tenure")
     level = log.level
     yield
@@ -64,9 +64,7 @@ async def test_members_are_shown_by_name(etcd: EtcdServer, capsys: pytest.Captur
         }
 
 
-async def test_a_cluster_without_members_and_a_record_that_cannot_be_read(
-    etcd: EtcdServer, capsys: pytest.CaptureFixture[str]
-) -> None:
+async def test_empty_cluster_and_unreadable_record(etcd: EtcdServer, capsys: pytest.CaptureFixture[str]) -> None:
     url = etcd.url("empty")
     assert await nodes(url, "--cluster", "north") == 0
     assert capsys.readouterr().out == "No nodes found in cluster 'north'. Check the URL's /prefix and --cluster.\n"
@@ -88,9 +86,7 @@ async def test_a_cluster_without_members_and_a_record_that_cannot_be_read(
         ("etcd://127.0.0.1:1", 1, "Connection refused"),
     ],
 )
-def test_a_store_that_cannot_be_used_is_said_in_one_line(
-    url: str, status: int, words: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_store_error_is_one_line(url: str, status: int, words: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["nodes", url]) == status
     shown = capsys.readouterr()
     assert shown.out == ""

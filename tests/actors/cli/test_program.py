@@ -1,4 +1,4 @@
-"""The program `tenure`: help, version, usage errors, what it loads."""
+"""Help, version, argument parsing and lazy imports of `tenure`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.examples.programs import python
 
 
 def usage(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str, str]:
-    """Status, output and errors of arguments that are answered at once."""
+    """Run the program and return its exit status, stdout and stderr."""
     status = main(arguments)
     shown = capsys.readouterr()
     return status, shown.out, shown.err
@@ -32,7 +32,7 @@ def test_help_names_the_commands(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_help_of_a_command_tells_its_options_and_the_exit_status(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_command_help_lists_options_and_exit_status(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     status, output, errors = usage(capsys, name, "--help")
     assert (status, errors) == (0, "")
     assert output.startswith(f"Usage: tenure {name} [OPTIONS]")
@@ -106,9 +106,7 @@ def test_the_version_is_shown(capsys: pytest.CaptureFixture[str]) -> None:
         (["channels", "embedded:", "jobs", "--del"], "unrecognized arguments: --del"),
     ],
 )
-def test_arguments_that_cannot_be_used_are_named_in_one_line(
-    capsys: pytest.CaptureFixture[str], arguments: list[str], words: str
-) -> None:
+def test_usage_error_is_one_line(capsys: pytest.CaptureFixture[str], arguments: list[str], words: str) -> None:
     status, output, errors = usage(capsys, *arguments)
     assert (status, output) == (2, "")
     assert errors.count("\n") == 1
@@ -132,7 +130,7 @@ def test_a_command_without_its_extra_says_which_one_to_install() -> None:
 @pytest.mark.parametrize(
     "arguments", [["--help"], ["--version"], *([name, "--help"] for name in COMMANDS), ["demo", "-x"]]
 )
-def test_what_is_answered_at_once_loads_nothing_heavy(arguments: list[str]) -> None:
+def test_help_and_usage_errors_avoid_slow_imports(arguments: list[str]) -> None:
     program = (
         "import sys\n"
         "from actors.cli import main\n"
@@ -143,9 +141,7 @@ def test_what_is_answered_at_once_loads_nothing_heavy(arguments: list[str]) -> N
     assert output.splitlines()[-1] == "[]"
 
 
-def test_an_interrupt_outside_a_run_ends_with_a_line(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_keyboard_interrupt_exits_130(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     def interrupted(_: object) -> int:
         raise KeyboardInterrupt
 
@@ -154,9 +150,7 @@ def test_an_interrupt_outside_a_run_ends_with_a_line(
     assert capsys.readouterr().err == "tenure: interrupted\n"
 
 
-def test_the_arguments_of_the_process_are_the_default(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_argv_defaults_to_sys_argv(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(sys, "argv", ["tenure", "--help"])
     assert main() == 0
     assert capsys.readouterr().out.startswith("Usage: tenure ")

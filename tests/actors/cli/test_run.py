@@ -1,4 +1,4 @@
-"""`tenure run`: what it runs, how it ends, and what it says when it cannot."""
+"""`tenure run` and `tenure report`: entry points, shutdown and errors."""
 
 from __future__ import annotations
 
@@ -26,27 +26,27 @@ def run(function: str, *options: str | Path) -> tuple[int, str, str]:
 
 
 def serving(function: str, *options: str | Path) -> subprocess.Popen[str]:
-    """A topology that serves until it is told to end."""
+    """Start an entry point and wait until it is serving."""
     process = start("-m", "actors.cli", "run", f"{SHOP}:{function}", *options)
     assert process.stdout is not None
     assert process.stdout.readline() == "open\n", finish(process)
     return process
 
 
-def test_a_topology_ends_when_its_actors_have_done_what_they_were_told() -> None:
+def test_mailboxes_drain_after_entry_point_returns() -> None:
     status, output, errors = run("sell", "--log-level", "warning")
     assert status == 0
     assert output == "sold for 10\nsold for 5\nsold for 2\n"
     assert errors.startswith("shutdown of _shop: healthy, ")
 
 
-def test_a_topology_may_take_the_context_and_its_report_may_be_json() -> None:
+def test_service_context_entry_point_with_json_report() -> None:
     status, output, errors = run("clean", "--json", "--log-level", "warning")
     assert (status, errors) == (0, "")
     assert ShutdownReport.from_json(output).is_healthy()
 
 
-def test_a_signal_lets_it_finish_and_the_report_is_written(tmp_path: Path) -> None:
+def test_sigterm_shuts_down_and_writes_report(tmp_path: Path) -> None:
     file = tmp_path / "report.json"
     process = serving("serve", "--report", file)
     process.send_signal(signal.SIGTERM)
@@ -57,7 +57,7 @@ def test_a_signal_lets_it_finish_and_the_report_is_written(tmp_path: Path) -> No
     assert (report.reason, report.is_healthy()) == ("signal", True)
 
 
-def test_the_live_page_shows_what_runs(capsys: pytest.CaptureFixture[str]) -> None:
+def test_page_option_serves_dashboard_and_metrics(capsys: pytest.CaptureFixture[str]) -> None:
     process = start("-m", "actors.cli", "run", f"{SHOP}:serve", "--page", "0")
     assert process.stderr is not None
     while not (found := re.search(r"dashboard at http://(\S+)", process.stderr.readline())):
@@ -79,26 +79,26 @@ def test_the_live_page_shows_what_runs(capsys: pytest.CaptureFixture[str]) -> No
 
 
 @pytest.mark.parametrize(("function", "place"), [("serve", "http://127.0.0.1:1"), ("serve", ":65536"), ("clean", "0")])
-def test_a_page_that_cannot_be_is_refused_before_anything_starts(function: str, place: str) -> None:
+def test_invalid_page_option_fails_before_startup(function: str, place: str) -> None:
     status, output, errors = run(function, "--page", place)
     assert (status, output) == (2, "")
     assert errors.count("\n") == 1
 
 
-def test_what_fails_is_shown_once_with_the_report() -> None:
+def test_crash_prints_one_report() -> None:
     status, _, errors = run("fail")
     assert status == 1
     assert "ZeroDivisionError" in errors
     assert errors.count("shutdown of _shop: NOT HEALTHY") == 1
 
 
-def test_work_that_is_cut_short_after_a_signal_has_a_status_of_its_own() -> None:
+def test_work_cancelled_after_signal_exits_130() -> None:
     process = serving("busy", "--within", "0.2")
     process.send_signal(signal.SIGINT)
     assert finish(process)[0] == 130
 
 
-def test_a_second_signal_ends_it_at_once() -> None:
+def test_second_signal_cancels_work() -> None:
     process = serving("busy", "--within", "3600")
     process.send_signal(signal.SIGINT)
     assert process.stderr is not None
@@ -108,7 +108,7 @@ def test_a_second_signal_ends_it_at_once() -> None:
     assert finish(process)[0] == 130
 
 
-def test_what_does_not_end_is_named_and_the_process_ends_all_the_same(tmp_path: Path) -> None:
+def test_stuck_task_is_reported_and_exits_70(tmp_path: Path) -> None:
     status, output, errors = run("deaf", "--within", "0.2", "--json")
     assert status == 70
     (left,) = ShutdownReport.from_json(output).still_running()
@@ -116,7 +116,7 @@ def test_what_does_not_end_is_named_and_the_process_ends_all_the_same(tmp_path: 
     assert "the report sink" not in errors
 
 
-def test_the_level_of_the_log_is_read_again(tmp_path: Path) -> None:
+def test_sighup_reloads_log_level(tmp_path: Path) -> None:
     level = tmp_path / "level"
     level.write_text("error\n")
     process = serving("serve", "--log-level-file", level)
@@ -134,7 +134,7 @@ def test_the_level_of_the_log_is_read_again(tmp_path: Path) -> None:
     assert "INFO tenure.lifecycle: runtime _shop: shutdown requested (signal)" in errors
 
 
-def test_the_environment_has_the_level_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_log_level_from_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     for level, is_said in (("info", True), ("error", False)):
         monkeypatch.setenv("TENURE_LOG_LEVEL", level)
         _, _, errors = run("clean")
@@ -154,7 +154,7 @@ def test_the_environment_has_the_level_too(monkeypatch: pytest.MonkeyPatch) -> N
         (f"{SHOP}:other", "invalid signature (inbox: 'Inbox[int]'"),
     ],
 )
-def test_what_cannot_be_run_is_said_in_one_line(target: str, words: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_entry_point_error(target: str, words: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", target]) == 2
     shown = capsys.readouterr()
     assert shown.out == ""
@@ -171,7 +171,7 @@ def test_what_cannot_be_run_is_said_in_one_line(target: str, words: str, capsys:
         ("\n\n1 / 0\n", 3, "ZeroDivisionError: division by zero"),
     ],
 )
-def test_a_module_that_cannot_be_imported_says_where(tmp_path: Path, text: str, line: int, words: str) -> None:
+def test_import_error_includes_location(tmp_path: Path, text: str, line: int, words: str) -> None:
     (tmp_path / "broken.py").write_text(text)
     status, _, errors = python("-m", "actors.cli", "run", "broken:main", folder=tmp_path)
     assert status == 2
@@ -180,7 +180,7 @@ def test_a_module_that_cannot_be_imported_says_where(tmp_path: Path, text: str, 
     assert errors.count("\n") == 1
 
 
-def test_a_level_or_a_report_that_cannot_be_used_is_refused_before_the_start(tmp_path: Path) -> None:
+def test_invalid_level_or_report_file_fails_before_startup(tmp_path: Path) -> None:
     for options, words in (
         (["--log-level-file", tmp_path / "none"], "cannot be read"),
         (["--report", tmp_path / "none" / "file"], "cannot be written"),
@@ -190,7 +190,7 @@ def test_a_level_or_a_report_that_cannot_be_used_is_refused_before_the_start(tmp
         assert words in errors
 
 
-def test_a_report_is_shown_and_judged(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_report_exit_status_reflects_health(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "report.json"
     assert run("fail", "--report", file)[0] == 1
     assert main(["report", str(file)]) == 1
@@ -203,9 +203,7 @@ def test_a_report_is_shown_and_judged(tmp_path: Path, capsys: pytest.CaptureFixt
 
 
 @pytest.mark.parametrize("text", [None, "", "{}", '{"format": 99}'])
-def test_a_report_that_cannot_be_read_is_said_in_one_line(
-    tmp_path: Path, text: str | None, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_unreadable_report_exits_2(tmp_path: Path, text: str | None, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "report.json"
     if text is not None:
         file.write_text(text)

@@ -1,4 +1,4 @@
-"""`tenure tree` and `tenure top`: what they show of a live page, once and at a terminal."""
+"""`tenure tree` and `tenure top`, piped and in a terminal."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ from typing import TYPE_CHECKING
 import pytest
 
 from actors.cli import main
-from tests.actors.cli._live_page import actor, live_page
+from tests.actors.cli._live_page import actor, fake_dashboard
 from tests.examples.programs import LONGEST
 from tools.conformance import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.actors.cli._live_page import LivePage
+    from tests.actors.cli._live_page import FakeDashboard
 
 
 @pytest.fixture
-def page() -> Iterator[LivePage]:
-    with live_page() as page:
+def page() -> Iterator[FakeDashboard]:
+    with fake_dashboard() as page:
         page.actors = [
             actor("/shop", body="Supervisor"),
             actor("/shop/till", queued=950, handled=1234, state="running", message="Sale", age=240.0),
@@ -41,7 +41,7 @@ def page() -> Iterator[LivePage]:
 # ---------------------------------------------------------------- tree
 
 
-def test_the_tree_is_drawn(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_tree_is_drawn(page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["tree", page.url]) == 0
     head, columns, *rows = capsys.readouterr().out.splitlines()
     assert head == "shop, up 12 s, 5 actors"
@@ -52,15 +52,15 @@ def test_the_tree_is_drawn(page: LivePage, capsys: pytest.CaptureFixture[str]) -
     assert rows[3].endswith(r"ValueError: no\x1b[2Jflour")
 
 
-def test_a_part_of_the_tree_is_asked_of_the_page(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+def test_tree_options_become_query_parameters(page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["tree", page.url, "--under", "/shop/till", "--filter", "t", "--limit", "1"]) == 0
-    assert page.asked == [{"sort": "path", "limit": "1", "under": "/shop/till", "filter": "t"}]
+    assert page.queries == [{"sort": "path", "limit": "1", "under": "/shop/till", "filter": "t"}]
     head, _, row = capsys.readouterr().out.splitlines()
     assert head == "shop, up 12 s, 5 actors, 1 of them not shown"
     assert row.startswith("/shop/till ")
 
 
-def test_one_actor_is_shown_in_detail(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+def test_one_actor_is_shown_in_detail(page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:
     page.more = {
         "stack": ["till.py:12 in sell\x1b[2J", "  await printer.ask(Bill())"],
         "children": [],
@@ -85,7 +85,7 @@ def test_one_actor_is_shown_in_detail(page: LivePage, capsys: pytest.CaptureFixt
     assert "rejected the request: there is no actor /shop/tile" in capsys.readouterr().err
 
 
-def test_a_deep_tree_is_not_wider_than_it_must_be(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+def test_indentation_is_bounded(page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:
     path = ""
     page.actors = [actor(path := f"{path}/{level}") for level in range(500)]
     assert main(["tree", page.url]) == 0
@@ -93,9 +93,7 @@ def test_a_deep_tree_is_not_wider_than_it_must_be(page: LivePage, capsys: pytest
 
 
 @pytest.mark.parametrize("command", ["tree", "top"])
-def test_the_answer_of_the_page_may_be_passed_on(
-    command: str, page: LivePage, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_json_output_matches_response(command: str, page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:
     assert main([command, page.url, "--json"]) == 0
     found = json.loads(capsys.readouterr().out)
     assert (found["format"], found["system"], found["total"]) == (1, "shop", 5)
@@ -113,8 +111,13 @@ def test_the_answer_of_the_page_may_be_passed_on(
         ((200, b'{"format": 1, "system": 3}'), 1, "is not a Tenure dashboard"),
     ],
 )
-def test_an_answer_that_cannot_be_used_is_said_in_one_line(
-    command: str, raw: tuple[int, bytes], status: int, words: str, page: LivePage, capsys: pytest.CaptureFixture[str]
+def test_invalid_response_error(
+    command: str,
+    raw: tuple[int, bytes],
+    status: int,
+    words: str,
+    page: FakeDashboard,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
     page.raw = raw
     assert main([command, page.url]) == status
@@ -125,8 +128,8 @@ def test_an_answer_that_cannot_be_used_is_said_in_one_line(
     assert shown.err.count("\n") == 1
 
 
-def test_an_answer_that_has_no_end_is_given_up(
-    page: LivePage, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+def test_oversized_response_is_rejected(
+    page: FakeDashboard, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("actors.cli._commands._page_client.MAX_RESPONSE_BYTES", 100)
     assert main(["tree", page.url]) == 1
@@ -143,7 +146,7 @@ def test_an_answer_that_has_no_end_is_given_up(
         ("h:port", 2, "is not a valid URL"),
     ],
 )
-def test_a_page_that_cannot_be_reached_is_said_in_one_line(
+def test_invalid_or_unreachable_url_error(
     url: str, status: int, words: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["tree", url]) == status
@@ -156,15 +159,15 @@ def test_a_page_that_cannot_be_reached_is_said_in_one_line(
 # ---------------------------------------------------------------- top
 
 
-def test_without_a_terminal_it_is_printed_once_with_rates(page: LivePage, capsys: pytest.CaptureFixture[str]) -> None:
+def test_piped_top_prints_once_with_rates(page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:
     page.handles = 1000
     assert main(["top", page.url, "--every", "0.1", "--sort", "waiting"]) == 0
     head, _, *rows = capsys.readouterr().out.splitlines()
     assert head.endswith(" messages per second")
     assert rows[0].split()[0] == "/shop/till"
-    assert [query["sort"] for query in page.asked] == ["queued", "queued"]
+    assert [query["sort"] for query in page.queries] == ["queued", "queued"]
     rate = int(rows[0].split()[4].replace(",", ""))
-    assert 100 < rate <= 10_000  # the second look comes when it comes
+    assert 100 < rate <= 10_000  # the second poll may be delayed
 
 
 @pytest.mark.parametrize("command", [["tree"], ["top", "--every", "0.1"]])
@@ -180,7 +183,7 @@ def test_long_path_and_error_leave_numbers_intact_at_80_columns(command, page, c
 
 
 class Terminal:
-    """`tenure top` at a terminal of its own."""
+    """`tenure top` on a pseudoterminal."""
 
     def __init__(self, *arguments: str) -> None:
         self.keys, other = pty.openpty()
@@ -194,7 +197,7 @@ class Terminal:
         self.shown = ""
 
     def shows(self, text: str) -> None:
-        """Wait until this is on the screen, and forget what came before."""
+        """Wait for `text` and discard the output up to it."""
         end = time.monotonic() + LONGEST
         while text not in self.shown:
             assert time.monotonic() < end, self.shown
@@ -206,16 +209,16 @@ class Terminal:
         os.write(self.keys, key.encode())
 
     def end(self) -> int:
-        """Its status, when it has left the terminal as it was."""
+        """Wait for exit, check that the terminal mode was restored, and return the status."""
         status = self.process.wait(LONGEST)
         assert termios.tcgetattr(self.keys) == self.before
         os.close(self.keys)
         return status
 
 
-def test_at_a_terminal_keys_sort_it_and_q_ends_it(page: LivePage) -> None:
+def test_interactive_top_sorts_and_quits(page: FakeDashboard) -> None:
     terminal = Terminal(page.url, "--every", "0.1")
-    terminal.shows("\x1b[?1049h")  # the other screen
+    terminal.shows("\x1b[?1049h")  # alternate screen
     terminal.shows("q quits")
     terminal.press("p")
     terminal.shows("└─ kitchen")

@@ -1,4 +1,4 @@
-"""The checkpoint of `tenure demo`: whole or not there, and never overwritten where it is not understood."""
+"""Demo checkpoints: atomic writes and corruption detection."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ CHECKPOINT = Checkpoint(
 )
 
 
-def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
+def test_round_trip(tmp_path: Path) -> None:
     file = tmp_path / "c"
     assert load(file) is None
     save(file, CHECKPOINT)
@@ -37,7 +37,7 @@ def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["c"]
 
 
-def test_every_damage_is_found(tmp_path: Path) -> None:
+def test_truncation_and_bit_flips_are_detected(tmp_path: Path) -> None:
     file = tmp_path / "c"
     save(file, CHECKPOINT)
     whole = file.read_bytes()
@@ -49,9 +49,7 @@ def test_every_damage_is_found(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("step", ["open", "fsync", "rename"])
-def test_a_save_that_fails_leaves_the_old_one_and_nothing_else(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
-) -> None:
+def test_failed_save_preserves_previous_checkpoint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str) -> None:
     def fail(*_: object) -> None:
         raise OSError(28, "No space left on device")
 
@@ -83,7 +81,7 @@ def test_file_and_directory_are_synced_around_the_replacement(tmp_path: Path, mo
     assert steps == ["file", "replace", "directory"]
 
 
-# ---------------------------------------------------------------- as the program says it
+# ---------------------------------------------------------------- through the CLI
 
 
 def newer() -> bytes:
@@ -110,7 +108,7 @@ def of_another_directory() -> bytes:
     ],
     ids=["empty", "text", "JSON", "nested", "torn", "newer"],
 )
-def test_a_file_that_is_not_understood_is_refused_and_left_as_it_is(
+def test_invalid_checkpoint_is_rejected_unmodified(
     tmp_path: Path, content: bytes, words: str, fresh: tuple[str, ...]
 ) -> None:
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
@@ -121,7 +119,7 @@ def test_a_file_that_is_not_understood_is_refused_and_left_as_it_is(
     assert sorted(path.name for path in tmp_path.iterdir()) == ["c", "root"]
 
 
-def test_a_checkpoint_of_another_directory_is_replaced_only_if_that_is_wanted(tmp_path: Path) -> None:
+def test_checkpoint_of_other_directory_requires_fresh(tmp_path: Path) -> None:
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
     file = tmp_path / "c"
     file.write_bytes(of_another_directory())
@@ -130,7 +128,7 @@ def test_a_checkpoint_of_another_directory_is_replaced_only_if_that_is_wanted(tm
     assert demo(root, "--checkpoint", file, "--fresh")[0] == 0
 
 
-def test_what_is_no_file_is_refused(tmp_path: Path) -> None:
+def test_checkpoint_must_be_regular_file(tmp_path: Path) -> None:
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
     os.mkfifo(tmp_path / "pipe")
     assert_refused(demo(root, "--checkpoint", tmp_path), "is not a regular file")

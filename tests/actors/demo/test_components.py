@@ -1,4 +1,4 @@
-"""The parts of the demo that its runs from outside do not reach: blocks, long lines, files that change meanwhile."""
+"""Unit tests of the demo: block reads, counting, fault injection and files that change."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def blocks(root: Path, path: str) -> list[bytes]:
 @pytest.mark.parametrize(
     "line", [b"word\n", b"x" * 99 + b"\n", b"y" * (BLOCK_SIZE - 1) + b"\n", b"z" * (BLOCK_SIZE + 5) + b"\n"]
 )
-def test_blocks_end_where_lines_do_and_make_up_the_file(tmp_path: Path, line: bytes) -> None:
+def test_blocks_split_at_line_boundaries(tmp_path: Path, line: bytes) -> None:
     content = line * (10 * BLOCK_SIZE // len(line) + 1) + b"the end"
     (tmp_path / "f").write_bytes(content)
     found = blocks(tmp_path, "f")
@@ -93,7 +93,7 @@ def test_a_sum_holds_a_bounded_number_of_tokens() -> None:
     assert total.tokens["often"] == 1_000_000
 
 
-def test_faults_depend_on_the_work_alone() -> None:
+def test_fault_plan_is_deterministic() -> None:
     def crashes(faults: FaultPlan) -> list[tuple[int, int]]:
         found = []
         for n in range(300):
@@ -115,7 +115,7 @@ def test_faults_depend_on_the_work_alone() -> None:
 
 
 async def read_log(system: System, root: Path, changes: int) -> Counted | Failed:
-    """What a reader reports of a file that changes, the first `changes` times, while its first block is counted."""
+    """Return a reader's result for a file that is modified during its first `changes` attempts."""
     told: list[Counted | Failed] = []
 
     async def worker(inbox: Inbox[Count]) -> None:
@@ -147,7 +147,7 @@ async def test_a_file_that_changes_while_it_is_read_is_read_again(tmp_path: Path
     assert report.file.size == (tmp_path / "log").stat().st_size
 
 
-async def test_a_file_that_never_keeps_still_is_reported(tmp_path: Path) -> None:
+async def test_constantly_changing_file_fails(tmp_path: Path) -> None:
     async with open_system() as system:
         report = await read_log(system, tmp_path, MAX_ATTEMPTS)
     assert report == Failed("log", "changed while it was read")

@@ -1,4 +1,4 @@
-"""`tenure demo` counts what is there, exactly, and says what it could not count."""
+"""`tenure demo` end to end: totals, failures and terminal output."""
 
 from __future__ import annotations
 
@@ -42,26 +42,26 @@ ODD = {
 }
 
 
-def test_the_totals_are_those_of_a_plain_count(tmp_path: Path) -> None:
+def test_totals_match_reference_count(tmp_path: Path) -> None:
     root = plant(many_files(tmp_path / "root"), ODD)
     status, output, errors = demo(root, "--json", "--checkpoint", tmp_path / "c", "--fault-rate", "0.2", "--seed", "3")
     assert (status, errors) == (0, "")
     result = json.loads(output)
     assert_counted(result, root)
-    # At the end some are not started again.
+    # Workers that crash just before shutdown are not restarted.
     crashes, restarts = result["repairs"]["crashes"], sum(result["repairs"]["restarts"].values())
     assert 10 < crashes - 4 <= restarts <= crashes
     assert result["report"]["healthy"]
 
 
-def test_a_plan_of_faults_is_the_same_each_time_and_another_by_another_seed(tmp_path: Path) -> None:
+def test_seed_determines_crashes(tmp_path: Path) -> None:
     root = many_files(tmp_path / "root")
     options = (root, "--json", "--checkpoint", tmp_path / "c", "--fault-rate", "0.2")
     crashes = [json.loads(demo(*options, "--seed", seed)[1])["repairs"]["crashes"] for seed in ("1", "1", "2")]
     assert crashes[0] == crashes[1] != crashes[2]
 
 
-def test_people_get_a_table_and_the_shutdown_report(tmp_path: Path) -> None:
+def test_text_output(tmp_path: Path) -> None:
     root = many_files(tmp_path / "root")
     status, output, errors = demo(root, "--checkpoint", tmp_path / "c", "--fault-rate", "0")
     assert (status, errors) == (0, "")
@@ -74,14 +74,14 @@ def test_people_get_a_table_and_the_shutdown_report(tmp_path: Path) -> None:
     assert re.search(r"tally +drained", output)
 
 
-def test_a_part_of_the_files_can_be_asked_for(tmp_path: Path) -> None:
+def test_limit_option(tmp_path: Path) -> None:
     root = many_files(tmp_path / "root")
     status, output, _ = demo(root, "--json", "--checkpoint", tmp_path / "c", "--limit", "7")
     assert status == 0
     assert json.loads(output)["files"]["counted"] == 7
 
 
-def test_without_a_path_it_is_the_standard_library_at_a_pace_to_watch(tmp_path: Path) -> None:
+def test_default_path_and_pace(tmp_path: Path) -> None:
     options = ("--json", "--checkpoint", tmp_path / "c", "--limit", "40", "--pace")
     seconds = []
     for pace in ("0", "1"):
@@ -94,14 +94,14 @@ def test_without_a_path_it_is_the_standard_library_at_a_pace_to_watch(tmp_path: 
     assert seconds[1] >= 1 > seconds[0]
 
 
-def test_what_is_hidden_or_installed_is_left_out(tmp_path: Path) -> None:
+def test_hidden_and_package_directories_are_skipped(tmp_path: Path) -> None:
     left_out = ["__pycache__/a.py", "site-packages/b.py", "node_modules/c.txt", ".git/d.txt"]
     root = plant(tmp_path / "root", dict.fromkeys(["a.txt", *left_out], "word\n"))
     _, output, _ = demo(root, "--json", "--checkpoint", tmp_path / "c")
     assert json.loads(output)["files"]["counted"] == 1
 
 
-def test_without_a_checkpoint_file_it_is_in_the_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checkpoint_defaults_to_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
     status, output, errors = demo(root, "--json")
@@ -111,7 +111,7 @@ def test_without_a_checkpoint_file_it_is_in_the_cache(tmp_path: Path, monkeypatc
     assert counted(file) == 1
 
 
-# ---------------------------------------------------------------- what cannot be counted
+# ---------------------------------------------------------------- failed files
 
 
 def test_a_block_that_always_crashes_its_worker_is_reported_and_the_next_run_tries_again(tmp_path: Path) -> None:
@@ -128,7 +128,7 @@ def test_a_block_that_always_crashes_its_worker_is_reported_and_the_next_run_tri
     assert_counted(json.loads(output), root)
 
 
-def test_files_that_vanish_or_change_their_nature_during_the_run_are_reported(tmp_path: Path) -> None:
+def test_files_deleted_or_replaced_during_run_are_reported(tmp_path: Path) -> None:
     root = many_files(tmp_path / "root", 60)
     file = tmp_path / "c"
     slow = ("--workers", "1", "--fault-rate", "0.3", "--every", "0.01")
@@ -152,7 +152,7 @@ def test_files_that_vanish_or_change_their_nature_during_the_run_are_reported(tm
     assert result["report"]["healthy"]
 
 
-def test_files_that_cannot_be_read_are_reported_to_people_too(tmp_path: Path) -> None:
+def test_text_output_lists_unreadable_files(tmp_path: Path) -> None:
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
     (root / "dangling.txt").symlink_to("nowhere")
     (root / "broken\n\x1b[31m.txt").symlink_to("broken\n\x1b[31m.txt")
@@ -176,7 +176,7 @@ def test_files_without_permission_are_reported(tmp_path: Path) -> None:
     assert json.loads(output)["files"]["failed"] == dict.fromkeys(("b.txt", "c"), "Permission denied")
 
 
-def test_names_that_are_no_text_are_counted(tmp_path: Path) -> None:
+def test_non_utf8_file_names(tmp_path: Path) -> None:
     root = plant(tmp_path / "root", {os.fsdecode(b"caf\xe9.txt"): "word\n"})
     file = tmp_path / "c"
     for _ in range(2):
@@ -185,7 +185,7 @@ def test_names_that_are_no_text_are_counted(tmp_path: Path) -> None:
         assert json.loads(output)["kinds"]["text"]["files"] == 1
 
 
-# ---------------------------------------------------------------- what cannot be run
+# ---------------------------------------------------------------- invalid input
 
 
 def assert_refused(outcome: tuple[int, str, str], *words: str) -> None:
@@ -208,7 +208,7 @@ def test_a_path_that_does_not_exist_is_empty_or_a_file_is_refused(tmp_path: Path
     assert not (tmp_path / "c").exists()
 
 
-def test_a_checkpoint_that_cannot_be_written_is_said_before_anything_is_counted(tmp_path: Path) -> None:
+def test_unwritable_checkpoint_fails_at_startup(tmp_path: Path) -> None:
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
     outcome = demo(root, "--checkpoint", tmp_path / "missing" / "c")
     assert_refused(outcome, "cannot be written", "No such file or directory")
@@ -238,7 +238,7 @@ def read_all(terminal: int) -> str:
         shown += more
 
 
-def test_progress_is_shown_on_a_terminal_and_taken_away_at_the_end(tmp_path: Path) -> None:
+def test_progress_bar_is_drawn_and_cleared(tmp_path: Path) -> None:
     root = many_files(tmp_path / "root")
     terminal, theirs = pty.openpty()
     slow = ("--workers", "1", "--fault-rate", "0.2")
@@ -257,7 +257,7 @@ def test_progress_is_shown_on_a_terminal_and_taken_away_at_the_end(tmp_path: Pat
     assert lines[-1] == ""
 
 
-def test_a_reader_that_goes_away_is_no_error(tmp_path: Path) -> None:
+def test_closed_stdout_exits_quietly(tmp_path: Path) -> None:
     root = plant(tmp_path / "root", {"a.txt": "word\n"})
     process = start("-m", "actors.cli", "demo", root, "--checkpoint", tmp_path / "c", stderr=subprocess.PIPE)
     assert process.stdout is not None
@@ -268,7 +268,7 @@ def test_a_reader_that_goes_away_is_no_error(tmp_path: Path) -> None:
     assert process.wait(LONGEST) == 1
 
 
-def test_a_terminal_that_cannot_show_every_sign_is_no_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ascii_terminal_gets_escaped_output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONIOENCODING", "ascii")
     root = plant(tmp_path / "root", {"ü.txt": "größer\n"})
     status, output, errors = demo(root, "--checkpoint", tmp_path / "c", "--fault-rate", "0")

@@ -1,5 +1,4 @@
-"""Interrupted at any moment, `tenure demo` ends in time, and the next run goes on at the checkpoint: nothing is counted
-twice, nothing is left out."""
+"""An interrupted `tenure demo` resumes from its checkpoint and counts every file exactly once."""
 
 from __future__ import annotations
 
@@ -29,7 +28,7 @@ BIG = "a line of a log that goes on for quite a while\n" * 300_000
 
 @pytest.fixture
 def tmp_path() -> Iterator[Path]:
-    """In memory: the runs are interrupted at moments that a slow disk would pass over."""
+    """Use a RAM disk, since slow writes would hide the moments at which the tests interrupt."""
     with tempfile.TemporaryDirectory(dir=quick_place()) as place:
         yield Path(place)
 
@@ -51,7 +50,7 @@ def has_reached(file: Path, files: int) -> bool:
 
 
 @pytest.mark.parametrize("signal_", [signal.SIGINT, signal.SIGTERM])
-def test_interrupted_again_and_again_it_counts_every_file_once(tmp_path: Path, signal_: signal.Signals) -> None:
+def test_repeated_interrupts_count_each_file_once(tmp_path: Path, signal_: signal.Signals) -> None:
     root, file = many_files(tmp_path / "root", FILES), tmp_path / "c"
     before = runs = 0
     finished = False
@@ -76,7 +75,7 @@ def test_interrupted_again_and_again_it_counts_every_file_once(tmp_path: Path, s
 
 
 @pytest.mark.parametrize("delay", [0.0, 0.002, 0.004, 0.008, 0.016])
-def test_interrupted_while_it_starts_it_ends_in_order(tmp_path: Path, delay: float) -> None:
+def test_interrupt_during_startup(tmp_path: Path, delay: float) -> None:
     root, file = many_files(tmp_path / "root", FILES), tmp_path / "c"
     process = begin(root, file, *SLOW, "--every", "60")
     until(file.exists, process)
@@ -93,7 +92,7 @@ def test_interrupted_while_it_starts_it_ends_in_order(tmp_path: Path, delay: flo
 
 
 @pytest.mark.parametrize("moment", [0, 1, 40])
-def test_killed_it_loses_only_what_no_checkpoint_has(tmp_path: Path, moment: int) -> None:
+def test_resumes_from_checkpoint_after_sigkill(tmp_path: Path, moment: int) -> None:
     root, file = many_files(tmp_path / "root", FILES), tmp_path / "c"
     process = begin(root, file, *SLOW)
     until(lambda: counted(file) >= moment, process)
@@ -106,7 +105,7 @@ def test_killed_it_loses_only_what_no_checkpoint_has(tmp_path: Path, moment: int
     assert_counted(result, root)
 
 
-def test_what_has_changed_since_is_counted_anew_in_place_of_what_it_was(tmp_path: Path) -> None:
+def test_modified_files_are_recounted(tmp_path: Path) -> None:
     root, file = many_files(tmp_path / "root", FILES), tmp_path / "c"
     process = begin(root, file, *SLOW)
     until(lambda: counted(file) >= 20, process)
@@ -135,7 +134,7 @@ def test_a_finished_run_is_not_resumed(tmp_path: Path) -> None:
     assert_counted(again, root)
 
 
-def test_fresh_starts_anew(tmp_path: Path) -> None:
+def test_fresh_ignores_checkpoint(tmp_path: Path) -> None:
     root, file = many_files(tmp_path / "root", FILES), tmp_path / "c"
     process = begin(root, file, *SLOW)
     until(lambda: counted(file) > 0, process)
@@ -147,7 +146,7 @@ def test_fresh_starts_anew(tmp_path: Path) -> None:
     assert_counted(json.loads(output), root)
 
 
-# ---------------------------------------------------------------- the deadline, and no more patience
+# ---------------------------------------------------------------- timeout and second signal
 
 
 @pytest.fixture
@@ -157,7 +156,7 @@ def big(tmp_path: Path) -> Path:
 
 
 def interrupt(root: Path, file: Path, *options: str) -> subprocess.Popen[str]:
-    """A run that was interrupted while it reads the big file, and goes on with that."""
+    """Start a run and send SIGINT while the large file is in flight."""
     process = begin(root, file, "--fault-rate", "0", "--every", "0.05", *options)
     until(lambda: counted(file) == 20, process)  # all others, so none is to be written soon
     process.send_signal(signal.SIGINT)
@@ -170,9 +169,9 @@ def has_counted(file: Path, name: str) -> bool:
     return name in (entry[0] for entry in body(file)["counted"])
 
 
-def test_what_is_in_hand_at_the_first_interrupt_is_finished(big: Path, tmp_path: Path) -> None:
+def test_first_interrupt_finishes_files_in_flight(big: Path, tmp_path: Path) -> None:
     file = tmp_path / "c"
-    status, output, errors = finish(interrupt(big, file, "--within", "60"))  # half of it for what is in hand
+    status, output, errors = finish(interrupt(big, file, "--within", "60"))  # half is for work in flight
     assert (status, errors) == (0, "")
     assert json.loads(output)["report"]["nodes"][0]["reason"] == "signal"
     assert has_counted(file, "part0/big.log")
@@ -180,7 +179,7 @@ def test_what_is_in_hand_at_the_first_interrupt_is_finished(big: Path, tmp_path:
 
 
 def assert_cut_short(process: subprocess.Popen[str], big: Path, file: Path, *statuses: int) -> None:
-    """It ends at once and says so, without the big file, which the next run counts."""
+    """Check that the run aborts promptly, and that the next run counts the large file."""
     status, output, errors = finish(process)
     if status == 70:  # it met a checkpoint on its way to the disk: nothing ends a thread, and the report says so
         assert re.search(r"overrun in 0\.\d+ s \(reason: signal\)", errors), errors
@@ -195,12 +194,12 @@ def assert_cut_short(process: subprocess.Popen[str], big: Path, file: Path, *sta
     assert_counted(resumed(big, file), big)
 
 
-def test_a_second_interrupt_ends_at_once(big: Path, tmp_path: Path) -> None:
+def test_second_interrupt_cancels_work(big: Path, tmp_path: Path) -> None:
     process = interrupt(big, tmp_path / "c")
     process.send_signal(signal.SIGINT)
     assert_cut_short(process, big, tmp_path / "c", 130)
 
 
-def test_the_deadline_ends_what_takes_too_long(big: Path, tmp_path: Path) -> None:
+def test_shutdown_timeout_cancels_work(big: Path, tmp_path: Path) -> None:
     process = interrupt(big, tmp_path / "c", "--within", "0.3")
     assert_cut_short(process, big, tmp_path / "c", 0, 130)

@@ -1,4 +1,4 @@
-"""What the tests of the page need: a tree, and somebody who looks at it."""
+"""An actor tree builder and a simulated browser for dashboard tests."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from .._systems import Doer
 from .._trees import spawns
 
 
-async def plant(system: System, *families: int) -> None:
-    """Parents `/a`, `/b`, and so on, with so many children `0`, `1`, and so on."""
+async def spawn_tree(system: System, *families: int) -> None:
+    """Spawn parents `/a`, `/b`, ... with the given numbers of children, named `0`, `1`, ..."""
     for name, children in zip("abcdefgh", families, strict=False):
         parent = await system.spawn(Doer, name=name)
         for number in range(children):
@@ -25,7 +25,7 @@ async def plant(system: System, *families: int) -> None:
 
 
 class Screen:
-    """What a browser has on its screen, put together from what it was sent."""
+    """A browser's table state, rebuilt from update messages."""
 
     def __init__(self, system: System, sources: PageSources | None = None, **options: Any) -> None:
         self.sampler = TreeSampler(system)
@@ -37,15 +37,15 @@ class Screen:
         self.first = 0
         self.last: dict[str, Any] = {}
 
-    async def sample(self, **wish: Any) -> dict[str, Any]:
-        """Take a sample, and see what is new."""
+    async def sample(self, **request: Any) -> dict[str, Any]:
+        """Sample the system and apply the next update."""
         await self.sampler.sample()
-        return await self.see(**wish)
+        return await self.update(**request)
 
-    async def see(self, **wish: Any) -> dict[str, Any]:
-        """Wish something else, and see what is new."""
-        if wish:
-            self.view.set_request(msgspec.structs.replace(self.view.request, **wish))
+    async def update(self, **request: Any) -> dict[str, Any]:
+        """Change the view request and apply the next update."""
+        if request:
+            self.view.set_request(msgspec.structs.replace(self.view.request, **request))
         message: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(await self.view.update()))
         self.last = message
         if "lines" in message:
@@ -61,4 +61,4 @@ class Screen:
         return [line["path"] for line in self.lines]
 
 
-__all__ = ["Screen", "ViewRequest", "plant"]
+__all__ = ["Screen", "ViewRequest", "spawn_tree"]

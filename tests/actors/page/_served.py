@@ -1,4 +1,4 @@
-"""A page that is served, and what asks it."""
+"""Run a dashboard and send HTTP requests to it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TOKEN = "a-token-that-is-long-enough"
 
 @attrs.frozen
 class Served:
-    """Where a page is."""
+    """A running dashboard."""
 
     system: System
     address: tuple[str, int]
@@ -30,19 +30,19 @@ class Served:
         return "http://{}:{}".format(*self.address)
 
     async def get(self, path: str) -> Reply:
-        """A request as a program makes it."""
+        """Send a GET request."""
         host, port = self.address
         return Reply.of(await talk(self, f"GET {path} HTTP/1.1\r\nHost: {host}:{port}\r\n\r\n".encode()))
 
     async def json(self, path: str) -> dict[str, Any]:
-        """What it answers."""
+        """Fetch and decode a JSON response."""
         reply = await self.get(path)
         assert reply.status == 200, reply
         found: dict[str, Any] = json.loads(reply.body)
         return found
 
     async def post(self, path: str, body: object, token: str = TOKEN, **headers: str) -> Reply:
-        """An order."""
+        """Send an admin request."""
         data = json.dumps(body).encode()
         lines: Mapping[str, str] = {
             "Host": "localhost",
@@ -56,7 +56,7 @@ class Served:
 
 
 def write_token(folder: Path) -> Path:
-    """The file of the admin token."""
+    """Write the admin token file and return its path."""
     file = folder / "admin-token"
     file.write_text(TOKEN)
     file.chmod(0o600)
@@ -69,7 +69,7 @@ async def served(
     sources: PageSources | None = None,
     pages: Mapping[str, HttpPage] | None = None,
 ) -> AsyncGenerator[Served]:
-    """A system with a page, on the real clock."""
+    """Run a system with a dashboard on the real clock."""
     async with open_system(name="shop", shutdown_within=5) as system:
         await system.supervise(one_for_one(), Child(LivePage, settings, sources, pages, name="page"), name="web")
         yield Served(system, await system.find("/web/page", LivePage).ask(GetAddress()))

@@ -1,4 +1,4 @@
-"""The page's answers to programs: the contract of `tenure tree` and `tenure top`, and orders behind the token."""
+"""The dashboard's JSON API and admin actions."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def test_the_tree_as_json() -> None:
         free.set()
 
 
-async def test_the_tree_sorted_filtered_and_cut() -> None:
+async def test_tree_sort_filter_and_limit() -> None:
     async with served() as page:
         parent = await page.system.spawn(Doer, name="a b")
         for name in ("one", "two", "three"):
@@ -84,7 +84,7 @@ async def test_the_tree_sorted_filtered_and_cut() -> None:
         ("order=path", "order"),
     ],
 )
-async def test_parameters_that_are_none_are_answered_in_a_line(query: str, word: str) -> None:
+async def test_invalid_query_returns_400(query: str, word: str) -> None:
     async with served() as page:
         reply = await page.get(f"/tree.json?{query}")
         assert reply.status == 400
@@ -110,10 +110,10 @@ async def test_one_actor_as_json() -> None:
         free.set()
 
 
-# -- orders
+# -- admin actions
 
 
-async def test_an_actor_is_stopped_for_good(tmp_path: Path) -> None:
+async def test_stop_is_permanent(tmp_path: Path) -> None:
     async with served(PageSettings(admin_token_file=write_token(tmp_path))) as page:
         supervision = await page.system.supervise(one_for_one(), Child(Recorder, [], name="till"))
         till = supervision.child("till", Recorder)
@@ -124,7 +124,7 @@ async def test_an_actor_is_stopped_for_good(tmp_path: Path) -> None:
         assert supervision.children() == ()
 
 
-async def test_an_actor_is_restarted_alone_with_its_mailbox(tmp_path: Path) -> None:
+async def test_restart_preserves_mailbox_and_siblings(tmp_path: Path) -> None:
     journal: list[str] = []
     async with served(PageSettings(admin_token_file=write_token(tmp_path))) as page:
         children = [Child(Member, journal, name=name) for name in ("a", "b")]
@@ -134,7 +134,7 @@ async def test_an_actor_is_restarted_alone_with_its_mailbox(tmp_path: Path) -> N
         ref.tell(Do(lambda _: until.wait()))
         ref.tell(DoNow(lambda _: journal.append("queued")))
         assert (await page.post("/actor/restart", {"path": "/a"})).status == 200
-        await eventually(lambda: ref.box_.cell.halting)  # after the message in hand
+        await eventually(lambda: ref.box_.cell.halting)  # after the current message
         until.set()
         await eventually(lambda: "queued" in journal)
         assert journal == ["started a", "started b", "restarting a", "started a", "queued"]
@@ -142,7 +142,7 @@ async def test_an_actor_is_restarted_alone_with_its_mailbox(tmp_path: Path) -> N
         page.system.stop()
 
 
-async def test_what_no_supervisor_would_start_again_is_not_restarted(tmp_path: Path) -> None:
+async def test_restart_of_unsupervised_or_temporary_actor_returns_409(tmp_path: Path) -> None:
     async with served(PageSettings(admin_token_file=write_token(tmp_path))) as page:
         await page.system.spawn(Doer, name="alone")
         await page.system.supervise(one_for_one(), Child(Doer, name="temporary", restart="temporary"))
@@ -154,7 +154,7 @@ async def test_what_no_supervisor_would_start_again_is_not_restarted(tmp_path: P
             assert (await page.post("/actor/stop", body)).status == 400
 
 
-async def test_without_a_token_nothing_can_be_ordered() -> None:
+async def test_admin_actions_are_disabled_without_token() -> None:
     async with served() as page:
         assert (await page.post("/actor/stop", {"path": "/web"})).status == 403
 
@@ -162,7 +162,7 @@ async def test_without_a_token_nothing_can_be_ordered() -> None:
 # -- the actor
 
 
-async def test_the_port_is_free_again_when_the_page_has_ended_and_others_are_answered_there() -> None:
+async def test_port_is_released_after_stop() -> None:
     async with served() as page:
         port = page.address[1]
         with pytest.raises(StartFailed) as raised:

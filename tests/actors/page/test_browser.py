@@ -1,4 +1,4 @@
-"""The page in a browser: what people see, click and type."""
+"""The dashboard in headless Chromium."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ def chromium() -> Generator[str]:
 
 
 @pytest.fixture(autouse=True)
-def haste(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Viewers get news four times as often as others do."""
+def fast_updates(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Send updates four times as often as usual."""
     monkeypatch.setattr(_sampler, "ACTIVE_INTERVAL", 0.25)
 
 
 @asynccontextmanager
-async def looking(chromium: str, page: Served, at: str = "") -> AsyncGenerator[Tab]:
-    """A tab that shows the page, without anything to complain about."""
+async def open_dashboard(chromium: str, page: Served, at: str = "") -> AsyncGenerator[Tab]:
+    """Open the dashboard in a tab, and fail on console errors."""
     async with open_tab(chromium) as tab:
         await tab.resize(1280, 800)
         await tab.go(f"{page.url}/{at}")
@@ -63,7 +63,7 @@ async def test_the_page_shows_the_tree_and_a_click_shows_an_actor(chromium: str)
         till = await parent.ask(spawns(Recorder, [], name="till"))
         free = await busy(till)
         till.tell(Note(1))
-        async with looking(chromium, page) as tab:
+        async with open_dashboard(chromium, page) as tab:
             await shows(tab, "/web", "/web/page", "/bank", "/bank/till")
             assert await tab.run("document.title") == "shop · Tenure"
             assert await tab.run(f"{LINES}[3].querySelector('.c-state').textContent") == "running"
@@ -86,13 +86,13 @@ async def test_the_page_shows_the_tree_and_a_click_shows_an_actor(chromium: str)
         free.set()
 
 
-async def test_the_page_is_used_by_keys(chromium: str) -> None:
+async def test_keyboard_navigation(chromium: str) -> None:
     async with served() as page:
         parent = await page.system.spawn(Doer, name="bank")
         for name in ("one", "two"):
             await parent.ask(spawns(Recorder, [], name=name))
         page.system.find("/bank/two", Recorder).tell(Note(1))
-        async with looking(chromium, page) as tab:
+        async with open_dashboard(chromium, page) as tab:
             everything = ("/web", "/web/page", "/bank", "/bank/one", "/bank/two")
             await shows(tab, *everything)
             for key in ("ArrowDown", "ArrowDown", "ArrowDown"):
@@ -148,13 +148,13 @@ async def test_an_actor_is_restarted_and_stopped_with_the_token(chromium: str, t
             assert [problem for problem in tab.problems if "401" not in problem] == []
 
 
-async def test_a_page_without_a_token_offers_no_orders(chromium: str) -> None:
-    async with served() as page, looking(chromium, page, "#/web/page") as tab:
+async def test_admin_buttons_are_hidden_without_token(chromium: str) -> None:
+    async with served() as page, open_dashboard(chromium, page, "#/web/page") as tab:
         await tab.until("document.querySelector('#detail .state').textContent === 'idle'")
         assert await tab.run("document.querySelector('#detail .orders').hidden")
 
 
-async def test_the_page_comes_back_when_the_server_does(chromium: str) -> None:
+async def test_reconnects_after_server_restart(chromium: str) -> None:
     async with open_tab(chromium) as tab:
         async with served() as page:
             port = page.address[1]
@@ -182,14 +182,14 @@ HOSTILE = (
 )
 
 
-async def test_names_and_errors_are_text_whatever_they_say(chromium: str) -> None:
+async def test_names_and_errors_are_not_rendered_as_html(chromium: str) -> None:
     async with served() as page:
         for name in HOSTILE:
             await page.system.spawn(Doer, name=name)
         evil = type("<b>Evil</b>", (Exception,), {})
         supervision = await page.system.supervise(one_for_one(), Child(Doer, name="breaker"), name="evil")
         supervision.child("breaker", Doer).tell(raises(evil("<script>alert(1)</script>")))
-        async with looking(chromium, page) as tab:
+        async with open_dashboard(chromium, page) as tab:
             names = await tab.until(f"{LINES}.length >= {len(HOSTILE) + 4} && {LINES}.map((line) => line.{NAME})")
             assert set(HOSTILE) <= set(names)
             assert await tab.run("document.querySelectorAll('main img, main script, main b b, #table b').length") == 0
@@ -204,13 +204,13 @@ async def test_names_and_errors_are_text_whatever_they_say(chromium: str) -> Non
             assert await tab.run("document.title") == "shop · Tenure"
 
 
-async def test_a_long_table_has_few_elements_and_all_lines(chromium: str) -> None:
+async def test_long_table_is_virtualized(chromium: str) -> None:
     async with served() as page:
         for family in range(20):
             parent = await page.system.spawn(Doer, name=f"family-{family}")
             for number in range(50):
                 await parent.ask(spawns(Doer, name=f"{number}"))
-        async with looking(chromium, page) as tab:
+        async with open_dashboard(chromium, page) as tab:
             await tab.until(f"{LINES}.length > 20")
             await tab.run("document.querySelector('.scroller').scrollTop = 1e9")
             await tab.until(f"{PATHS}.endsWith('/family-19/49')")
@@ -220,7 +220,7 @@ async def test_a_long_table_has_few_elements_and_all_lines(chromium: str) -> Non
 
 
 async def test_nothing_is_wider_than_the_screen(chromium: str) -> None:
-    async with served() as page, looking(chromium, page) as tab:
+    async with served() as page, open_dashboard(chromium, page) as tab:
         await shows(tab, "/web", "/web/page")
         for width, dark in ((360, False), (360, True), (768, False), (1920, True)):
             await tab.resize(width, 700, dark=dark)

@@ -1,4 +1,4 @@
-"""What there is beside actors: found in the tree, or given to the page."""
+"""The dashboard's component tabs."""
 
 from __future__ import annotations
 
@@ -40,20 +40,20 @@ async def test_schedules_and_leases_are_found_in_the_tree(actor_system: System) 
         assert "lines" not in screen.last
         (row,) = rows(screen.last["part"])
         assert (row["Schedule"], row["State"], row["Next run in"], row["Runs"]) == ("compaction", "running", 7, 2)
-        (row,) = rows((await screen.see(tab="leases"))["part"])
+        (row,) = rows((await screen.update(tab="leases"))["part"])
         assert (row["Labels"], row["State"], row["Time to live"]) == ("shop/open", "kept", 10)
         assert 0 < row["Time left"] <= 10
-    assert (await screen.see(tab="tubes"))["part"] == []
-    assert "lines" in await screen.see(tab="")
+    assert (await screen.update(tab="tubes"))["part"] == []
+    assert "lines" in await screen.update(tab="")
 
 
-async def test_what_is_no_actor_is_given_to_the_page(actor_system: System) -> None:
+async def test_page_sources_add_panels(actor_system: System) -> None:
     schedules, manager = actor_system.service.schedules("upkeep"), LeaseManager()
     schedules.add(Schedule("rounds", trio.lowlevel.checkpoint, FixedRate(10)))
     await trio.sleep(1)
     screen = Screen(actor_system, PageSources(schedules=schedules, leases=manager))
     assert [row["Schedule"] for row in rows((await screen.sample(tab="schedules"))["part"])] == ["rounds"]
-    assert rows((await screen.see(tab="leases"))["part"]) == []
+    assert rows((await screen.update(tab="leases"))["part"]) == []
 
 
 class Channels:
@@ -68,12 +68,12 @@ class Channels:
         return ()
 
 
-async def test_channels_are_read_beside_the_page_and_not_too_often(actor_system: System) -> None:
+async def test_channel_polling_is_rate_limited_and_survives_errors(actor_system: System) -> None:
     client: Any = Channels()
     screen = Screen(actor_system, PageSources(channels=client))
     notes = []
     for _ in range(8):
-        notes.append((await screen.see(tab="channels"))["part"][0]["note"])
+        notes.append((await screen.update(tab="channels"))["part"][0]["note"])
         await trio.sleep(1)
     assert notes[:2] == ["loading", "0 channels"]
     assert notes[-1] == "stale: cannot read the store (no route)"
@@ -98,7 +98,7 @@ async def test_tubes_with_their_jobs() -> None:
 
 
 class LocalTubes(TubeServer):
-    """At any port that is free."""
+    """A tube server on a free loopback port."""
 
     def __init__(self) -> None:
         super().__init__(listen=[("127.0.0.1", 0)])

@@ -1,4 +1,4 @@
-"""Looking at all actors: exact numbers, in slices, and rarely where nobody sees them."""
+"""Tree indexing, sampling rates, history and time slicing."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from actors.page._tree_index import TreeIndex
 
 from .._systems import Doer, Note, Recorder
 from .._trees import settled, spawns
-from ._sample_tree import plant
+from ._sample_tree import spawn_tree
 
 
-async def test_the_tree_is_that_of_the_dump(actor_system: System) -> None:
-    await plant(actor_system, 3, 0, 2)
+async def test_index_matches_system_dump(actor_system: System) -> None:
+    await spawn_tree(actor_system, 3, 0, 2)
     await actor_system.find("/a/1", Doer).ask(spawns(Doer, name="leaf"))
     tree = await TreeIndex(actor_system).refresh()
     dump = actor_system.dump().actors
@@ -25,8 +25,8 @@ async def test_the_tree_is_that_of_the_dump(actor_system: System) -> None:
     assert tree.ends == [5, 2, 4, 4, 5, 6, 9, 8, 9]
 
 
-async def test_the_tree_is_read_again_only_when_actors_have_come_or_gone(actor_system: System) -> None:
-    await plant(actor_system, 1)
+async def test_index_is_rebuilt_only_after_changes(actor_system: System) -> None:
+    await spawn_tree(actor_system, 1)
     index = TreeIndex(actor_system)
     tree = await index.refresh()
     assert await index.refresh() is tree
@@ -36,13 +36,13 @@ async def test_the_tree_is_read_again_only_when_actors_have_come_or_gone(actor_s
     assert (await index.refresh()).paths == ["/a", "/a/0"]
 
 
-async def test_rates_are_those_between_two_looks(actor_system: System) -> None:
+async def test_rates_cover_interval_between_samples(actor_system: System) -> None:
     refs = [await actor_system.spawn(Recorder, [], name=name) for name in "ab"]
     sampler = TreeSampler(actor_system)
     refs[0].tell(Note(0))
     await settled(1)
     await sampler.sample()
-    assert sampler.last.rate == 0  # what was before nobody has seen
+    assert sampler.last.rate == 0  # the first sample has no baseline
     for number in range(6):
         refs[1].tell(Note(number))
     await settled(2)
@@ -56,17 +56,17 @@ async def test_rates_are_those_between_two_looks(actor_system: System) -> None:
     await refs[1].stop()
     await settled(1)
     await sampler.sample()
-    assert sampler.last.rate == 0  # and not below
+    assert sampler.last.rate == 0  # never negative
 
 
-async def test_nobody_looks_rarely_and_somebody_every_second(actor_system: System) -> None:
+async def test_viewers_increase_sampling_rate(actor_system: System) -> None:
     sampler = TreeSampler(actor_system)
     seen: list[float] = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(sampler.run)
         await trio.sleep(21)
         assert sampler.history.count == 0  # there are no actors
-        await plant(actor_system, 2)
+        await spawn_tree(actor_system, 2)
         await trio.sleep(20)
         unseen = sampler.history.count
         assert unseen <= 4
@@ -77,7 +77,7 @@ async def test_nobody_looks_rarely_and_somebody_every_second(actor_system: Syste
         nursery.cancel_scope.cancel()
 
 
-async def test_the_history_of_an_actor_is_there_when_it_is_opened(actor_system: System) -> None:
+async def test_actor_history_is_backfilled(actor_system: System) -> None:
     ref = await actor_system.spawn(Recorder, [], name="a")
     sampler = TreeSampler(actor_system)
     for _ in range(4):
@@ -92,7 +92,7 @@ async def test_the_history_of_an_actor_is_there_when_it_is_opened(actor_system: 
     assert len(sampler.track(cell).since(3)) == 1
 
 
-async def test_an_archive_forgets_who_has_gone_and_gives_the_seat_to_another(actor_system: System) -> None:
+async def test_history_reuses_slots_of_stopped_actors(actor_system: System) -> None:
     index, archive = TreeIndex(actor_system), ActorHistory()
 
     async def record(now: float, *handled: int) -> None:
@@ -118,7 +118,7 @@ async def test_an_archive_forgets_who_has_gone_and_gives_the_seat_to_another(act
 
 async def test_sampling_yields_whenever_its_time_slice_has_expired(actor_system: System, monkeypatch) -> None:
     monkeypatch.setattr("actors.page._tree_index.TIME_SLICE", -1.0)  # Always expired, so no timing is involved.
-    await plant(actor_system, *[BATCH_SIZE] * 8)
+    await spawn_tree(actor_system, *[BATCH_SIZE] * 8)
     sampler, turns = TreeSampler(actor_system), 0
 
     async def count_turns() -> None:

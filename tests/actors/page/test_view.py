@@ -1,4 +1,4 @@
-"""What a viewer is sent: the lines on its screen, and of them what has changed."""
+"""Row selection and incremental updates for one viewer."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from lifecycle import Budget
 
 from .._systems import Break, Doer, Note, Recorder, busy, supervised
 from .._trees import settled, sleeps
-from ._sample_tree import Screen, ViewRequest, plant
+from ._sample_tree import Screen, ViewRequest, spawn_tree
 
 
-async def test_the_first_message_has_the_lines_and_the_next_ones_what_has_changed(actor_system: System) -> None:
-    await plant(actor_system, 2, 0)
+async def test_updates_after_first_contain_only_changes(actor_system: System) -> None:
+    await spawn_tree(actor_system, 2, 0)
     screen = Screen(actor_system)
     await screen.sample()
     assert screen.paths == ["/a", "/a/0", "/a/1", "/b"]
@@ -29,41 +29,41 @@ async def test_the_first_message_has_the_lines_and_the_next_ones_what_has_change
     await actor_system.find("/a/1", Doer).kill()
 
 
-async def test_only_the_lines_that_are_wished_are_sent(actor_system: System) -> None:
-    await plant(actor_system, 80)
+async def test_only_requested_rows_are_sent(actor_system: System) -> None:
+    await spawn_tree(actor_system, 80)
     screen = Screen(actor_system)
     await screen.sample(first=10, count=5)
     assert (screen.first, screen.total, screen.paths) == (10, 81, [f"/a/{number}" for number in range(9, 14)])
-    assert "lines" in await screen.see(first=11)
+    assert "lines" in await screen.update(first=11)
     assert screen.paths[0] == "/a/10"
-    await screen.see(first=1000, count=5)
+    await screen.update(first=1000, count=5)
     assert (screen.first, screen.paths) == (80, ["/a/79"])  # the last one there is
 
 
-async def test_a_family_is_folded_by_hand_and_a_large_one_by_itself(actor_system: System) -> None:
-    await plant(actor_system, 2, 101)
+async def test_manual_and_automatic_collapse(actor_system: System) -> None:
+    await spawn_tree(actor_system, 2, 101)
     screen = Screen(actor_system)
     await screen.sample()
     assert screen.paths == ["/a", "/a/0", "/a/1", "/b"]
     assert (screen.lines[3]["below"], screen.lines[3]["open"]) == (101, False)
-    await screen.see(folded=frozenset({"/a"}), unfolded=frozenset({"/b"}))
+    await screen.update(folded=frozenset({"/a"}), unfolded=frozenset({"/b"}))
     assert (screen.paths[:3], screen.total) == (["/a", "/b", "/b/0"], 103)
 
 
-async def test_a_filter_finds_words_in_paths_and_classes_wherever_they_are(actor_system: System) -> None:
-    await plant(actor_system, 2, 101)
+async def test_filter_matches_paths_and_classes(actor_system: System) -> None:
+    await spawn_tree(actor_system, 2, 101)
     await actor_system.spawn(Recorder, [], name="notes")
     screen = Screen(actor_system)
     await screen.sample(filter="RECORD")
     assert screen.paths == ["/notes"]
-    await screen.see(filter="/b/ 99")
+    await screen.update(filter="/b/ 99")
     assert screen.paths == ["/b/99"]
-    await screen.see(filter="doer recorder")
+    await screen.update(filter="doer recorder")
     assert (screen.paths, screen.total) == ([], 0)
 
 
 @pytest.mark.parametrize("order", ["queued", "handled", "rate", "age", "restarts"])
-async def test_the_largest_come_first_whatever_is_folded(actor_system: System, order: str) -> None:
+async def test_sort_includes_collapsed_actors(actor_system: System, order: str) -> None:
     quiet = await actor_system.spawn(Recorder, [], name="quiet")
     child = await supervised(actor_system, Recorder, [])
     screen = Screen(actor_system)
@@ -89,20 +89,20 @@ async def test_the_largest_come_first_whatever_is_folded(actor_system: System, o
         event.set()
 
 
-async def test_an_actor_is_shown_with_those_around_it(actor_system: System) -> None:
-    await plant(actor_system, 2)
+async def test_detail_includes_parent_and_children(actor_system: System) -> None:
+    await spawn_tree(actor_system, 2)
     screen = Screen(actor_system)
     found = (await screen.sample(actor="/a"))["actor"]
     assert (found["path"], found["children"], found["child_count"]) == ("/a", ["/a/0", "/a/1"], 2)
     assert screen.last["line"] == 0
-    await screen.see(actor="/a/1")
+    await screen.update(actor="/a/1")
     assert (screen.last["actor"]["parent"], screen.last["line"]) == ("/a", 2)
-    assert "line" not in await screen.sample()  # it is where it was: nobody scrolls back to it
-    assert (await screen.see(actor="/a/2"))["actor"] is None
+    assert "line" not in await screen.sample()  # sent once, so the browser does not keep scrolling back
+    assert (await screen.update(actor="/a/2"))["actor"] is None
 
 
-async def test_an_actor_that_is_opened_again_brings_its_whole_history(actor_system: System) -> None:
-    await plant(actor_system, 1)
+async def test_reopening_actor_resends_history(actor_system: System) -> None:
+    await spawn_tree(actor_system, 1)
     screen = Screen(actor_system)
     await screen.sample(actor="/a")
     for _ in range(3):
@@ -110,7 +110,7 @@ async def test_an_actor_that_is_opened_again_brings_its_whole_history(actor_syst
         await screen.sample()
     assert (len(screen.last["track"]), screen.last["fresh"]) == (1, False)
     screen.view.set_request(ViewRequest())  # closed, and opened again before there was a message
-    assert len((await screen.see(actor="/a"))["track"]) == 3
+    assert len((await screen.update(actor="/a"))["track"]) == 3
 
 
 async def test_an_actor_is_shown_with_its_budget(actor_system: System) -> None:
@@ -126,8 +126,8 @@ async def test_an_actor_is_shown_with_its_budget(actor_system: System) -> None:
     free.set()
 
 
-async def test_the_head_says_how_the_system_is(actor_system: System) -> None:
-    await plant(actor_system, 1)
+async def test_header_has_system_summary(actor_system: System) -> None:
+    await spawn_tree(actor_system, 1)
     screen = Screen(actor_system, admin_enabled=True)
     await trio.sleep(7)
     head = (await screen.sample())["head"]
@@ -135,8 +135,8 @@ async def test_the_head_says_how_the_system_is(actor_system: System) -> None:
     assert (head["orders"], head["tabs"]) == (True, [["actors", "Actors"]])
 
 
-async def test_plots_begin_with_all_there_is_and_go_on_with_what_is_new(actor_system: System) -> None:
-    await plant(actor_system, 1)
+async def test_plot_samples_are_sent_incrementally(actor_system: System) -> None:
+    await spawn_tree(actor_system, 1)
     screen = Screen(actor_system)
     for _ in range(5):
         await screen.sampler.sample()

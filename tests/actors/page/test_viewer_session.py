@@ -1,4 +1,4 @@
-"""The conversation with a viewer: nobody is sent more than it takes, and nobody who looks keeps anything up."""
+"""Viewer WebSocket sessions: backpressure, limits and shutdown."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from actors import Child, one_for_one
-from actors.page import LivePage, PageSettings, _viewer_session as talk
+from actors.page import LivePage, PageSettings, _viewer_session as session
 from actors.testing import eventually
 from tests.transport.http._websocket import Closed, Websocket, websocket
 
@@ -21,35 +21,35 @@ from ._served import Served, served
 
 
 @asynccontextmanager
-async def viewer(page: Served, **wish: Any) -> AsyncGenerator[Websocket]:
-    """A browser that looks."""
+async def viewer(page: Served, **request: Any) -> AsyncGenerator[Websocket]:
+    """Connect and send a view request."""
     async with websocket(page, "/live", "tenure.ui.v1") as socket:
-        await socket.say(json.dumps({"wish": wish}))
+        await socket.say(json.dumps({"wish": request}))
         yield socket
 
 
-async def hear(socket: Websocket) -> dict[str, Any]:
-    """The next message, which has been seen then."""
+async def next_update(socket: Websocket) -> dict[str, Any]:
+    """Receive and acknowledge the next update."""
     message: dict[str, Any] = json.loads(await socket.hear())
     await socket.say(json.dumps({"seen": message["seq"]}))
     return message
 
 
-async def test_a_viewer_gets_what_it_wishes_at_once_and_then_what_is_new_each_second() -> None:
+async def test_updates_follow_requests_and_ticks() -> None:
     async with served() as page, viewer(page, first=0) as socket:
         with trio.fail_after(20):
-            while not (await hear(socket)).get("total"):
+            while not (await next_update(socket)).get("total"):
                 pass
             await socket.say(json.dumps({"wish": {"filter": "page"}}))
-            while (await hear(socket))["total"] != 1:
+            while (await next_update(socket))["total"] != 1:
                 pass
             await page.system.spawn(Doer, name="page-2")
-            while (await hear(socket))["total"] != 2:
+            while (await next_update(socket))["total"] != 2:
                 pass
 
 
-async def test_who_does_not_say_that_it_has_seen_a_message_gets_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(talk, "ACK_TIMEOUT", 1.5)
+async def test_unacknowledged_update_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(session, "ACK_TIMEOUT", 1.5)
     async with served() as page, viewer(page) as socket:
         assert json.loads(await socket.hear())["seq"] == 1
         with pytest.raises(Closed) as raised:
@@ -58,7 +58,7 @@ async def test_who_does_not_say_that_it_has_seen_a_message_gets_no_other(monkeyp
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"wish": 1}', '{"wish": {"sort": "size"}}', '{"other": 1}', "{" * 1000])
-async def test_a_message_that_is_none_ends_the_conversation(text: str) -> None:
+async def test_invalid_message_closes_connection(text: str) -> None:
     async with served() as page, viewer(page) as socket:
         await socket.say(text)
         with pytest.raises(Closed) as raised:
@@ -68,10 +68,10 @@ async def test_a_message_that_is_none_ends_the_conversation(text: str) -> None:
         assert (await page.get("/")).status == 200
 
 
-async def test_viewers_are_bounded_and_the_next_one_is_told() -> None:
+async def test_viewer_limit() -> None:
     async with served(PageSettings(viewers=1)) as page:
         async with viewer(page) as first:
-            await hear(first)
+            await next_update(first)
             async with viewer(page) as second:
                 with pytest.raises(Closed) as raised:
                     await second.hear()
@@ -80,25 +80,25 @@ async def test_viewers_are_bounded_and_the_next_one_is_told() -> None:
         async def is_free() -> bool:
             async with viewer(page) as third:
                 try:
-                    return bool(await hear(third))
+                    return bool(await next_update(third))
                 except Closed:
                     return False
 
         await eventually(is_free)
 
 
-async def test_a_viewer_sees_the_shutdown_and_does_not_hold_it_up() -> None:
+async def test_viewer_does_not_delay_shutdown() -> None:
     async with served() as page:
         slow = await page.system.spawn(Doer, name="slow")
         slow.tell(deaf(0.5))
         async with viewer(page) as socket:
-            await hear(socket)
+            await next_update(socket)
             page.system.stop()
             left: list[float | None] = []
             began = trio.current_time()
             with pytest.raises(Closed) as raised:
                 while True:
-                    left.append((await hear(socket))["head"]["left"])
+                    left.append((await next_update(socket))["head"]["left"])
             assert raised.value.said == (1001, "server shutting down")
             assert trio.current_time() - began < 4
         assert slow.box_.cell.exit is not None
@@ -106,19 +106,19 @@ async def test_a_viewer_sees_the_shutdown_and_does_not_hold_it_up() -> None:
     assert page.system.report.is_healthy()
 
 
-async def test_a_page_with_siblings_ends_in_its_turn() -> None:
-    """Its supervisor tells them only then."""
+async def test_dashboard_with_siblings_stops_in_normal_order() -> None:
+    """Stopping late would delay the siblings, which stop after it."""
     async with served() as page:
         supervision = await page.system.supervise(one_for_one(), Child(Doer, name="db"), Child(LivePage, name="second"))
         other = Served(page.system, await page.system.find("/second", LivePage).ask(_address()))
         slow = await page.system.spawn(Doer, name="slow")
         slow.tell(deaf(1))
         async with viewer(other) as socket:
-            await hear(socket)
+            await next_update(socket)
             page.system.stop()
             with pytest.raises(Closed):
                 while True:
-                    await hear(socket)
+                    await next_update(socket)
             assert slow.box_.cell.exit is None
         assert supervision.ref
 
