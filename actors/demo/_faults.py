@@ -7,12 +7,12 @@ from random import Random
 import attrs
 
 
-class InjectedFault(Exception):
+class InjectedCrash(Exception):
     """An injected exception that simulates a bug in a worker."""
 
 
 @attrs.frozen
-class FaultPlan:
+class CrashPlan:
     """A seeded fault plan. It depends only on the block and attempt number, not on scheduling order."""
 
     seed: int
@@ -20,6 +20,6 @@ class FaultPlan:
     """Fraction of attempts that crash, from 0 to 1."""
 
     def maybe_fail(self, place: str, attempt: int) -> None:
-        """Raise `InjectedFault` if the plan fails this attempt."""
+        """Raise `InjectedCrash` if the plan fails this attempt."""
         if Random(f"{self.seed} {place!a} {attempt}").random() < self.rate:
-            raise InjectedFault(f"injected in attempt {attempt} at {place!r} by seed {self.seed}")
+            raise InjectedCrash(f"injected in attempt {attempt} at {place!r} by seed {self.seed}")

@@ -48,14 +48,14 @@ class File:
 
 
 @attrs.frozen
-class Listing:
+class DirectoryListing:
     """The files of a directory by path, and the error for each inaccessible path."""
 
     files: dict[str, File]
     errors: dict[str, str]
 
 
-def list_files(root: Path, limit: int | None = None) -> Listing:
+def list_files(root: Path, limit: int | None = None) -> DirectoryListing:
     """List the first `limit` regular files under `root`, sorted by path."""
     files: list[File] = []
     errors: dict[str, str] = {}
@@ -75,7 +75,7 @@ def list_files(root: Path, limit: int | None = None) -> Listing:
                 if stat.S_ISREG(status.st_mode):
                     files.append(_file(os.path.relpath(full, root), status))
     files.sort(key=lambda file: file.path)
-    return Listing({file.path: file for file in files[:limit]}, errors)
+    return DirectoryListing({file.path: file for file in files[:limit]}, errors)
 
 
 def open_file(root: Path, path: str) -> tuple[File, bytes]:

@@ -23,8 +23,8 @@ from lifecycle import ServiceContext
 from ._checkpoint import Checkpoint
 from ._display import Display, write_status
 from ._errors import DemoError, PathUnusable
-from ._faults import FaultPlan
-from ._files import Listing, list_files
+from ._faults import CrashPlan
+from ._files import DirectoryListing, list_files
 from ._messages import Count, Read
 from ._reader import Reader
 from ._settings import Settings
@@ -72,7 +72,7 @@ class Pipeline:
             with until_stopped(system):
                 await self._count(system, listing, resumed)
 
-    async def _count(self, system: System, listing: Listing, resumed: Checkpoint) -> None:
+    async def _count(self, system: System, listing: DirectoryListing, resumed: Checkpoint) -> None:
         settings = self.settings
         threads = trio.CapacityLimiter(READERS)
         tally = await system.spawn(
@@ -81,7 +81,7 @@ class Pipeline:
         self.has_saved = True
         workers = await system.pool(
             Worker,
-            FaultPlan(settings.seed, settings.fault_rate),
+            CrashPlan(settings.seed, settings.fault_rate),
             size=settings.workers,
             name="workers",
             strategy=RESTART_STRATEGY,
@@ -130,7 +130,7 @@ def until_stopped(system: System) -> Generator[None, None, None]:
             raise
 
 
-def _require_files(root: Path, listing: Listing) -> None:
+def _require_files(root: Path, listing: DirectoryListing) -> None:
     if not listing.files:
         why = listing.errors.get(".")
         raise PathUnusable(root, "contains no files" if why is None else f"cannot be read ({why})")

@@ -5,14 +5,14 @@ from __future__ import annotations
 from actors import Actor, handles
 
 from ._counts import Counts, count_text
-from ._faults import FaultPlan
+from ._faults import CrashPlan
 from ._messages import Count
 
 
 class Worker(Actor[Count]):
     """A stateless actor, so a crash loses only the current attempt."""
 
-    def __init__(self, faults: FaultPlan) -> None:
+    def __init__(self, faults: CrashPlan) -> None:
         self._faults = faults
 
     @handles(Count)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, final
+from importlib.resources import files
+from typing import TYPE_CHECKING, ClassVar, Final, final
 
 import trio
 
@@ -10,14 +11,13 @@ from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
 from actors._core._shutdown_order import wait_for_other_actors
-from transport import HttpSettings, HttpSite, HttpSurface, SocketClosed
+from transport import HttpFile, HttpSettings, HttpSite, HttpSurface, SocketClosed
 from transport._http._probes import Probes
 
 from ._api import JsonApi
 from ._panels import PageSources, Panels
 from ._sampler import TreeSampler
 from ._settings import PageSettings
-from ._static_files import page_files
 from ._view import ViewerState
 from ._viewer_session import SUBPROTOCOL, ViewerSession
 
@@ -26,6 +26,13 @@ if TYPE_CHECKING:
 
     from actors._core._cell import Cell
     from transport import HttpPage, HttpSocket
+
+CONTENT_TYPES: Final = {
+    ".html": "text/html; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".svg": "image/svg+xml",
+}
 
 MAX_REQUEST_BYTES = 32768
 """Request size limit. It is generous because browsers send the cookies of every application on localhost."""
@@ -74,7 +81,7 @@ class LivePage(Actor[GetAddress]):
         self._panels = Panels(self._sources)
         api = JsonApi(self.context.system, self._sampler.index)
         site = HttpSite(
-            files=page_files(),
+            files=_static_files(),
             views={"/tree.json": api.tree, "/actor.json": api.actor},
             actions={"/actor/stop": api.stop, "/actor/restart": api.restart},
             talks={"/live": self._serve_viewer},
@@ -131,3 +138,15 @@ def _can_stop_last(cell: Cell) -> bool:
             return False
         ancestor = ancestor.node.cell
     return True
+
+
+def _static_files() -> dict[str, HttpFile]:
+    """Read the static files (tens of kilobytes, blocking) and return them by URL path."""
+    found: dict[str, HttpFile] = {}
+    for file in files("actors.page").joinpath("files").iterdir():
+        stem, dot, ending = file.name.rpartition(".")
+        content_type = CONTENT_TYPES.get(dot + ending)
+        if content_type is not None and stem:
+            path = "/" if file.name == "index.html" else f"/{file.name}"
+            found[path] = HttpFile(content_type, file.read_bytes())
+    return found

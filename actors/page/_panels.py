@@ -32,12 +32,12 @@ TITLES: Final[dict[PanelName, str]] = {
 }
 
 _PANEL_CLASSES: Final[dict[tuple[str, str], PanelName]] = {
-    ("actors.tubes._owner._owner", "Owner"): "tubes",
+    ("actors.tubes", "Owner"): "tubes",
     ("actors.scheduled", "ScheduledTask"): "schedules",
     ("actors.keepalive", "LeaseKeepalive"): "leases",
-    ("actors.node._keeper", "NodeKeeper"): "nodes",
+    ("actors.node", "NodeKeeper"): "nodes",
 }
-"""Keyed by module and class name so that discovery does not import the components."""
+"""Keyed by public package and class name, so that discovery imports nothing and survives moves of private modules."""
 
 CHANNEL_POLL_INTERVAL: Final = 5.0
 """Seconds between channel polls. Each poll makes several store calls per channel."""
@@ -48,7 +48,7 @@ _log = logging.getLogger("tenure.page")
 def panel_for(made: type[object]) -> PanelName | None:
     """Return the panel that instances of a class supply, or None."""
     for cls in made.__mro__:
-        panel = _PANEL_CLASSES.get((cls.__module__, cls.__qualname__))
+        panel = _PANEL_CLASSES.get((cls.__module__.partition("._")[0], cls.__qualname__))
         if panel is not None:
             return panel
     return None
@@ -109,9 +109,9 @@ class Panels:
                 managers = dict.fromkeys([*(actor.manager for actor in made), sources.leases])
                 return [leases_table(manager.snapshot()) for manager in managers if manager is not None]
             case "nodes":
-                from actors.node._snapshot import take_snapshot
+                from actors.node import GetNode
 
-                return [nodes_table(take_snapshot(actor.node)) for actor in made]
+                return [nodes_table(actor.get(GetNode())) for actor in made]
             case "channels" if sources.channels is not None:
                 self._wanted.set()
                 return [self._channels]

@@ -5,16 +5,15 @@ Each table describes its own columns, so the front end needs no component-specif
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias
 
 from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Sequence, Sized
 
     from actors.mq import ChannelSnapshot
     from actors.node import NodeSnapshot
-    from actors.tubes._jobs._tube import Tube
     from leases import LeaseManagerSnapshot
     from lifecycle import ScheduleSnapshot
 
@@ -44,13 +43,30 @@ def table(title: str, noun: str, columns: Iterable[tuple[str, ColumnFormat]], ro
     return Table(title, note, tuple(Column(*column) for column in columns), rows[:MAX_ROWS])
 
 
+class TubeCounters(Protocol):
+    """The attributes of a tube that the dashboard reads."""
+
+    name: bytes
+    number: int
+    urgent: int
+    reserved: int
+    delays: int
+    buried: Sized
+    waiting: Sized
+    total: int
+    deletes: int
+
+    @property
+    def ready_jobs(self) -> int: ...
+
+
 TUBE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
     ("Tube", "text"), ("Ready", "count"), ("Urgent", "count"), ("Reserved", "count"), ("Delayed", "count"),
     ("Buried", "count"), ("Workers waiting", "count"), ("Put", "count"), ("Deleted", "count"),
 )  # fmt: skip
 
 
-def tubes_table(tubes: Iterable[Tube]) -> Table:
+def tubes_table(tubes: Iterable[TubeCounters]) -> Table:
     """List tubes in creation order."""
     rows: list[tuple[object, ...]] = [
         (

@@ -11,7 +11,7 @@ import trio
 from actors import Inbox, System, open_system
 from actors.demo._counts import MAX_TOKENS, TOKENS_PER_FILE, Counts, Sum, count_text
 from actors.demo._errors import FileChanged, NotAFile
-from actors.demo._faults import FaultPlan, InjectedFault
+from actors.demo._faults import CrashPlan, InjectedCrash
 from actors.demo._files import BLOCK_SIZE, MAX_LINE_BYTES, list_files, open_file, read_block
 from actors.demo._messages import Count, Counted, Failed, Read
 from actors.demo._reader import MAX_ATTEMPTS, Reader
@@ -94,21 +94,21 @@ def test_a_sum_holds_a_bounded_number_of_tokens() -> None:
 
 
 def test_fault_plan_is_deterministic() -> None:
-    def crashes(faults: FaultPlan) -> list[tuple[int, int]]:
+    def crashes(faults: CrashPlan) -> list[tuple[int, int]]:
         found = []
         for n in range(300):
             for attempt in (1, 2):
                 try:
                     faults.maybe_fail(f"file{n}", attempt)
-                except InjectedFault:
+                except InjectedCrash:
                     found.append((n, attempt))
         return found
 
-    assert crashes(FaultPlan(1, 0.1)) == crashes(FaultPlan(1, 0.1)) != crashes(FaultPlan(2, 0.1))
-    assert 30 < len(crashes(FaultPlan(1, 0.1))) < 90
-    assert set(crashes(FaultPlan(1, 0.1))) < set(crashes(FaultPlan(1, 0.2)))
-    assert crashes(FaultPlan(1, 0)) == []
-    assert len(crashes(FaultPlan(1, 1))) == 600
+    assert crashes(CrashPlan(1, 0.1)) == crashes(CrashPlan(1, 0.1)) != crashes(CrashPlan(2, 0.1))
+    assert 30 < len(crashes(CrashPlan(1, 0.1))) < 90
+    assert set(crashes(CrashPlan(1, 0.1))) < set(crashes(CrashPlan(1, 0.2)))
+    assert crashes(CrashPlan(1, 0)) == []
+    assert len(crashes(CrashPlan(1, 1))) == 600
 
 
 # ---------------------------------------------------------------- the reader, with a log in use

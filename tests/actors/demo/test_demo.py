@@ -120,7 +120,7 @@ def test_a_block_that_always_crashes_its_worker_is_reported_and_the_next_run_tri
     status, output, _ = demo(*options, "--fault-rate", "1")
     result = json.loads(output)
     assert status == 1
-    reason = "crashed its worker 5 times (InjectedFault: injected in attempt 5 at {!r} by seed 1)"
+    reason = "crashed its worker 5 times (InjectedCrash: injected in attempt 5 at {!r} by seed 1)"
     assert result["files"]["failed"] == {name: reason.format(f"{name}:0") for name in ("a.txt", "b.txt")}
     assert result["repairs"]["crashes"] == 10
     status, output, _ = demo(*options, "--fault-rate", "0")
