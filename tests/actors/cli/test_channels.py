@@ -186,8 +186,8 @@ def test_store_error_is_one_line(
 def test_unknown_channel_or_invalid_payload_url_exits_2(etcd: EtcdServer, capsys: pytest.CaptureFixture[str]) -> None:
     url = etcd.url("nothing")
     for arguments, words in (
-        ([url, "orders"], "there is no channel 'orders'"),
-        ([url, "12"], "there is no channel 12"),
+        ([url, "orders"], "Channel 'orders' does not exist"),
+        ([url, "12"], "Channel 12 does not exist"),
         ([url, "--payload", f"redis://me:{SECRET}@h/0"], "password-file="),
     ):
         assert main(["channels", *arguments]) == 2
