@@ -11,15 +11,17 @@ from typing import TYPE_CHECKING, ClassVar, final
 import attrs
 import trio
 
+from lifecycle._util._address import split_host_port
+
 from ._errors import TubesError
-from ._settings import LARGEST_JOB
+from ._settings import JOB_SIZE_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from types import TracebackType
     from typing import Self
 
-AT_ONCE = 65536
+READ_SIZE = 65536
 """Maximum bytes per read."""
 
 _WITH_BODY = (b"RESERVED ", b"FOUND ", b"OK ")
@@ -40,7 +42,7 @@ class TubeRefused(TubesError):
     word: ClassVar[str] = ""
 
     def __str__(self) -> str:
-        return f"the server has answered {self.reply} to {self.command!r}"
+        return f"The tube server replied {self.reply} to {self.command!r}"
 
 
 class TubeNotFound(TubeRefused):
@@ -87,7 +89,7 @@ class TubeDisconnected(TubesError):
     """The partial reply."""
 
     def __str__(self) -> str:
-        return f"the server has closed the connection; of its answer there is {self.received!r}"
+        return f"The tube server closed the connection before completing its reply (received {self.received!r})"
 
 
 _REFUSALS: dict[str, type[TubeRefused]] = {
@@ -118,7 +120,7 @@ class TubeClient:
     server then releases the client's reserved jobs.
     """
 
-    def __init__(self, stream: trio.abc.Stream, *, largest: int = LARGEST_JOB) -> None:
+    def __init__(self, stream: trio.abc.Stream, *, largest: int = JOB_SIZE_LIMIT) -> None:
         """Take ownership of `stream`. A reply body of more than `largest` bytes makes its call raise ValueError."""
         self._stream = stream
         self._largest = largest
@@ -126,15 +128,17 @@ class TubeClient:
         self._is_busy = False
 
     @classmethod
-    async def connect(cls, address: str, *, largest: int = LARGEST_JOB) -> Self:
+    async def connect(cls, address: str, *, largest: int = JOB_SIZE_LIMIT) -> Self:
         """Connect to `HOST:PORT` or `unix:PATH`.
 
         Raises OSError if the connection fails, and ValueError for an invalid address.
         """
         if address.startswith("unix:"):
             return cls(await trio.open_unix_socket(address.removeprefix("unix:")), largest=largest)
-        host, _, port = address.rpartition(":")
-        return cls(await trio.open_tcp_stream(host.strip("[]"), int(port)), largest=largest)
+        target = split_host_port(address)
+        if target is None:
+            raise ValueError(f"address must be 'HOST:PORT' or 'unix:PATH' (got {address!r})")
+        return cls(await trio.open_tcp_stream(*target), largest=largest)
 
     async def __aenter__(self) -> Self:
         return self
@@ -157,7 +161,7 @@ class TubeClient:
         raised. Raises `TubeDisconnected` if the server closes the connection first.
         """
         if self._is_busy:
-            raise trio.BusyResourceError("another task waits for an answer to this client")
+            raise trio.BusyResourceError("Another task is already using this TubeClient")
         self._is_busy = True
         found: list[bytes] | None = None
         try:
@@ -201,7 +205,7 @@ class TubeClient:
         if received.startswith(_WITH_BODY):
             size = int(received[:end].split()[-1])
             if size > self._largest:
-                raise ValueError(f"the server announces a reply of {size} bytes, {self._largest} are allowed")
+                raise ValueError(f"Reply of {size} bytes exceeds the client's limit (largest={self._largest})")
             end += size + 2
             while len(received) < end:
                 await self._receive()
@@ -211,7 +215,7 @@ class TubeClient:
 
     async def _receive(self) -> None:
         try:
-            data = await self._stream.receive_some(AT_ONCE)
+            data = await self._stream.receive_some(READ_SIZE)
         except trio.BrokenResourceError:
             data = b""
         if not data:
@@ -351,15 +355,15 @@ class TubeClient:
 
     async def stats(self) -> dict[str, int | str]:
         """Return the server's statistics in reply order. Integers are converted and strings are unquoted."""
-        return await self._ask_for_figures("stats")
+        return await self._ask_for_stats("stats")
 
     async def stats_tube(self, tube: str) -> dict[str, int | str]:
         """Return a tube's statistics, or raise `TubeNotFound`."""
-        return await self._ask_for_figures(f"stats-tube {tube}")
+        return await self._ask_for_stats(f"stats-tube {tube}")
 
     async def stats_job(self, number: int) -> dict[str, int | str]:
         """Return a job's statistics, or raise `TubeNotFound`."""
-        return await self._ask_for_figures(f"stats-job {number}")
+        return await self._ask_for_stats(f"stats-job {number}")
 
     async def _ask_for_list(self, line: str) -> list[str]:
         _, body = await self._ask(line, "OK")
@@ -369,13 +373,13 @@ class TubeClient:
         """Return statistics by tube name, using one pipelined request. Unknown tubes are omitted."""
         replies = await self.exchange("".join([f"stats-tube {tube}\r\n" for tube in tubes]).encode(), len(tubes))
         found = {tube: reply.partition(b"\r\n") for tube, reply in zip(tubes, replies, strict=True)}
-        return {tube: _figures(body[:-2]) for tube, (head, _, body) in found.items() if head.startswith(b"OK ")}
+        return {tube: _parse_stats(body[:-2]) for tube, (head, _, body) in found.items() if head.startswith(b"OK ")}
 
-    async def _ask_for_figures(self, line: str) -> dict[str, int | str]:
+    async def _ask_for_stats(self, line: str) -> dict[str, int | str]:
         _, body = await self._ask(line, "OK")
-        return _figures(body)
+        return _parse_stats(body)
 
 
-def _figures(body: bytes) -> dict[str, int | str]:
+def _parse_stats(body: bytes) -> dict[str, int | str]:
     pairs = (entry.split(": ", 1) for entry in body.decode().splitlines()[1:])
     return {name: int(value) if value.isdigit() else value.strip('"') for name, value in pairs}

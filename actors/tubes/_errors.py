@@ -35,7 +35,7 @@ class AnswerLost(TubesError):
     slot: int
 
     def __str__(self) -> str:
-        return f"the process of owner {self.slot} has ended before it answered"
+        return f"The owner process of slot {self.slot} exited before replying; the command's outcome is unknown"
 
 
 # ---------------------------------------------------------------- the topology
@@ -48,7 +48,7 @@ class TopologyRefused(TubesError, ValueError):
     problem: str
 
     def __str__(self) -> str:
-        return f"this topology is refused: {self.problem}"
+        return f"Invalid topology: {self.problem}"
 
 
 @attrs.define(eq=False)
@@ -61,8 +61,8 @@ class TopologyMissing(TubesError):
 
     def __str__(self) -> str:
         return (
-            f"{str(self.file)!r} is missing, and {str(self.evidence)!r} is there: without it nobody knows where the "
-            "stored jobs belong; put it back from a copy, nothing was changed"
+            f"{str(self.file)!r} is missing although {str(self.evidence)!r} exists, so stored jobs cannot be "
+            "mapped to slots. Restore it from a backup. Nothing was changed."
         )
 
 
@@ -74,7 +74,7 @@ class TopologyDamaged(TubesError):
     problem: str
 
     def __str__(self) -> str:
-        return f"{str(self.file)!r} is damaged, {self.problem}: put it back from a copy, nothing was changed"
+        return f"{str(self.file)!r} is corrupt: {self.problem}. Restore it from a backup. Nothing was changed."
 
 
 @attrs.define(eq=False)
@@ -87,8 +87,8 @@ class TopologyTooNew(TubesError):
 
     def __str__(self) -> str:
         return (
-            f"{str(self.file)!r} has format {self.found} and this version reads up to {self.supported}: "
-            "use the version that wrote it, or a later one"
+            f"{str(self.file)!r} has format {self.found}, but this version reads up to {self.supported}. "
+            "Upgrade Tenure to open it."
         )
 
 
@@ -123,8 +123,8 @@ class HashBroken(TubesError):
 
     def __str__(self) -> str:
         return (
-            f"the hash of {self.name!r} is {self.found:016x} and must be {self.expected:016x}: "
-            "the installed xxhash cannot be used, install another one"
+            f"The hash of {self.name!r} is {self.found:016x} (expected {self.expected:016x}). "
+            "The installed xxhash package is incompatible; install another version."
         )
 
 
@@ -139,7 +139,7 @@ class DirectoryRefused(TubesError):
     problem: str
 
     def __str__(self) -> str:
-        return f"{str(self.path)!r} cannot be used for tubes: {self.problem}"
+        return f"Cannot use {str(self.path)!r}: {self.problem}"
 
 
 @attrs.define(eq=False)
@@ -150,8 +150,8 @@ class DirectoryOfBeanstalkd(TubesError):
 
     def __str__(self) -> str:
         return (
-            f"{str(self.file)!r} is a log of beanstalkd, which cannot be served as it is: "
-            f"`tenure tubes import {self.file.parent} -b NEW` takes the jobs over into another, empty directory"
+            f"{str(self.file)!r} is a beanstalkd binlog and cannot be opened directly. "
+            f"Run `tenure tubes import {self.file.parent} -b NEW` to copy its jobs into an empty directory."
         )
 
 
@@ -163,7 +163,7 @@ class DirectoryDamaged(TubesError):
     problem: str
 
     def __str__(self) -> str:
-        return f"{str(self.file)!r} {self.problem}: put it back from a copy, nothing was changed"
+        return f"{str(self.file)!r} {self.problem}. Restore it from a backup. Nothing was changed."
 
 
 @attrs.define(eq=False)
@@ -173,7 +173,7 @@ class DirectoryFailed(TubesError):
     path: Path
 
     def __str__(self) -> str:
-        return f"the data directory {str(self.path)!r} could not be used: {self.__cause__}"
+        return f"Cannot read or write {str(self.path)!r}: {self.__cause__}"
 
 
 @attrs.define(eq=False)
@@ -185,9 +185,9 @@ class DirectoryTaken(TubesError):
     holder: int | None = None
 
     def __str__(self) -> str:
-        what = "the data directory" if self.slot is None else f"owner slot {self.slot}"
-        who = "somebody else" if self.holder is None else f"process {self.holder}"
-        return f"{what} {str(self.path)!r} is in use by {who}: end that first, or use another directory"
+        what = "Data directory" if self.slot is None else f"Slot {self.slot}"
+        who = "another process" if self.holder is None else f"process {self.holder}"
+        return f"{what} {str(self.path)!r} is in use by {who}. Stop it or use another directory."
 
 
 @attrs.define(eq=False)
@@ -201,8 +201,8 @@ class DirectoryLost(TubesError, OSError):
 
     def __str__(self) -> str:
         return (
-            f"{str(self.path)!r} is left as it is: the claim on the data directory is lost, and another server may "
-            "have it; claim it anew"
+            f"Cannot modify {str(self.path)!r}: the claim on the data directory was lost, and another server may "
+            "have taken over. Restart this server to claim it again."
         )
 
 
@@ -214,7 +214,7 @@ class ImportRefused(TubesError):
     problem: str
 
     def __str__(self) -> str:
-        return f"{str(self.file)!r} cannot be imported: {self.problem}; nothing was written"
+        return f"Cannot import {str(self.file)!r}: {self.problem}. Nothing was written."
 
 
 @attrs.define(eq=False)
@@ -225,19 +225,19 @@ class ImportStopped(TubesError):
 
     def __str__(self) -> str:
         return (
-            f"the disk has no room for job {self.job} and those after it: make room, empty the new directory, which no "
-            "server takes as it is, and import again"
+            f"Import stopped at job {self.job}: the disk is full. The new directory is unusable. "
+            "Empty it, free some disk space and import again."
         )
 
 
 @attrs.define(eq=False)
-class NumbersExhausted(TubesError):
+class IdsExhausted(TubesError):
     """A job ID was requested beyond `last`, the highest one that is durably reserved."""
 
     last: int
 
     def __str__(self) -> str:
-        return f"ids after {self.last} are not reserved yet: await make() before a job is taken"
+        return f"Job IDs above {self.last} are not reserved yet. Await wait_for_ids() before adding a job."
 
 
 # ---------------------------------------------------------------- the log
@@ -254,8 +254,8 @@ class LogDamaged(TubesError):
 
     def __str__(self) -> str:
         return (
-            f"{str(self.file)!r} is damaged at byte {self.offset}, {self.problem}: put it back from a copy, or save "
-            "what can be read with `tenure tubes export`; nothing was changed"
+            f"{str(self.file)!r} is corrupt at byte {self.offset}: {self.problem}. Restore it from a backup, or "
+            "recover the readable jobs with `tenure tubes export`. Nothing was changed."
         )
 
 
@@ -266,7 +266,7 @@ class LogFileMissing(TubesError):
     file: Path
 
     def __str__(self) -> str:
-        return f"{str(self.file)!r} is missing, and jobs are in it: put it back from a copy, nothing was changed"
+        return f"Log file {str(self.file)!r} is missing. Restore it from a backup. Nothing was changed."
 
 
 @attrs.define(eq=False)
@@ -282,8 +282,8 @@ class LogForeign(TubesError):
 
     def __str__(self) -> str:
         return (
-            f"{str(self.file)!r} has {self.what} {self.found} at byte {self.offset}, and {self.expected} is expected: "
-            "it belongs to another slot, or to another server; nothing was changed"
+            f"{str(self.file)!r} has {self.what} {self.found} at byte {self.offset} (expected {self.expected}). "
+            "It belongs to another slot or server. Nothing was changed."
         )
 
 
@@ -297,8 +297,8 @@ class LogTooNew(TubesError):
 
     def __str__(self) -> str:
         return (
-            f"{str(self.file)!r} has format {self.found} and this version reads up to {self.supported}: "
-            "use the version that wrote it, or a later one"
+            f"{str(self.file)!r} has format {self.found}, but this version reads up to {self.supported}. "
+            "Upgrade Tenure to open it."
         )
 
 
@@ -312,4 +312,4 @@ class LogFailed(TubesError):
     directory: Path
 
     def __str__(self) -> str:
-        return f"the log in {str(self.directory)!r} could not be used: {self.__cause__}"
+        return f"I/O error in the write-ahead log at {str(self.directory)!r}: {self.__cause__}"

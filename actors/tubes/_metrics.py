@@ -11,6 +11,7 @@ import trio
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._label_limit import MAX_NAMES, REST
 from lifecycle._metrics._metric import NAMES, Metric
+from lifecycle._util._address import split_host_port
 
 from ._client import TubeClient
 from ._errors import TubesError, TubeSettingsInvalid
@@ -20,14 +21,14 @@ if TYPE_CHECKING:
 
     from lifecycle._metrics._collector import Sample
 
-Figures: TypeAlias = "dict[str, int | str]"
+StatsReply: TypeAlias = "dict[str, int | str]"
 
 _log = logging.getLogger("tenure.tubes")
 
-LARGEST: Final = 1 << 24
+MAX_REPLY_SIZE: Final = 1 << 24
 """Maximum reply size in bytes, enough for 80,000 tube names of maximum length."""
 
-PATIENCE: Final = 5.0
+POLL_TIMEOUT: Final = 5.0
 """Timeout in seconds for connecting and for each poll."""
 
 STATES: Final = ("ready", "reserved", "delayed", "buried")
@@ -43,18 +44,21 @@ _TUBE: Final = {**_SERVER, "tube": NAMES}
 _CLIENTS: Final = {"producer": "current-producers", "worker": "current-workers", "waiting": "current-waiting"}
 
 METRICS: Final = (
-    Metric("tenure_tubes_up", "gauge", "1 if the server has answered the last time.", _SERVER),
-    Metric("tenure_tubes_jobs", "gauge", "Jobs that are there.", {**_TUBE, "state": STATES}),
-    Metric("tenure_tubes_put_jobs", "counter", "Jobs that were put.", _TUBE),
-    Metric("tenure_tubes_expired_reservations", "counter", "Jobs that a worker has held for too long.", _SERVER),
-    Metric("tenure_tubes_commands", "counter", "Commands of clients.", {**_SERVER, "command": COMMANDS}),
-    Metric("tenure_tubes_connections", "gauge", "Connections that are open, with that of the metrics.", _SERVER),
-    Metric("tenure_tubes_opened_connections", "counter", "Connections that were opened.", _SERVER),
+    Metric("tenure_tubes_up", "gauge", "1 if the last poll of the server succeeded, otherwise 0.", _SERVER),
+    Metric("tenure_tubes_jobs", "gauge", "Current jobs by tube and state.", {**_TUBE, "state": STATES}),
+    Metric("tenure_tubes_put_jobs", "counter", "Jobs accepted by put.", _TUBE),
+    Metric("tenure_tubes_expired_reservations", "counter", "Reservations that exceeded their time to run.", _SERVER),
+    Metric("tenure_tubes_commands", "counter", "Commands received.", {**_SERVER, "command": COMMANDS}),
+    Metric("tenure_tubes_connections", "gauge", "Open connections, including the metrics collector's.", _SERVER),
+    Metric("tenure_tubes_opened_connections", "counter", "Connections accepted.", _SERVER),
     Metric(
-        "tenure_tubes_clients", "gauge", "What clients do; one may do several.", {**_SERVER, "role": tuple(_CLIENTS)}
+        "tenure_tubes_clients",
+        "gauge",
+        "Connected clients by role; roles can overlap.",
+        {**_SERVER, "role": tuple(_CLIENTS)},
     ),
-    Metric("tenure_tubes_log_records", "counter", "Records that were written to the log.", _SERVER),
-    Metric("tenure_tubes_log_moved_records", "counter", "Those that only made an old file superfluous.", _SERVER),
+    Metric("tenure_tubes_log_records", "counter", "Records written to the write-ahead log.", _SERVER),
+    Metric("tenure_tubes_log_moved_records", "counter", "Log records rewritten by compaction.", _SERVER),
 )
 """The definitions of all tube metrics."""
 
@@ -77,13 +81,13 @@ class TubeMetrics(Collector):
 
     def __init__(self, server: str) -> None:
         super().__init__(METRICS)
-        host, _, port = server.rpartition(":")
-        if not (host and (port.isdigit() or host == "unix")):
-            raise TubeSettingsInvalid((f"a server is 127.0.0.1:11300 or unix:/run/tubes, not {server!r}",))
+        host, _ = split_host_port(server) or ("", 0)
+        if not (host or server.startswith("unix:")):
+            raise TubeSettingsInvalid((f"server must be 'HOST:PORT' or 'unix:PATH' (got {server!r})",))
         self._server = server
-        self._figures: Figures | None = None
+        self._stats: StatsReply | None = None
         """The last `stats` reply, or None if the last poll failed."""
-        self._tubes: dict[str, Figures] = {}
+        self._tubes: dict[str, StatsReply] = {}
 
     async def run(self, every: float = 5.0) -> None:
         """Poll the server at intervals of `every` seconds until cancelled.
@@ -92,27 +96,27 @@ class TubeMetrics(Collector):
         positive and finite.
         """
         if not 0 < every < inf:
-            raise TubeSettingsInvalid((f"every is a number of seconds above 0, not {every!r}",))
+            raise TubeSettingsInvalid((f"every must be a positive, finite number of seconds (got {every!r})",))
         is_first = True
         while True:
             try:
-                with trio.fail_after(PATIENCE):
-                    client = await TubeClient.connect(self._server, largest=LARGEST)
+                with trio.fail_after(POLL_TIMEOUT):
+                    client = await TubeClient.connect(self._server, largest=MAX_REPLY_SIZE)
                 async with client:
                     while True:
-                        with trio.fail_after(PATIENCE):
+                        with trio.fail_after(POLL_TIMEOUT):
                             names = (await client.list_tubes())[:MAX_NAMES]
                             self._tubes = await client.stats_tubes(names)
-                            self._figures = await client.stats()
+                            self._stats = await client.stats()
                         await trio.sleep(every)
             except (OSError, trio.BrokenResourceError, trio.TooSlowError, TubesError, ValueError) as error:
-                if is_first or self._figures is not None:  # once per outage
+                if is_first or self._stats is not None:  # once per outage
                     _log.warning("Cannot read metrics from the tube server at %s: %r. Retrying.", self._server, error)
-                is_first, self._figures = False, None
+                is_first, self._stats = False, None
             await trio.sleep(every)
 
     def samples_(self) -> Iterator[Sample]:
-        label, server = (self._server,), self._figures
+        label, server = (self._server,), self._stats
         yield "tenure_tubes_up", label, server is not None
         if server is None:
             return
@@ -121,24 +125,24 @@ class TubeMetrics(Collector):
             yield "tenure_tubes_commands", (*label, command), _number(server, f"cmd-{command}")
         yield "tenure_tubes_connections", label, _number(server, "current-connections")
         yield "tenure_tubes_opened_connections", label, _number(server, "total-connections")
-        for role, figure in _CLIENTS.items():
-            yield "tenure_tubes_clients", (*label, role), _number(server, figure)
+        for role, key in _CLIENTS.items():
+            yield "tenure_tubes_clients", (*label, role), _number(server, key)
         yield "tenure_tubes_log_records", label, _number(server, "binlog-records-written")
         yield "tenure_tubes_log_moved_records", label, _number(server, "binlog-records-migrated")
-        for name, figure, labels in (
+        for name, key, labels in (
             ("tenure_tubes_put_jobs", "total-jobs", ()),
             *(("tenure_tubes_jobs", f"current-jobs-{state}", (state,)) for state in STATES),
         ):
-            rest = _number(server, figure)
-            for tube, figures in self._tubes.items():
-                number = _number(figures, figure)
+            rest = _number(server, key)
+            for tube, stats in self._tubes.items():
+                number = _number(stats, key)
                 rest -= number
                 yield name, (*label, tube, *labels), number
             if len(self._tubes) >= MAX_NAMES:
                 yield name, (*label, REST, *labels), max(0, rest)  # the replies are not one atomic snapshot
 
 
-def _number(figures: Figures, name: str) -> int:
+def _number(stats: StatsReply, name: str) -> int:
     """Return an integer statistic, or 0 if the server does not report it."""
-    value = figures.get(name)
+    value = stats.get(name)
     return value if isinstance(value, int) else 0

@@ -14,7 +14,7 @@ from actors._supervision._policy import one_for_one
 
 from ._frontend._frontend import Connect, Frontend
 from ._frontend._server_state import ServerState
-from ._frontend._stats import ask_all
+from ._frontend._stats import collect_stats
 from ._limits import LOG_DESCRIPTORS, connection_limit
 from ._listen import close, listen, name_of
 from ._owner._owner import Owner
@@ -88,21 +88,21 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
         context, settings = self.context, self._settings
         owner, frontend = self._bodies
         slots = self._slots = await open_slots(context.service, settings)
-        self._helpers.append(context.start_soon(slots.keep_numbers))
+        self._helpers.append(context.start_soon(slots.reserve_ids))
         for address in self._addresses:
             self._own.append(listen(*address))
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
         family = await context.supervise(
             strategy, *[Child(owner, slot, name=f"owner-{slot.number}") for slot in slots.all]
         )
-        self._families.append(family)
+        self._supervisors.append(family)
         refs = tuple(family.child(f"owner-{slot.number}", owner) for slot in slots.all)
         if self._given or self._own:
             reserved = 0 if settings.directory is None else settings.slots * LOG_DESCRIPTORS
             settings = attrs.evolve(settings, max_connections=connection_limit(settings.max_connections, reserved))
-        self._lobby = ServerState(settings, refs, slots.topology.slot_of, self._arrivals)
+        self._server = ServerState(settings, refs, slots.topology.slot_of, self._arrivals)
         self._frontend: Ref[Connect] = await family.start(
-            Child(frontend, self._lobby, [*self._given, *self._own], name="frontend")
+            Child(frontend, self._server, [*self._given, *self._own], name="frontend")
         )
 
     async def _end(self) -> None:
@@ -136,13 +136,13 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
     @handles(Drain)
     def drain(self, msg: Drain) -> Later[None]:
         """See `Drain`."""
-        lobby, later = self._lobby, self.context.later(msg)
+        server, later = self._server, self.context.later(msg)
 
         async def drain() -> None:
-            await ask_all(lobby)  # a barrier for puts that are in flight
-            lobby.has_drained = True
+            await collect_stats(server)  # a barrier for puts that are in flight
+            server.has_drained = True
             later.set(None)
 
-        lobby.is_draining = True
+        server.is_draining = True
         self.context.start_soon(drain)
         return later

@@ -17,11 +17,11 @@ M_contra = TypeVar("M_contra", contravariant=True)
 class ServerBase(Actor[M_contra], Generic[M_contra]):
     """A base class that cleans up after a stop, a crash or a failed start.
 
-    Subclasses implement `_begin` and `_end`, and record what they start in `_families` and `_helpers`.
+    Subclasses implement `_begin` and `_end`, and record what they start in `_supervisors` and `_helpers`.
     """
 
     def __init__(self) -> None:
-        self._families: list[Supervision] = []
+        self._supervisors: list[Supervision] = []
         self._helpers: list[TaskHandle[object]] = []
 
     async def _begin(self) -> None:
@@ -35,7 +35,7 @@ class ServerBase(Actor[M_contra], Generic[M_contra]):
             await self._begin()
         except BaseException:
             with self.context.cleanup():  # no other hook is called after a failed start
-                for family in self._families:
+                for family in self._supervisors:
                     await family.stop()  # noqa: ASYNC102 (cleanup() is shielded and has a deadline)
                 for helper in self._helpers:
                     helper.cancel()

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from lifecycle._util._validation import is_integer
 from transport.beanstalk import MAX_JOB_SIZE
 
 from ._errors import TubeSettingsInvalid
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from ._datadir._fence import Fence
     from ._wal._settings import SyncPolicy
 
-LARGEST_JOB = 2**30
+JOB_SIZE_LIMIT = 2**30
 
 
 @attrs.frozen
@@ -55,27 +56,27 @@ class TubeSettings:
         mistakes = [
             sentence
             for is_right, sentence in (
-                (is_whole(self.slots, 1, 4096), f"slots is a whole number from 1 to 4096, not {self.slots!r}"),
+                (is_integer(self.slots, 1, 4096), f"slots must be an integer from 1 to 4096 (got {self.slots!r})"),
                 (
-                    is_whole(self.file_size, 64 * 1024, 2**31),
+                    is_integer(self.file_size, 64 * 1024, 2**31),
                     f"file_size must be an integer from 65536 to {2**31} bytes (got {self.file_size!r})",
                 ),
                 (
-                    is_whole(self.max_job_size, 0, LARGEST_JOB),
-                    f"max_job_size is a whole number of bytes from 0 to {LARGEST_JOB}, not {self.max_job_size!r}",
+                    is_integer(self.max_job_size, 0, JOB_SIZE_LIMIT),
+                    f"max_job_size must be an integer from 0 to {JOB_SIZE_LIMIT} bytes (got {self.max_job_size!r})",
                 ),
                 (
-                    is_whole(self.max_connections, 1, 2**31),
-                    f"max_connections is a whole number from 1 on, not {self.max_connections!r}",
+                    is_integer(self.max_connections, 1, 2**31),
+                    f"max_connections must be a positive integer (got {self.max_connections!r})",
                 ),
-                (self.stall_timeout > 0, f"stall_timeout is seconds above 0, not {self.stall_timeout!r}"),
+                (self.stall_timeout > 0, f"stall_timeout must be positive (got {self.stall_timeout!r})"),
             )
             if not is_right
         ]
         for name, limit in (("max_memory", self.max_memory), ("max_reserves", self.max_reserves)):
-            if limit is not None and not is_whole(limit, 1, 2**62):
+            if limit is not None and not is_integer(limit, 1, 2**62):
                 mistakes.append(f"{name} must be a positive integer or None (got {limit!r})")
-        if not is_whole(self.verbosity, 0, 2):
+        if not is_integer(self.verbosity, 0, 2):
             mistakes.append(f"verbosity must be 0, 1 or 2 (got {self.verbosity!r})")
         try:
             LogSettings(self.sync)
@@ -83,8 +84,3 @@ class TubeSettings:
             mistakes += error.mistakes
         if mistakes:
             raise TubeSettingsInvalid(tuple(mistakes))
-
-
-def is_whole(value: object, least: int, most: int) -> bool:
-    """Whether the value is an integer, not a bool, within the inclusive range."""
-    return isinstance(value, int) and not isinstance(value, bool) and least <= value <= most

@@ -12,11 +12,12 @@ import trio
 
 from actors._queue_worker import DEFAULT_BACKOFF, Worker
 from actors._supervision._backoff import Backoff
+from lifecycle._util._address import split_host_port
+from lifecycle._util._validation import is_integer
 from transport.beanstalk import is_tube_name
 
 from ._client import TubeClient, TubeJob, TubeTimedOut
 from ._errors import TubesError, TubeSettingsInvalid
-from ._settings import is_whole
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -182,19 +183,27 @@ def _warn(run: WorkerRun, message: str) -> None:
     _log.warning("Worker %s %s", run.context.path, message, extra={"actor": run.context.path})
 
 
+def _is_address(address: str) -> bool:
+    if address.startswith("unix:"):
+        return address != "unix:"
+    host, port = split_host_port(address) or ("", 0)
+    return bool(host and port) and "/" not in host
+
+
 def _validate(
     address: object, tube: object, handler: object, concurrency: object, backoff: object, max_deliveries: object
 ) -> None:
-    host, _, port = address.rpartition(":") if isinstance(address, str) else ("", "", "")
-    has_target = host.partition(":")[0] == "unix" or (port.isdecimal() and 0 < int(port) < 2**16 and "/" not in host)
     checks = (
-        (host and port and has_target, f"address must be 'HOST:PORT' or 'unix:PATH' (got {address!r})"),
+        (
+            isinstance(address, str) and _is_address(address),
+            f"address must be 'HOST:PORT' or 'unix:PATH' (got {address!r})",
+        ),
         (isinstance(tube, str) and is_tube_name(tube.encode()), f"tube must be a valid tube name (got {tube!r})"),
         (callable(handler), f"handler must be an async function (got {handler!r})"),
-        (is_whole(concurrency, 1, 2**31), f"concurrency must be a positive integer (got {concurrency!r})"),
+        (is_integer(concurrency, 1, 2**31), f"concurrency must be a positive integer (got {concurrency!r})"),
         (isinstance(backoff, Backoff), f"backoff must be a Backoff (got {backoff!r})"),
         (
-            max_deliveries is None or is_whole(max_deliveries, 1, 2**32),
+            max_deliveries is None or is_integer(max_deliveries, 1, 2**32),
             f"max_deliveries must be a positive integer or None (got {max_deliveries!r})",
         ),
     )

@@ -25,7 +25,7 @@ def steps(jobs: int) -> Iterator[str]:
     executor = CommandExecutor(store)
 
     def run(*batch: commands.Command) -> None:
-        assert executor.answer(client, batch)[-1] not in (b"NOT_FOUND\r\n", b"KICKED 0\r\n")
+        assert executor.execute(client, batch)[-1] not in (b"NOT_FOUND\r\n", b"KICKED 0\r\n")
 
     def each(name: str, batch: Callable[[int], list[commands.Command]]) -> str:
         for job in range(1, jobs + 1):

@@ -21,7 +21,7 @@ from trio.testing import MockClock
 
 from actors.testing import run_virtual
 from actors.tubes import TubeClient, TubeJob, TubeTimedOut
-from actors.tubes._datadir._ids import AHEAD
+from actors.tubes._datadir._ids import ID_BLOCK_SIZE
 from tests.soak._ledger import Ledger
 from tests.soak._tubes_books import Books
 from tests.soak._tubes_clients import TUBES, visit
@@ -115,7 +115,7 @@ async def _round(place: Place, books: Books, dice: Random, seconds: float) -> No
     async with await _alone(place) as client:
         last, found = await _take_stock(client)
         books.compare(found, f"after {restart}")
-        if not 0 < last - before <= 1 + AHEAD * (restart == "kill -9"):
+        if not 0 < last - before <= 1 + ID_BLOCK_SIZE * (restart == "kill -9"):
             books.wrong(f"after {restart}, job {last} comes after {before}")
         await _finish_all(client, books)
         _, found = await _take_stock(client)

@@ -49,9 +49,9 @@ if TYPE_CHECKING:
 LONGEST_NAME: Final = 200
 """The maximum length of a tube name in bytes."""
 
-MOST_32: Final = 2**32 - 1
-MOST_64: Final = 2**64 - 1
-LONGEST_TIMEOUT: Final = 2**31 - 1
+MAX_UINT32: Final = 2**32 - 1
+MAX_UINT64: Final = 2**64 - 1
+MAX_TIMEOUT: Final = 2**31 - 1
 
 _NAME: Final = re.compile(rb"[A-Za-z0-9+/;.$_()][A-Za-z0-9+/;.$_()\-]{0,199}")
 _PAUSE: Final = re.compile(rb" *([^ ]+) +([0-9]+)")
@@ -81,7 +81,7 @@ def is_tube_name(name: bytes) -> bool:
 
 def read_line(line: bytes) -> Command | PutHeader:
     """Parse a command line without its CRLF."""
-    command = _ALONE.get(line)
+    command = _WITHOUT_ARGUMENTS.get(line)
     if command is not None:
         return command
     if b"\0" in line:
@@ -101,14 +101,14 @@ def read_line(line: bytes) -> Command | PutHeader:
     return _BAD if line.startswith(_BAD_PREFIXES) else _UNKNOWN
 
 
-def _numbers(text: bytes, *most: int) -> list[int]:
+def _numbers(text: bytes, *maximums: int) -> list[int]:
     """Parse one space-separated integer per given maximum, or raise `LineRefused`."""
     if _NUMBERS.fullmatch(text) is None:
         raise LineRefused
     words = text.split()
     # Lines have at most 222 bytes, so int() cannot hit Python's limit on digits.
     numbers = [int(word) for word in words]
-    if len(numbers) != len(most) or any(number > limit for number, limit in zip(numbers, most, strict=True)):
+    if len(numbers) != len(maximums) or any(number > limit for number, limit in zip(numbers, maximums, strict=True)):
         raise LineRefused
     return numbers
 
@@ -116,7 +116,7 @@ def _numbers(text: bytes, *most: int) -> list[int]:
 def _id(text: bytes) -> int:
     if text.isdigit() and len(text) < 20:
         return int(text)
-    return _numbers(text, MOST_64)[0]
+    return _numbers(text, MAX_UINT64)[0]
 
 
 def _delete(text: bytes) -> Delete:
@@ -133,7 +133,7 @@ def _put(text: bytes) -> PutHeader:
     found = _PUT.fullmatch(text)
     if found is None:
         raise LineRefused
-    priority, delay, ttr, size = _numbers(found[1], MOST_32, MOST_32, MOST_32, MOST_32)
+    priority, delay, ttr, size = _numbers(found[1], MAX_UINT32, MAX_UINT32, MAX_UINT32, MAX_UINT32)
     return PutHeader(priority, delay, ttr, size, not found[2])
 
 
@@ -141,29 +141,29 @@ def _pause(text: bytes) -> PauseTube:
     found = _PAUSE.fullmatch(text)
     if found is None:
         raise LineRefused
-    return PauseTube(_name(found[1]), _numbers(found[2], MOST_32)[0])
+    return PauseTube(_name(found[1]), _numbers(found[2], MAX_UINT32)[0])
 
 
 _WITH_ARGUMENTS: Final[Mapping[bytes, Callable[[bytes], Command | PutHeader]]] = {
     b"put": _put,
     b"use": lambda text: Use(_name(text)),
-    b"reserve-with-timeout": lambda text: ReserveWithTimeout(*_numbers(text, LONGEST_TIMEOUT)),
+    b"reserve-with-timeout": lambda text: ReserveWithTimeout(*_numbers(text, MAX_TIMEOUT)),
     b"reserve-job": lambda text: ReserveJob(_id(text)),
     b"delete": _delete,
-    b"release": lambda text: Release(*_numbers(text, MOST_64, MOST_32, MOST_32)),
-    b"bury": lambda text: Bury(*_numbers(text, MOST_64, MOST_32)),
+    b"release": lambda text: Release(*_numbers(text, MAX_UINT64, MAX_UINT32, MAX_UINT32)),
+    b"bury": lambda text: Bury(*_numbers(text, MAX_UINT64, MAX_UINT32)),
     b"touch": lambda text: Touch(_id(text)),
     b"watch": lambda text: Watch(_name(text)),
     b"ignore": lambda text: Ignore(_name(text)),
     b"peek": lambda text: Peek(_id(text)),
-    b"kick": lambda text: Kick(*_numbers(text, MOST_32)),
+    b"kick": lambda text: Kick(*_numbers(text, MAX_UINT32)),
     b"kick-job": lambda text: KickJob(_id(text)),
     b"pause-tube": _pause,
     b"stats-tube": lambda text: StatsTube(_name(text)),
     b"stats-job": lambda text: StatsJob(_id(text)),
 }
 
-_ALONE: Final[Mapping[bytes, Command]] = {
+_WITHOUT_ARGUMENTS: Final[Mapping[bytes, Command]] = {
     b"reserve": Reserve(),
     b"peek-ready": PeekReady(),
     b"peek-delayed": PeekDelayed(),

@@ -17,7 +17,7 @@ LONGEST_LINE: Final = 224
 MAX_JOB_SIZE: Final = 65535
 """The default maximum size of a job body in bytes."""
 
-HEADERS: Final = 32
+HEADER_CACHE_SIZE: Final = 32
 """The number of parsed `put` lines to cache. A client typically repeats a few."""
 
 
@@ -66,7 +66,7 @@ class CommandParser:
         while True:
             end = data.find(b"\r\n", at)
             if end < 0:
-                self._keep(data[at:] if at else data)
+                self._buffer_line(data[at:] if at else data)
                 return commands
             line = data[at:end]
             header = headers.get(line)
@@ -82,7 +82,7 @@ class CommandParser:
                     commands.append(command)
                     at = end + 2
                     continue
-                header = self._remember(line, command)
+                header = self._cache_header(line, command)
             at = end + 2
             end = at + header.size
             if header.size > self._max_size or len(data) < end + 2:
@@ -94,13 +94,13 @@ class CommandParser:
                 commands.append(RefusedPut(EXPECTED_CRLF))
                 at = end + 2
 
-    def _remember(self, line: bytes, header: PutHeader) -> PutHeader:
-        if len(self._headers) >= HEADERS:
+    def _cache_header(self, line: bytes, header: PutHeader) -> PutHeader:
+        if len(self._headers) >= HEADER_CACHE_SIZE:
             self._headers.clear()
         self._headers[line] = header
         return header
 
-    def _keep(self, rest: bytes) -> None:
+    def _buffer_line(self, rest: bytes) -> None:
         """Buffer an incomplete line, or discard it if it is too long."""
         if self._overlong or len(rest) >= LONGEST_LINE:
             self._overlong = True

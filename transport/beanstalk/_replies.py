@@ -41,12 +41,12 @@ def listing(names: Iterable[bytes]) -> bytes:
     return _document(b"".join(b"- %b\n" % name for name in names))
 
 
-def figures(pairs: Iterable[tuple[str, object]]) -> bytes:
+def stats(pairs: Iterable[tuple[str, object]]) -> bytes:
     """Encode statistics as a YAML mapping reply. `bytes` values are quoted, and booleans are lowercase."""
-    return _document("".join(f"{name}: {_figure(value)}\n" for name, value in pairs).encode())
+    return _document("".join(f"{name}: {_format_value(value)}\n" for name, value in pairs).encode())
 
 
-def _figure(value: object) -> str:
+def _format_value(value: object) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, bytes):

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from ._topology import Topology
 
-LOOK_EVERY: Final = 0.2
+FENCE_REFRESH_INTERVAL: Final = 0.2
 """Seconds between updates of the fence from the lease's remaining time."""
 
 _log = logging.getLogger("tenure.tubes")
@@ -55,17 +55,17 @@ async def claim_slots(
     """
     directory = settings.directory
     if directory is None:
-        raise TubeSettingsInvalid(("slots are claimed for a directory, and there is none",))
+        raise TubeSettingsInvalid(("directory is required for claim_slots",))
     topology = await trio.to_thread.run_sync(look, LocalFiles(), directory, settings.slots)
     if topology is None:
         async with _hold(leases, "tubes/new", directory, ttl) as fence:
             files = FencedFiles(LocalFiles(), fence)
-            topology = await trio.to_thread.run_sync(_make_ready, files, directory, settings.slots)
+            topology = await trio.to_thread.run_sync(_initialize, files, directory, settings.slots)
     async with _hold(leases, f"tubes/{topology.cluster}", directory, ttl) as fence:
         yield attrs.evolve(settings, fence=fence)
 
 
-def _make_ready(files: FencedFiles, directory: Path, slots: int) -> Topology:
+def _initialize(files: FencedFiles, directory: Path, slots: int) -> Topology:
     """Initialize the directory unless another server already has. Its cluster ID names the claim."""
     topology = look(files, directory, slots)
     if topology is None:
@@ -80,18 +80,18 @@ async def _hold(leases: Leases, name: str, directory: Path, ttl: int | None) -> 
     holder = await claim.holder()
     if holder is not None:
         who = holder.value.decode(errors="replace")
-        _log.warning("%s: its slots are claimed by %s; this server waits for its turn", directory, who)
+        _log.warning("Data directory %s is claimed by %s. Waiting as a standby.", directory, who)
     async with claim as held:
         fence = Fence(held.token)
         fence.open_for(held.remaining())
         try:
-            async with running(partial(_keep_open, fence, held)):
+            async with running(partial(_refresh_fence, fence, held)):
                 yield fence
         finally:
             fence.open_for(0)
 
 
-async def _keep_open(fence: Fence, held: HeldClaim) -> None:
+async def _refresh_fence(fence: Fence, held: HeldClaim) -> None:
     while True:
-        await trio.sleep(LOOK_EVERY)
+        await trio.sleep(FENCE_REFRESH_INTERVAL)
         fence.open_for(held.remaining())

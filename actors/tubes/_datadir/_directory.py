@@ -27,7 +27,7 @@ from ._fence import FencedFiles
 from ._file_header import check_label, label_of
 from ._ids_file import FIRST_ID, IdsFile, create_ids, read_ids
 from ._topology import Topology, difference, new_topology
-from ._topology_file import LARGEST, decode_topology, encode_topology
+from ._topology_file import MAX_TOPOLOGY_SIZE, decode_topology, encode_topology
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -42,7 +42,7 @@ SLOTS: Final = "slots"
 IDS: Final = "ids"
 LABEL: Final = "label"
 
-_OF_BEANSTALKD: Final = re.compile(r"binlog\.[0-9]+")
+_BINLOG_NAME: Final = re.compile(r"binlog\.[0-9]+")
 
 
 @final
@@ -66,7 +66,7 @@ class DataDirectory:
 
     def claim(self, slot: int) -> DirectoryLock:
         """Lock a slot until the lock is released or the process exits. Raises `DirectoryTaken`."""
-        return claim_slot(self.files, self.path, slot)
+        return lock_slot(self.files, self.path, slot)
 
     def close(self) -> None:
         """Unlock the directory. Close `IdSequences` and release the slots first. Idempotent."""
@@ -100,12 +100,12 @@ def open_directory(
     Raises `DirectoryRefused`, `DirectoryOfBeanstalkd`, `DirectoryDamaged`, `DirectoryTaken`, `DirectoryFailed`,
     `TopologyMissing`, `TopologyDamaged`, `TopologyTooNew` or `TopologyDiffers`, without changing stored data.
     """
-    with _failures(path):
+    with _wrap_io_errors(path):
         path = files.resolve(path)
-        _look_for(files, path, wanted, fill)  # validate before writing even a lock file
+        _inspect_for_open(files, path, wanted, fill)  # validate before writing even a lock file
         lock = _lock(files, path, None)
         try:
-            topology = _look_for(files, path, wanted, fill)
+            topology = _inspect_for_open(files, path, wanted, fill)
             sweep_temporaries(files, path)  # also makes the last rename durable
             if topology is None:
                 topology = wanted if isinstance(wanted, Topology) else new_topology(wanted or 1)
@@ -126,13 +126,13 @@ def slot_path(directory: Path, number: int) -> Path:
     return directory / SLOTS / str(number)
 
 
-def claim_slot(files: FileLayer, directory: Path, slot: int) -> DirectoryLock:
+def lock_slot(files: FileLayer, directory: Path, slot: int) -> DirectoryLock:
     """Lock a slot without locking the whole directory. See `DataDirectory.claim`."""
-    place = slot_path(directory, slot)
-    with _failures(place):
-        lock = _lock(files, place, slot)
+    slot_dir = slot_path(directory, slot)
+    with _wrap_io_errors(slot_dir):
+        lock = _lock(files, slot_dir, slot)
         try:
-            sweep_temporaries(files, place)
+            sweep_temporaries(files, slot_dir)
         except BaseException:
             lock.release()
             raise
@@ -140,9 +140,9 @@ def claim_slot(files: FileLayer, directory: Path, slot: int) -> DirectoryLock:
 
 
 @contextmanager
-def claim_to_read(files: FileLayer, path: Path) -> Generator[None]:
+def lock_for_reading(files: FileLayer, path: Path) -> Generator[None]:
     """Lock a data directory for an offline read, without writing to it. Raises `DirectoryTaken`."""
-    with _failures(path):
+    with _wrap_io_errors(path):
         if files.status(path / LOCK_NAME) is None:
             yield  # a backup copy may have no lock file
             return
@@ -157,22 +157,22 @@ def look(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> 
 
     Read-only. Raises the same errors as `open_directory`.
     """
-    with _failures(path):
+    with _wrap_io_errors(path):
         found = files.status(path)
         if found is None:
-            raise DirectoryRefused(path, "there is no such directory; make it first")
+            raise DirectoryRefused(path, "the directory does not exist; create it first")
         if found.kind != "directory":
-            raise DirectoryRefused(path, "it is no directory")
+            raise DirectoryRefused(path, "it is not a directory")
         names = _names(files, path)
         for name in names:
-            if _OF_BEANSTALKD.fullmatch(name):
+            if _BINLOG_NAME.fullmatch(name):
                 raise DirectoryOfBeanstalkd(path / name)
         if TOPOLOGY not in names:
             for name in (SLOTS, IDS):
                 if name in names:
                     raise TopologyMissing(path / TOPOLOGY, path / name)
             if names:
-                raise DirectoryRefused(path, f"it has {names[0]!r} in it; take an empty directory")
+                raise DirectoryRefused(path, f"it contains {names[0]!r}; use an empty directory")
             return None
         topology = read_topology(files, path)
         _compare(path / TOPOLOGY, topology, wanted)
@@ -183,18 +183,18 @@ def look(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> 
         return topology
 
 
-def _look_for(
+def _inspect_for_open(
     files: FileLayer, path: Path, wanted: int | Topology | None, fill: Callable[[Topology], int] | None
 ) -> Topology | None:
     topology = look(files, path, wanted)
     if topology is not None and fill is not None:
-        raise DirectoryRefused(path, "it is a data directory already; take an empty one")
+        raise DirectoryRefused(path, "it is already a data directory; use an empty directory")
     return topology
 
 
 def try_directory(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> None:
     """Check that `open_directory` would succeed, including its lock, without initializing the directory."""
-    with _failures(path):
+    with _wrap_io_errors(path):
         if look(files, path, wanted) is not None:
             _lock(files, files.resolve(path), None).release()
 
@@ -202,7 +202,7 @@ def try_directory(files: FileLayer, path: Path, wanted: int | Topology | None = 
 def read_topology(files: FileLayer, directory: Path) -> Topology:
     """Read `topology.json`. Raises `TopologyDamaged`, `TopologyTooNew`, `TopologyDiffers` or OSError."""
     file = directory / TOPOLOGY
-    return decode_topology(file, _read(files, file, LARGEST + 1))
+    return decode_topology(file, _read(files, file, MAX_TOPOLOGY_SIZE + 1))
 
 
 def _compare(file: Path, found: Topology, wanted: int | Topology | None) -> None:
@@ -225,34 +225,36 @@ def _check_slots(files: FileLayer, path: Path, topology: Topology, *, is_ready: 
     if status is None and not is_ready:
         return
     if status is None or status.kind != "directory":
-        raise DirectoryDamaged(slots, "is missing" if status is None else "is no directory")
+        raise DirectoryDamaged(slots, "is missing" if status is None else "is not a directory")
     for name in _names(files, slots):
         if name.isdecimal() and not (int(name) < topology.slots and name == str(int(name))):
-            raise DirectoryDamaged(slots / name, f"is there, and the topology has the slots 0 to {topology.slots - 1}")
+            raise DirectoryDamaged(slots / name, f"is not a valid slot (expected 0 to {topology.slots - 1})")
     for slot in range(topology.slots):
-        place = slots / str(slot)
-        status = files.status(place)
+        slot_dir = slots / str(slot)
+        status = files.status(slot_dir)
         if status is not None and status.kind != "directory":
-            raise DirectoryDamaged(place, "is no directory")
+            raise DirectoryDamaged(slot_dir, "is not a directory")
         if is_ready:
             if status is None:
-                raise DirectoryDamaged(place, "is missing, and with it the jobs of its slot")
-            if files.status(place / LABEL) is None:
-                raise DirectoryDamaged(place / LABEL, "is missing")
+                raise DirectoryDamaged(slot_dir, "is missing, along with that slot's jobs")
+            if files.status(slot_dir / LABEL) is None:
+                raise DirectoryDamaged(slot_dir / LABEL, "is missing")
         elif status is not None:
-            for name in _names(files, place):
+            for name in _names(files, slot_dir):
                 if name != LABEL:
-                    problem = f"is missing, and {str(place / name)!r} is there, as after an import that did not end"
+                    problem = (
+                        f"is missing although {str(slot_dir / name)!r} exists, possibly after an interrupted import"
+                    )
                     raise DirectoryDamaged(path / IDS, problem)
-        if status is not None and files.status(place / LABEL) is not None:
-            check_label(place / LABEL, _read(files, place / LABEL, 4096), topology, slot)
+        if status is not None and files.status(slot_dir / LABEL) is not None:
+            check_label(slot_dir / LABEL, _read(files, slot_dir / LABEL, 4096), topology, slot)
 
 
 def _make_slots(files: FileLayer, path: Path, topology: Topology) -> None:
     for slot in range(topology.slots):
-        place = slot_path(path, slot)
-        ensure_directory(files, place)
-        persist(files, place / LABEL, label_of(topology, slot))
+        slot_dir = slot_path(path, slot)
+        ensure_directory(files, slot_dir)
+        persist(files, slot_dir / LABEL, label_of(topology, slot))
     files.sync_directory(path / SLOTS)  # an earlier process may have created them without an fsync
 
 
@@ -264,13 +266,13 @@ def _names(files: FileLayer, directory: Path) -> list[str]:
 def _check_file(files: FileLayer, file: Path) -> None:
     found = files.status(files.resolve(file))
     if found is not None and found.kind != "file":
-        raise DirectoryDamaged(file, "is no file")
+        raise DirectoryDamaged(file, "is not a regular file")
 
 
-def _read(files: FileLayer, file: Path, most: int) -> bytes:
+def _read(files: FileLayer, file: Path, limit: int) -> bytes:
     _check_file(files, file)
     with files.open(file) as opened:
-        return opened.read(most, 0)
+        return opened.read(limit, 0)
 
 
 def _lock(files: FileLayer, path: Path, slot: int | None) -> DirectoryLock:
@@ -281,7 +283,7 @@ def _lock(files: FileLayer, path: Path, slot: int | None) -> DirectoryLock:
 
 
 @contextmanager
-def _failures(path: Path) -> Generator[None]:
+def _wrap_io_errors(path: Path) -> Generator[None]:
     try:
         yield
     except (OSError, LifecycleError) as error:

@@ -118,7 +118,7 @@ class FencedFiles:
         self.fence.check(path)
 
 
-def files_within(fence: Fence | None) -> FileLayer:
+def local_files(fence: Fence | None) -> FileLayer:
     """Return the local file layer, guarded by `fence` if there is one."""
     return LocalFiles() if fence is None else FencedFiles(LocalFiles(), fence)
 

@@ -27,7 +27,7 @@ def check_label(file: Path, label: bytes, topology: Topology, slot: int | None =
         return
     found = _LABEL.fullmatch(label)
     if found is None or (found[3] is None) != (slot is None):
-        raise DirectoryDamaged(file, "is damaged: it does not say whose it is")
+        raise DirectoryDamaged(file, "has a corrupt label")
     cluster, fingerprint = found[1].decode(), found[2].decode()
     if cluster != topology.cluster:
         raise TopologyDiffers(file, "cluster", cluster, topology.cluster)

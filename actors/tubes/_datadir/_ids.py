@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors.tubes._errors import NumbersExhausted
+from actors.tubes._errors import IdsExhausted
 from lifecycle import LifecycleError
 
 if TYPE_CHECKING:
@@ -18,13 +18,13 @@ if TYPE_CHECKING:
 
     from ._ids_file import IdsFile
 
-AHEAD: Final = 1000
+ID_BLOCK_SIZE: Final = 1000
 """IDs reserved per block, unless a batch needs more. A crash skips at most one block."""
 
-RETRY: Final = 1.0
+RETRY_INTERVAL: Final = 1.0
 """Seconds before a failed reservation is retried."""
 
-_EVERY: Final = 2**64
+_UNLIMITED: Final = 2**64
 _log = logging.getLogger("tenure.tubes")
 
 
@@ -40,12 +40,12 @@ class IdSequences:
 
     def __init__(self, ids: IdsFile | None = None) -> None:
         self.job: Callable[[], int] = count(1).__next__ if ids is None else self._take_job
-        """Return the next job ID. Raises `NumbersExhausted` if `has(1)` is false."""
+        """Return the next job ID. Raises `IdsExhausted` if `has(1)` is false."""
         self.tube: Callable[[], int] = count(1).__next__
         """Return the next tube number."""
         self._ids = ids
         self._next = 1 if ids is None else ids.end
-        self._end = _EVERY if ids is None else ids.end
+        self._end = _UNLIMITED if ids is None else ids.end
         """The exclusive upper bound of the reserved IDs."""
         self._low = self._end
         """The ID that triggers reservation of the next block."""
@@ -61,7 +61,7 @@ class IdSequences:
         number = self._next
         if number >= self._low:
             if number >= self._end:
-                raise NumbersExhausted(number - 1)
+                raise IdsExhausted(number - 1)
             self._wanted.unpark_all()
         self._next = number + 1
         return number
@@ -70,7 +70,7 @@ class IdSequences:
         """Return whether `number` IDs are available without waiting."""
         return self._end - self._next >= number
 
-    async def make(self, number: int) -> bool:
+    async def wait_for_ids(self, number: int) -> bool:
         """Wait until `number` IDs are available, or return False if the disk prevents reserving them.
 
         Take the IDs before the next checkpoint, because they are not held for the caller. Not a checkpoint if they are
@@ -92,20 +92,20 @@ class IdSequences:
         while True:
             while self._next < self._low and self.has(self._needed):
                 await self._wanted.park()
-            end = self._next + max(AHEAD, self._needed)
+            end = self._next + max(ID_BLOCK_SIZE, self._needed)
             self._needed = 0
             try:
                 await run_blocking(ids.reserve, end)
             except (OSError, LifecycleError) as error:
                 if not self._is_failing:
-                    _log.error("no more job ids can be reserved, new jobs are refused: %s", error)
+                    _log.error("Cannot reserve more job ids, so new jobs are refused: %s", error)
                 self._is_failing = True
                 self._changed.unpark_all()
-                await trio.sleep(RETRY)
+                await trio.sleep(RETRY_INTERVAL)
             else:
                 self._is_failing = False
                 self._end = end
-                self._low = end - AHEAD // 2
+                self._low = end - ID_BLOCK_SIZE // 2
                 self._changed.unpark_all()
 
     async def close(self, run_blocking: RunBlocking) -> None:
@@ -115,13 +115,13 @@ class IdSequences:
         """
         self._end = self._low = self._next
         if self._ids is not None:
-            await keep_last(self._ids, self._next, run_blocking)
+            await save_next_id(self._ids, self._next, run_blocking)
 
 
-async def keep_last(ids: IdsFile, end: int, run_blocking: RunBlocking) -> None:
+async def save_next_id(ids: IdsFile, end: int, run_blocking: RunBlocking) -> None:
     """Save `end` as the first unused ID. A failure is logged and only causes a gap."""
     if ids.end != end:
         try:
-            await run_blocking(ids.settle, end)
+            await run_blocking(ids.finalize, end)
         except (OSError, LifecycleError) as error:
-            _log.warning("the last job id could not be kept, some will be left out: %s", error)
+            _log.warning("Cannot save the last job id, so a restart will skip some ids: %s", error)

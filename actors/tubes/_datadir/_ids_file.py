@@ -52,7 +52,7 @@ def read_ids(files: FileLayer, file: Path, topology: Topology) -> int:
         check_label(file, content.data, topology)
         ends.append(content.generation)
     if not ends:
-        raise DirectoryDamaged(file, f"is damaged, {problem}")
+        raise DirectoryDamaged(file, f"is corrupt ({problem})")
     return max(ends)
 
 
@@ -83,7 +83,7 @@ class IdsFile:
             if end > self.end and not self._is_settled:
                 self._write(end)
 
-    def settle(self, end: int) -> None:
+    def finalize(self, end: int) -> None:
         """Write `end` as the final mark, which may lower it. Raises the same errors as `reserve`."""
         with self._lock:
             if not self._is_settled:

@@ -20,11 +20,11 @@ TOPOLOGY_FORMAT: Final = 1
 HASH: Final = "xxh3_64"
 SEED: Final = 0
 PARTITIONS: Final = 4096
-MOST_PARTITIONS: Final = 65536
+MAX_PARTITIONS: Final = 65536
 
 # Test vectors: a library that hashed differently would assign stored tubes to the wrong slots. The input lengths cover
 # different branches of XXH3.
-_KNOWN: Final = (
+_TEST_VECTORS: Final = (
     (b"default", 0x6C5B964D9473AC1A),
     (b"a", 0xE6C632B61E964E1F),
     (b"tube-1", 0xA825D57215919EF7),
@@ -87,13 +87,13 @@ def new_topology(slots: int = 1, *, partitions: int = PARTITIONS, map: Sequence[
     invalid arguments.
     """
     if map is None:
-        if not 1 <= partitions <= MOST_PARTITIONS:
-            raise TopologyRefused(f"it has {partitions} partitions, and must have 1 to {MOST_PARTITIONS}")
+        if not 1 <= partitions <= MAX_PARTITIONS:
+            raise TopologyRefused(f"partitions must be from 1 to {MAX_PARTITIONS} (got {partitions})")
         if not 1 <= slots <= partitions:
-            raise TopologyRefused(f"it has {slots} slots for {partitions} partitions, and must have 1 to {partitions}")
+            raise TopologyRefused(f"slots must be from 1 to the partition count, {partitions} (got {slots})")
         map = [partition % slots for partition in range(partitions)]
     elif len(map) != partitions:
-        raise TopologyRefused(f"its map has {len(map)} entries for {partitions} partitions")
+        raise TopologyRefused(f"map has {len(map)} entries for {partitions} partitions")
     return Topology(secrets.token_hex(16), slots, tuple(map))
 
 
@@ -104,7 +104,7 @@ def hash_of(name: bytes) -> int:
 
 def check_hash() -> None:
     """Raise `HashBroken` if the hash function fails its test vectors."""
-    for name, expected in _KNOWN:
+    for name, expected in _TEST_VECTORS:
         found = xxh3_64_intdigest(name)
         if found != expected:
             raise HashBroken(name, found, expected)
@@ -118,21 +118,21 @@ def difference(found: Topology, wanted: Topology) -> tuple[str, object, object] 
             return what, *values
     for partition, (one, other) in enumerate(zip(found.map, wanted.map, strict=True)):
         if one != other:
-            return f"for partition {partition} the slot", one, other
+            return f"partition {partition} in slot", one, other
     return None
 
 
 def _problem(topology: Topology) -> str | None:
     """Return the reason why the topology is invalid, or None."""
     partitions, slots = topology.partitions, topology.slots
-    if not 1 <= partitions <= MOST_PARTITIONS:
-        return f"its map has {partitions} entries, and must have 1 to {MOST_PARTITIONS}"
+    if not 1 <= partitions <= MAX_PARTITIONS:
+        return f"map must have 1 to {MAX_PARTITIONS} entries (got {partitions})"
     if not 1 <= slots <= partitions:
-        return f"it has {slots} slots for {partitions} partitions, and must have 1 to {partitions}"
+        return f"slots must be from 1 to the partition count, {partitions} (got {slots})"
     for partition, slot in enumerate(topology.map):
         if slot < 0:
-            return f"its map has the negative slot {slot} for partition {partition}"
+            return f"map assigns partition {partition} to negative slot {slot}"
         if slot >= slots:
-            return f"its map has slot {slot} for partition {partition}, and the slots are 0 to {slots - 1}"
+            return f"map assigns partition {partition} to slot {slot} (expected 0 to {slots - 1})"
     idle = set(range(slots)).difference(topology.map)
-    return f"its map has no partition for slot {min(idle)}" if idle else None
+    return f"map assigns no partition to slot {min(idle)}" if idle else None

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from actors.tubes._datadir._fence import Fence
 
 READ_SIZE: Final = 64 * 1024
-LARGEST_READ: Final = 1024 * 1024
+MAX_READ_SIZE: Final = 1024 * 1024
 
 MAX_ESTIMATED_WAIT: Final = 1.0
 """The most seconds credited to a first command whose arrival time is estimated from the connection time."""
@@ -49,7 +49,7 @@ class ClientConnection(Protocol):
         """A background task that must run while the connection is in use, or None."""
         ...
 
-    def watch(self, tell: Callable[[], None]) -> None:
+    def watch(self, on_hangup: Callable[[], None]) -> None:
         """Register a callback for when the client closes its sending side."""
         ...
 
@@ -70,7 +70,7 @@ class ClientConnection(Protocol):
         ...
 
 
-def wrap_socket(connection: socket.socket, hangups: HangupMonitor | None, came_at: float | None) -> ClientConnection:
+def wrap_socket(connection: socket.socket, hangups: HangupMonitor | None, arrived_at: float | None) -> ClientConnection:
     """Configure an accepted socket. Raises OSError if the client has already reset it.
 
     Without `hangups` (no epoll, as on macOS), disconnects are detected by reading ahead.
@@ -82,8 +82,8 @@ def wrap_socket(connection: socket.socket, hangups: HangupMonitor | None, came_a
         with suppress(OSError):  # commands that arrived before a reset can still be read
             peer = "{}:{}".format(*connection.getpeername())
     if hangups is None:
-        return StreamWire(trio.SocketStream(trio.socket.from_stdlib_socket(connection)), peer)
-    return SocketWire(connection, hangups, came_at, peer)
+        return StreamConnection(trio.SocketStream(trio.socket.from_stdlib_socket(connection)), peer)
+    return SocketConnection(connection, hangups, arrived_at, peer)
 
 
 def _has_data(connection: socket.socket) -> bool:
@@ -94,24 +94,24 @@ def _has_data(connection: socket.socket) -> bool:
 
 
 @final
-class SocketWire:
+class SocketConnection:
     """A raw socket connection, with one system call per read or write and one checkpoint per read."""
 
-    __slots__ = ("_came_at", "_hangups", "_is_watched", "_socket", "has_hung_up", "peer", "pump")
+    __slots__ = ("_arrived_at", "_hangups", "_is_watched", "_socket", "has_hung_up", "peer", "pump")
 
     def __init__(
-        self, connection: socket.socket, hangups: HangupMonitor, came_at: float | None = None, peer: str = ""
+        self, connection: socket.socket, hangups: HangupMonitor, arrived_at: float | None = None, peer: str = ""
     ) -> None:
         connection.setblocking(False)
         self.peer: str = peer
         self._socket = connection
         self._hangups = hangups
-        self._came_at = came_at if came_at is not None and _has_data(connection) else None
+        self._arrived_at = arrived_at if arrived_at is not None and _has_data(connection) else None
         self._is_watched = False
         self.has_hung_up: bool = False
         self.pump: None = None
 
-    def watch(self, tell: Callable[[], None]) -> None:
+    def watch(self, on_hangup: Callable[[], None]) -> None:
         """See `ClientConnection.watch`."""
         if self._is_watched:
             return
@@ -119,16 +119,16 @@ class SocketWire:
 
         def hung_up() -> None:
             self.has_hung_up = True
-            tell()
+            on_hangup()
 
         self._hangups.watch(self._socket.fileno(), hung_up)
 
     def waited(self) -> float:
         """See `ClientConnection.waited`. For TCP, Linux reports the time in milliseconds."""
-        if self._came_at is None:
+        if self._arrived_at is None:
             return 0.0
         if self._socket.family == socket.AF_UNIX or not hasattr(socket, "TCP_INFO"):
-            return min(time.monotonic() - self._came_at, MAX_ESTIMATED_WAIT)
+            return min(time.monotonic() - self._arrived_at, MAX_ESTIMATED_WAIT)
         known = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, LAST_RECEIVED.stop)
         return int.from_bytes(known[LAST_RECEIVED], sys.byteorder) / 1000
 
@@ -138,7 +138,7 @@ class SocketWire:
         while True:
             await wait_readable(connection)
             try:
-                return connection.recv(min(max(READ_SIZE, wanted), LARGEST_READ))
+                return connection.recv(min(max(READ_SIZE, wanted), MAX_READ_SIZE))
             except (BlockingIOError, InterruptedError):
                 pass
 
@@ -179,9 +179,9 @@ class HangupMonitor:
         self._epoll = select.epoll()
         self._watched: dict[int, Callable[[], None]] = {}
 
-    def watch(self, descriptor: int, tell: Callable[[], None]) -> None:
+    def watch(self, descriptor: int, on_hangup: Callable[[], None]) -> None:
         """Register a one-shot callback for when the peer closes its sending side."""
-        self._watched[descriptor] = tell
+        self._watched[descriptor] = on_hangup
         if not self._epoll.closed:
             self._epoll.register(descriptor, select.EPOLLRDHUP | select.EPOLLONESHOT)
 
@@ -204,18 +204,18 @@ class HangupMonitor:
 
 
 @final
-class StreamWire:
+class StreamConnection:
     """A connection over any Trio stream. It reads up to two chunks ahead to detect a disconnect."""
 
-    __slots__ = ("_chunks", "_news", "_room", "_stream", "_tell", "has_hung_up", "peer")
+    __slots__ = ("_chunks", "_data_ready", "_on_hangup", "_space_ready", "_stream", "has_hung_up", "peer")
 
     def __init__(self, stream: trio.abc.Stream, peer: str = "(stream)") -> None:
         self.peer: str = peer
         self._stream = stream
         self._chunks: deque[bytes] = deque()
-        self._news = trio.Event()
-        self._room = trio.Event()
-        self._tell: Callable[[], None] | None = None
+        self._data_ready = trio.Event()
+        self._space_ready = trio.Event()
+        self._on_hangup: Callable[[], None] | None = None
         self.has_hung_up: bool = False
 
     async def pump(self) -> None:
@@ -223,20 +223,20 @@ class StreamWire:
         try:
             while data := bytes(await self._stream.receive_some(READ_SIZE)):
                 self._chunks.append(data)
-                self._news.set()
+                self._data_ready.set()
                 if len(self._chunks) > 1:
-                    self._room = trio.Event()
-                    await self._room.wait()
+                    self._space_ready = trio.Event()
+                    await self._space_ready.wait()
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
         self.has_hung_up = True
-        self._news.set()
-        if self._tell is not None:
-            self._tell()
+        self._data_ready.set()
+        if self._on_hangup is not None:
+            self._on_hangup()
 
-    def watch(self, tell: Callable[[], None]) -> None:
+    def watch(self, on_hangup: Callable[[], None]) -> None:
         """See `ClientConnection.watch`."""
-        self._tell = tell
+        self._on_hangup = on_hangup
 
     def waited(self) -> float:
         """See `ClientConnection.waited`."""
@@ -247,9 +247,9 @@ class StreamWire:
         while not self._chunks:
             if self.has_hung_up:
                 return b""
-            self._news = trio.Event()
-            await self._news.wait()
-        self._room.set()
+            self._data_ready = trio.Event()
+            await self._data_ready.wait()
+        self._space_ready.set()
         return self._chunks.popleft()
 
     async def send(self, data: bytes) -> None:
@@ -262,7 +262,7 @@ class StreamWire:
 
 
 @final
-class FencedWire:
+class FencedConnection:
     """A connection wrapper that stops sending once the fence is closed, because another server may own the jobs."""
 
     __slots__ = ("_fence", "_wire", "peer")
@@ -282,9 +282,9 @@ class FencedWire:
         """See `ClientConnection.pump`."""
         return self._wire.pump
 
-    def watch(self, tell: Callable[[], None]) -> None:
+    def watch(self, on_hangup: Callable[[], None]) -> None:
         """See `ClientConnection.watch`."""
-        self._wire.watch(tell)
+        self._wire.watch(on_hangup)
 
     def waited(self) -> float:
         """See `ClientConnection.waited`."""
@@ -297,7 +297,7 @@ class FencedWire:
     async def send(self, data: bytes) -> None:
         """See `ClientConnection.send`."""
         if not self._fence.is_open():
-            raise trio.ClosedResourceError("the claim on the jobs is lost")
+            raise trio.ClosedResourceError("The claim on the data directory was lost")
         await self._wire.send(data)
 
     async def close(self) -> None:

@@ -65,7 +65,7 @@ class ConnectionCounters:
             kind = command.__class__
             counts[kind] = counts.get(kind, 0) + 1
 
-    def figures(self) -> list[tuple[str, object]]:
+    def stats(self) -> list[tuple[str, object]]:
         """Return the command counters with their `stats` names."""
         counts = dict(self.commands)
         counts[Put] = counts.get(Put, 0) + counts.get(RefusedPut, 0)

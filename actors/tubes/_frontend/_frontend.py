@@ -19,7 +19,7 @@ from actors._errors import StartFailed
 from actors.tubes._listen import name_of
 from transport._accept import AcceptPolicy
 
-from ._connection import FencedWire, HangupMonitor, StreamWire, wrap_socket
+from ._connection import FencedConnection, HangupMonitor, StreamConnection, wrap_socket
 from ._session import Session
 
 if TYPE_CHECKING:
@@ -60,9 +60,9 @@ class Frontend(Actor[Connect]):
     interrupt_on_stop_: ClassVar[bool] = True
 
     def __init__(
-        self, lobby: ServerState, listeners: Sequence[socket.socket], session: type[Session] = Session
+        self, server: ServerState, listeners: Sequence[socket.socket], session: type[Session] = Session
     ) -> None:
-        self._lobby = lobby
+        self._server = server
         self._listeners = listeners
         self._session = session
         self._hangups = HangupMonitor() if listeners and hasattr(select, "epoll") else None
@@ -78,21 +78,21 @@ class Frontend(Actor[Connect]):
     @handles(Connect)
     async def connect(self, msg: Connect) -> None:
         """See `Connect`."""
-        await self._lobby.room.acquire()
-        await self._welcome(StreamWire(msg.stream))
+        await self._server.connection_permits.acquire()
+        await self._start_session(StreamConnection(msg.stream))
 
     async def _accept(self, listener: socket.socket) -> None:
         """Accept clients until the listener is closed. Never gives up: a crash would disconnect every client."""
-        policy, room, address = AcceptPolicy(), self._lobby.room, name_of(listener)
+        policy, connection_permits, address = AcceptPolicy(), self._server.connection_permits, name_of(listener)
         while listener.fileno() >= 0:
-            if not room.value:
+            if not connection_permits.value:
                 self._warn(
                     "Connection limit of %d reached; new clients wait. "
                     "Check --connections (max_connections) and the file descriptor limit (ulimit -n).",
-                    self._lobby.settings.max_connections,
+                    self._server.settings.max_connections,
                 )
             try:
-                await self._welcome(await self._next_connection(listener))
+                await self._start_session(await self._next_connection(listener))
             except BlockingIOError:
                 continue  # another frontend process took the client, or the listener was closed
             except (OSError, StartFailed) as error:
@@ -105,10 +105,10 @@ class Frontend(Actor[Connect]):
 
     async def _next_connection(self, listener: socket.socket) -> ClientConnection:
         """Take a connection permit and accept a client. Returns the permit on failure."""
-        room, arrivals = self._lobby.room, self._lobby.arrivals
-        await room.acquire()
+        connection_permits, arrivals = self._server.connection_permits, self._server.arrivals
+        await connection_permits.acquire()
         with ExitStack() as undo:
-            undo.callback(room.release)
+            undo.callback(connection_permits.release)
             if listener.fileno() < 0:  # closed during the wait for a permit
                 raise BlockingIOError
             await wait_readable(listener)
@@ -123,14 +123,14 @@ class Frontend(Actor[Connect]):
             self._warned_at[message] = now
             _log.warning(message, *arguments)
 
-    async def _welcome(self, wire: ClientConnection) -> None:
+    async def _start_session(self, wire: ClientConnection) -> None:
         """Spawn a session, which releases the connection permit when it exits."""
-        fence = self._lobby.settings.fence
+        fence = self._server.settings.fence
         if fence is not None:
-            wire = FencedWire(wire, fence)
+            wire = FencedConnection(wire, fence)
         try:
-            await self.context.spawn(self._session, self._lobby, wire)
+            await self.context.spawn(self._session, self._server, wire)
         except StartFailed:
-            self._lobby.room.release()
+            self._server.connection_permits.release()
             await wire.close()  # noqa: ASYNC120 (no checkpoint)
             raise

@@ -12,11 +12,19 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
-from actors.tubes._owner._messages import Claim, FindBest, HungUp, Offered, OwnerLost, Served, Stand, Withdraw
-from transport.beanstalk import ReserveWithTimeout
-from transport.beanstalk import _replies as say
+from actors.tubes._owner._messages import (
+    AddWaiter,
+    ClaimJob,
+    FindBest,
+    HungUp,
+    Offered,
+    OwnerLost,
+    RemoveWaiter,
+    Served,
+)
+from transport.beanstalk import ReserveWithTimeout, _replies as protocol
 
-from ._owner_client import ConnectionEnds
+from ._owner_client import CloseConnection
 
 if TYPE_CHECKING:
     from actors._mailbox._inbox import Inbox
@@ -38,94 +46,94 @@ def deadline_of(command: Command) -> float:
 class ReserveCoordinator:
     """The reserve logic of one session. A client hangup is treated as a timeout."""
 
-    __slots__ = ("_contacts", "_inbox", "_number", "_route", "_wire")
+    __slots__ = ("_inbox", "_number", "_owners", "_router", "_wire")
 
     def __init__(
-        self, inbox: Inbox[SessionEvent], contacts: OwnerClient, route: CommandRouter, wire: ClientConnection
+        self, inbox: Inbox[SessionEvent], owners: OwnerClient, router: CommandRouter, wire: ClientConnection
     ) -> None:
         self._inbox = inbox
-        self._contacts = contacts
-        self._route = route
+        self._owners = owners
+        self._router = router
         self._wire = wire
         self._number = 0
 
-    async def at_one(self, slot: int, generation: int, command: Command, deadline: float) -> bytes:
+    async def wait_on_owner(self, slot: int, generation: int, command: Command, deadline: float) -> bytes:
         """Return the reply to a reserve that is already waiting on incarnation `generation` of a single owner."""
         while True:
             event = await self._event(deadline)
             if event is None:
-                if (await self._contacts.ask(slot, Withdraw)).is_waiting:
-                    return say.TIMED_OUT
+                if (await self._owners.ask(slot, RemoveWaiter)).is_waiting:
+                    return protocol.TIMED_OUT
                 event = await self._next()  # a job or an owner crash raced with the timeout
             if isinstance(event, Served):
                 return event.reply
             if isinstance(event, OwnerLost) and (event.slot, event.generation) == (slot, generation):
-                self._contacts.forget(slot, generation)
-                answer = await self._contacts.work(slot, [command])
+                self._owners.forget(slot, generation)
+                answer = await self._owners.execute(slot, [command])
                 if not answer.is_waiting:
                     return answer.replies[0]
                 generation = answer.generation
 
-    async def at_several(self, deadline: float, traffic: ConnectionCounters) -> bytes:
+    async def reserve_across_owners(self, deadline: float, counters: ConnectionCounters) -> bytes:
         """Return the reply to a reserve whose watched tubes or held jobs span several owners.
 
         The session counts as waiting only once it is registered with all of them.
         """
         while True:
             is_last = self._wire.has_hung_up or trio.current_time() >= deadline
-            reply = await self._take_best(at_once=is_last)
+            reply = await self._take_best(nowait=is_last)
             if reply is None:
-                reply = say.TIMED_OUT if is_last else await self._stand(deadline, traffic)
+                reply = protocol.TIMED_OUT if is_last else await self._wait_for_offer(deadline, counters)
             if reply is not None:
                 return reply
             if not is_last and self._wire.has_hung_up:
-                return say.TIMED_OUT  # do not retry: a disconnected client must not reserve a new job
+                return protocol.TIMED_OUT  # do not retry: a disconnected client must not reserve a new job
 
-    async def _take_best(self, *, at_once: bool) -> bytes | None:
+    async def _take_best(self, *, nowait: bool) -> bytes | None:
         """Reserve the best ready job of all owners, retrying after a lost race. Return None if the caller must wait."""
         while True:
             best: tuple[int, int] | None = None
-            is_soon = False
-            for slot in sorted(self._route.places()):
-                answer = await self._contacts.ask(slot, FindBest, at_once)
-                is_soon = is_soon or answer.is_soon
+            is_deadline_soon = False
+            for slot in sorted(self._router.reserve_slots()):
+                answer = await self._owners.ask(slot, FindBest, nowait)
+                is_deadline_soon = is_deadline_soon or answer.is_deadline_soon
                 if not answer.holds:
-                    self._route.holding.discard(slot)
-                if answer.place is not None and (best is None or answer.place < best[0]):
-                    best = answer.place, slot
+                    self._router.holding.discard(slot)
+                if answer.job_rank is not None and (best is None or answer.job_rank < best[0]):
+                    best = answer.job_rank, slot
             if best is None:
-                return say.DEADLINE_SOON if is_soon else None
+                return protocol.DEADLINE_SOON if is_deadline_soon else None
             reply = await self._claim(best[1], best[0])
             if reply is not None:
                 return reply
 
-    async def _claim(self, slot: int, place: int) -> bytes | None:
-        answer = await self._contacts.ask(slot, Claim, place)
+    async def _claim(self, slot: int, job_rank: int) -> bytes | None:
+        answer = await self._owners.ask(slot, ClaimJob, job_rank)
         if not answer.replies:
             return None
-        self._route.found(slot, holds=True)
+        self._router.found(slot, holds=True)
         return answer.replies[0]
 
-    async def _stand(self, deadline: float, traffic: ConnectionCounters) -> bytes | None:
+    async def _wait_for_offer(self, deadline: float, counters: ConnectionCounters) -> bytes | None:
         """Wait on all relevant owners and claim the first offer. Return None if the caller must search again."""
         self._number += 1
-        places = sorted(self._route.places())
-        for slot in places:
-            await self._contacts.ask(slot, Stand, self._number)
-        traffic.waiting += 1
+        reserve_slots = sorted(self._router.reserve_slots())
+        for slot in reserve_slots:
+            await self._owners.ask(slot, AddWaiter, self._number)
+        counters.waiting += 1
         try:
             event = await self._event(deadline)
             while isinstance(event, Offered) and event.number != self._number:
                 event = await self._event(deadline)
         finally:
-            traffic.waiting -= 1
+            counters.waiting -= 1
         reply = None
         if isinstance(event, OwnerLost):
-            self._contacts.forget(event.slot, event.generation)
-        elif isinstance(event, Offered) and event.place is not None:
-            reply = await self._claim(event.slot, event.place)
-        for slot in places:
-            await self._contacts.ask(slot, Withdraw)
+            self._owners.forget(event.slot, event.generation)
+        elif isinstance(event, Offered) and event.job_rank is not None:
+            reply = await self._claim(event.slot, event.job_rank)
+        for slot in reserve_slots:
+            await self._owners.ask(slot, RemoveWaiter)
         return reply
 
     async def _event(self, deadline: float) -> SessionEvent | None:
@@ -142,7 +150,7 @@ class ReserveCoordinator:
         try:
             event = await self._inbox.__anext__()
         except StopAsyncIteration:
-            raise ConnectionEnds from None
+            raise CloseConnection from None
         self._inbox.done()  # an idle client must not look like a slow handler
         return event
 

@@ -35,14 +35,16 @@ if TYPE_CHECKING:
     from transport.beanstalk import Command
 
 
-OF_USED: Final[frozenset[type[object]]] = frozenset((Put, PeekReady, PeekDelayed, PeekBuried, Kick))
-OF_JOB: Final[frozenset[type[object]]] = frozenset((Delete, Release, Bury, Touch, Peek, KickJob, ReserveJob, StatsJob))
+USED_TUBE_COMMANDS: Final[frozenset[type[object]]] = frozenset((Put, PeekReady, PeekDelayed, PeekBuried, Kick))
+JOB_COMMANDS: Final[frozenset[type[object]]] = frozenset(
+    (Delete, Release, Bury, Touch, Peek, KickJob, ReserveJob, StatsJob)
+)
 """Commands that take a job ID. IDs do not encode the slot, so every owner may have to be asked."""
-OF_TUBE: Final[frozenset[type[object]]] = frozenset((PauseTube, StatsTube))
-OF_NOBODY: Final[frozenset[type[object]]] = frozenset((Refused, RefusedPut))
-RESERVING: Final[frozenset[type[object]]] = frozenset((Reserve, ReserveWithTimeout))
+NAMED_TUBE_COMMANDS: Final[frozenset[type[object]]] = frozenset((PauseTube, StatsTube))
+REFUSED_COMMANDS: Final[frozenset[type[object]]] = frozenset((Refused, RefusedPut))
+BLOCKING_RESERVES: Final[frozenset[type[object]]] = frozenset((Reserve, ReserveWithTimeout))
 
-PLAIN: Final = OF_USED | OF_JOB | OF_TUBE | OF_NOBODY | RESERVING
+OWNER_COMMANDS: Final = USED_TUBE_COMMANDS | JOB_COMMANDS | NAMED_TUBE_COMMANDS | REFUSED_COMMANDS | BLOCKING_RESERVES
 """Commands that can be passed straight to the owner when there is only one."""
 
 
@@ -50,11 +52,11 @@ PLAIN: Final = OF_USED | OF_JOB | OF_TUBE | OF_NOBODY | RESERVING
 class CommandRouter:
     """A session's used and watched tubes, initially `default`, and the routing that follows from them."""
 
-    __slots__ = ("_slot_of", "holding", "is_alone", "last", "used", "watched")
+    __slots__ = ("_slot_of", "holding", "is_single_owner", "last", "used", "watched")
 
-    def __init__(self, slot_of: Callable[[bytes], int], *, is_alone: bool) -> None:
+    def __init__(self, slot_of: Callable[[bytes], int], *, is_single_owner: bool) -> None:
         self._slot_of = slot_of
-        self.is_alone: bool = is_alone
+        self.is_single_owner: bool = is_single_owner
         """Whether a single in-process owner has all tubes."""
         home = slot_of(DEFAULT)
         self.used: tuple[bytes, int] = (DEFAULT, home)
@@ -76,50 +78,50 @@ class CommandRouter:
         if holds:
             self.holding.add(slot)
 
-    def references(self, slot: int) -> list[Command]:
+    def registration_commands(self, slot: int) -> list[Command]:
         """Return the `watch` and `use` commands that register this session with the owner of `slot`."""
-        commands: list[Command] = [Watch(name) for name, place in self.watched.items() if place == slot]
+        commands: list[Command] = [Watch(name) for name, target in self.watched.items() if target == slot]
         if self.used[1] == slot:
             commands.append(Use(self.used[0]))
         return commands
 
-    def places(self) -> set[int]:
+    def reserve_slots(self) -> set[int]:
         """Return the slots that a reserve involves: those with watched tubes or reserved jobs."""
         return self.holding.union(self.watched.values())
 
-    def next_run(self, commands: Sequence[Command], start: int, kinds: set[type[object]]) -> tuple[int, int]:
+    def next_batch(self, commands: Sequence[Command], start: int, kinds: set[type[object]]) -> tuple[int, int]:
         """Return the slot and end index of the batch that begins at `commands[start]`.
 
         The batch is empty if that command is not for a single owner. `kinds` is the set of all classes in `commands`.
         """
-        if self.is_alone and kinds <= PLAIN:
+        if self.is_single_owner and kinds <= OWNER_COMMANDS:
             return 0, len(commands)
-        if len(kinds) == 1 and kinds.isdisjoint(OF_TUBE):  # all commands go to the same slot
-            place = self._place(commands[start])
-            return self.last if place is None or place < 0 else place, start if place is None else len(commands)
+        if len(kinds) == 1 and kinds.isdisjoint(NAMED_TUBE_COMMANDS):  # all commands go to the same slot
+            target = self._target_slot(commands[start])
+            return self.last if target is None or target < 0 else target, start if target is None else len(commands)
         slot: int | None = None
         end = start
         while end < len(commands):
-            if ReserveJob in kinds and end > start and commands[end].__class__ in RESERVING:
+            if ReserveJob in kinds and end > start and commands[end].__class__ in BLOCKING_RESERVES:
                 break  # the slots to wait on depend on the result of reserve-job
-            place = self._place(commands[end])
-            if place is None or (slot is not None and place not in (slot, -1)):
+            target = self._target_slot(commands[end])
+            if target is None or (slot is not None and target not in (slot, -1)):
                 break
-            if place >= 0:
-                slot = place
+            if target >= 0:
+                slot = target
             end += 1
         return self.last if slot is None else slot, end
 
-    def _place(self, command: Command) -> int | None:
+    def _target_slot(self, command: Command) -> int | None:
         """Return the slot for a command, -1 if any slot will do, or None if it is not for a single owner."""
         kind = command.__class__
-        if kind in OF_USED:
+        if kind in USED_TUBE_COMMANDS:
             return self.used[1]
-        if kind in OF_JOB:
+        if kind in JOB_COMMANDS:
             return self.last
-        if kind in RESERVING:
-            places = self.places()
-            return next(iter(places)) if len(places) == 1 else None
+        if kind in BLOCKING_RESERVES:
+            reserve_slots = self.reserve_slots()
+            return next(iter(reserve_slots)) if len(reserve_slots) == 1 else None
         if isinstance(command, (PauseTube, StatsTube)):
             return self._slot_of(command.tube)
-        return -1 if kind in OF_NOBODY else None
+        return -1 if kind in REFUSED_COMMANDS else None

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 class ServerState:
     """The owners, settings and counters of a server. They survive frontend restarts."""
 
-    is_spread: ClassVar[bool] = False
+    is_multiprocess: ClassVar[bool] = False
     """Whether owners run in other processes, whose death also loses the record of which sessions held jobs."""
 
     def __init__(
@@ -40,27 +40,27 @@ class ServerState:
         self.owners: tuple[Ref[OwnerMessage], ...] = owners
         self.slot_of: Callable[[bytes], int] = slot_of
         """Maps a tube name to its slot."""
-        self.traffic: ConnectionCounters = ConnectionCounters()
+        self.counters: ConnectionCounters = ConnectionCounters()
         self.is_draining: bool = False
         """Whether the server is in drain mode, which permanently refuses new jobs."""
         self.has_drained: bool = False
         """Whether all puts that were in flight when drain mode began have completed."""
-        self.room: trio.Semaphore = trio.Semaphore(settings.max_connections)
+        self.connection_permits: trio.Semaphore = trio.Semaphore(settings.max_connections)
         """One permit per allowed connection."""
         self.opened_at: float = trio.current_time()
         self.id: str = secrets.token_hex(8)
         self.pid: int = os.getpid()
         """The process that handles the server's signals."""
 
-    def all_traffic(self) -> ConnectionCounters:
+    def total_counters(self) -> ConnectionCounters:
         """Return the counters summed over all frontends."""
-        return self.traffic
+        return self.counters
 
-    def join(self, session: Ref[SessionEvent], route: CommandRouter) -> None:
+    def join(self, session: Ref[SessionEvent], router: CommandRouter) -> None:
         """Register a new session. Only the multiprocess server needs this."""
 
     def leave(self, session: Ref[SessionEvent]) -> None:
         """Unregister a session. In-process owners watch their sessions instead."""
 
     def __repr__(self) -> str:
-        return f"<ServerState, {self.traffic.connections} connections, {len(self.owners)} owners>"
+        return f"<ServerState, {self.counters.connections} connections, {len(self.owners)} owners>"

@@ -27,8 +27,8 @@ from transport.beanstalk import (
     Touch,
     Use,
     Watch,
+    _replies as protocol,
 )
-from transport.beanstalk import _replies as say
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -39,20 +39,20 @@ if TYPE_CHECKING:
     from ._store import TubeStore
     from ._tube import ClientState, Tube
 
-MOST_REPLIES: Final = 256 * 1024
+MAX_REPLY_BYTES: Final = 256 * 1024
 """Total reply bytes after which the rest of a batch is deferred."""
 
 
 def reserved(job: Job) -> bytes:
     """Build the `RESERVED` reply for a job."""
-    return say.RESERVED % (job.id, len(job.body), job.body)
+    return protocol.RESERVED % (job.id, len(job.body), job.body)
 
 
-def job_figures(job: Job, now: float) -> bytes:
+def job_stats(job: Job, now: float) -> bytes:
     """Build the reply to `stats-job`."""
     state = "ready" if job.state == "offered" else job.state
     left = int(max(0.0, job.due - now)) if state in ("reserved", "delayed") else 0
-    return say.figures((
+    return protocol.stats((
         ("id", job.id), ("tube", job.tube.name), ("state", state), ("pri", job.priority),
         ("age", int(now - job.created)), ("delay", job.delay), ("ttr", job.ttr), ("time-left", left),
         ("file", job.file), ("reserves", job.reserves), ("timeouts", job.timeouts), ("releases", job.releases),
@@ -60,10 +60,10 @@ def job_figures(job: Job, now: float) -> bytes:
     ))  # fmt: skip
 
 
-def tube_figures(tube: Tube, now: float) -> bytes:
+def tube_stats(tube: Tube, now: float) -> bytes:
     """Build the reply to `stats-tube`."""
     left = int(max(0.0, tube.resumes - now)) if tube.is_paused else 0
-    return say.figures((
+    return protocol.stats((
         ("name", tube.name), ("current-jobs-urgent", tube.urgent), ("current-jobs-ready", tube.ready_jobs),
         ("current-jobs-reserved", tube.reserved), ("current-jobs-delayed", tube.delays),
         ("current-jobs-buried", len(tube.buried)), ("total-jobs", tube.total), ("current-using", len(tube.users)),
@@ -109,17 +109,17 @@ class CommandExecutor:
             RefusedPut: _refused,
         }
 
-    def answer(self, guest: ClientState, commands: Iterable[Command]) -> list[bytes]:
+    def execute(self, client: ClientState, commands: Iterable[Command]) -> list[bytes]:
         """Execute commands in order and return their replies.
 
-        Stops early when a reserve blocks (`guest.is_waiting`) or the replies exceed `MOST_REPLIES`. The session
+        Stops early when a reserve blocks (`client.is_waiting`) or the replies exceed `MAX_REPLY_BYTES`. The session
         resubmits the remaining commands.
         """
         replies: list[bytes] = []
         table = self._table
-        room = MOST_REPLIES
+        room = MAX_REPLY_BYTES
         for command in commands:
-            reply = table[command.__class__](guest, command)
+            reply = table[command.__class__](client, command)
             if reply is None:
                 break
             replies.append(reply)
@@ -130,108 +130,108 @@ class CommandExecutor:
 
     # ---------------------------------------------------------------- jobs
 
-    def _put(self, guest: ClientState, command: Put) -> bytes:
-        tube = guest.used
-        assert tube is not None, "jobs are put where the guest's tube is"
+    def _put(self, client: ClientState, command: Put) -> bytes:
+        tube = client.used
+        assert tube is not None, "the command must be routed to the slot of the used tube"
         job = self._store.put(tube, command.priority, command.delay, command.ttr, command.body)
-        return say.OUT_OF_MEMORY if job is None else say.INSERTED % job.id
+        return protocol.OUT_OF_MEMORY if job is None else protocol.INSERTED % job.id
 
-    def _reserve(self, guest: ClientState, command: Reserve) -> bytes | None:
-        return self._reserve_next(guest, waits=True)
+    def _reserve(self, client: ClientState, command: Reserve) -> bytes | None:
+        return self._reserve_next(client, waits=True)
 
-    def _reserve_with_timeout(self, guest: ClientState, command: ReserveWithTimeout) -> bytes | None:
-        return self._reserve_next(guest, waits=command.timeout > 0)
+    def _reserve_with_timeout(self, client: ClientState, command: ReserveWithTimeout) -> bytes | None:
+        return self._reserve_next(client, waits=command.timeout > 0)
 
-    def _reserve_next(self, guest: ClientState, *, waits: bool) -> bytes | None:
+    def _reserve_next(self, client: ClientState, *, waits: bool) -> bytes | None:
         store = self._store
-        job = store.reserve(guest)
+        job = store.reserve(client)
         if job is None:
-            if store.is_deadline_soon(guest):
-                return say.DEADLINE_SOON
+            if store.is_deadline_soon(client):
+                return protocol.DEADLINE_SOON
             if waits:
-                store.wait(guest)
+                store.wait(client)
                 return None
-            job = store.reserve_at_once(guest)
-        return say.TIMED_OUT if job is None else reserved(job)
+            job = store.reserve_nowait(client)
+        return protocol.TIMED_OUT if job is None else reserved(job)
 
-    def _reserve_job(self, guest: ClientState, command: ReserveJob) -> bytes:
-        job = self._store.reserve_job(guest, command.id)
-        return _done(job, say.NOT_FOUND) if job is None or job is False else reserved(job)
+    def _reserve_job(self, client: ClientState, command: ReserveJob) -> bytes:
+        job = self._store.reserve_job(client, command.id)
+        return _done(job, protocol.NOT_FOUND) if job is None or job is False else reserved(job)
 
-    def _delete(self, guest: ClientState, command: Delete) -> bytes:
-        return say.DELETED if self._store.delete(guest, command.id) else say.NOT_FOUND
+    def _delete(self, client: ClientState, command: Delete) -> bytes:
+        return protocol.DELETED if self._store.delete(client, command.id) else protocol.NOT_FOUND
 
-    def _release(self, guest: ClientState, command: Release) -> bytes:
-        return _done(self._store.release(guest, command.id, command.priority, command.delay), say.RELEASED)
+    def _release(self, client: ClientState, command: Release) -> bytes:
+        return _done(self._store.release(client, command.id, command.priority, command.delay), protocol.RELEASED)
 
-    def _bury(self, guest: ClientState, command: Bury) -> bytes:
-        return _done(self._store.bury(guest, command.id, command.priority), say.BURIED)
+    def _bury(self, client: ClientState, command: Bury) -> bytes:
+        return _done(self._store.bury(client, command.id, command.priority), protocol.BURIED)
 
-    def _touch(self, guest: ClientState, command: Touch) -> bytes:
-        return _done(self._store.touch(guest, command.id), say.TOUCHED)
+    def _touch(self, client: ClientState, command: Touch) -> bytes:
+        return _done(self._store.touch(client, command.id), protocol.TOUCHED)
 
-    def _kick(self, guest: ClientState, command: Kick) -> bytes:
-        assert guest.used is not None, "jobs are kicked where the guest's tube is"
-        kicked = self._store.kick(guest.used, command.bound)
-        return say.OUT_OF_MEMORY if kicked is None else say.KICKED_SOME % kicked
+    def _kick(self, client: ClientState, command: Kick) -> bytes:
+        assert client.used is not None, "the command must be routed to the slot of the used tube"
+        kicked = self._store.kick(client.used, command.bound)
+        return protocol.OUT_OF_MEMORY if kicked is None else protocol.KICKED_SOME % kicked
 
-    def _kick_job(self, guest: ClientState, command: KickJob) -> bytes:
-        return _done(self._store.kick_job(command.id), say.KICKED)
+    def _kick_job(self, client: ClientState, command: KickJob) -> bytes:
+        return _done(self._store.kick_job(command.id), protocol.KICKED)
 
     # ---------------------------------------------------------------- inspection
 
-    def _peek(self, guest: ClientState, command: Peek) -> bytes:
+    def _peek(self, client: ClientState, command: Peek) -> bytes:
         return _found(self._store.jobs.get(command.id))
 
-    def _peek_ready(self, guest: ClientState, command: PeekReady) -> bytes:
-        return _found(None if guest.used is None else self._store.first_ready(guest.used))
+    def _peek_ready(self, client: ClientState, command: PeekReady) -> bytes:
+        return _found(None if client.used is None else self._store.first_ready(client.used))
 
-    def _peek_delayed(self, guest: ClientState, command: PeekDelayed) -> bytes:
-        return _found(None if guest.used is None else self._store.first_delayed(guest.used))
+    def _peek_delayed(self, client: ClientState, command: PeekDelayed) -> bytes:
+        return _found(None if client.used is None else self._store.first_delayed(client.used))
 
-    def _peek_buried(self, guest: ClientState, command: PeekBuried) -> bytes:
-        return _found(None if guest.used is None else self._store.first_buried(guest.used))
+    def _peek_buried(self, client: ClientState, command: PeekBuried) -> bytes:
+        return _found(None if client.used is None else self._store.first_buried(client.used))
 
-    def _stats_job(self, guest: ClientState, command: StatsJob) -> bytes:
+    def _stats_job(self, client: ClientState, command: StatsJob) -> bytes:
         job = self._store.jobs.get(command.id)
-        return say.NOT_FOUND if job is None else job_figures(job, self._store.now)
+        return protocol.NOT_FOUND if job is None else job_stats(job, self._store.now)
 
-    def _stats_tube(self, guest: ClientState, command: StatsTube) -> bytes:
+    def _stats_tube(self, client: ClientState, command: StatsTube) -> bytes:
         tube = self._store.tubes.get(command.tube)
-        return say.NOT_FOUND if tube is None else tube_figures(tube, self._store.now)
+        return protocol.NOT_FOUND if tube is None else tube_stats(tube, self._store.now)
 
     # ---------------------------------------------------------------- tubes
 
-    def _use(self, guest: ClientState, command: Use) -> bytes:
-        self._store.use(guest, command.tube)
-        return say.USING % command.tube
+    def _use(self, client: ClientState, command: Use) -> bytes:
+        self._store.use(client, command.tube)
+        return protocol.USING % command.tube
 
-    def _watch(self, guest: ClientState, command: Watch) -> bytes:
-        self._store.watch(guest, command.tube)
-        return say.WATCHING % len(guest.watched)
+    def _watch(self, client: ClientState, command: Watch) -> bytes:
+        self._store.watch(client, command.tube)
+        return protocol.WATCHING % len(client.watched)
 
-    def _ignore(self, guest: ClientState, command: Ignore) -> bytes:
-        self._store.ignore(guest, command.tube)
-        return say.WATCHING % len(guest.watched)
+    def _ignore(self, client: ClientState, command: Ignore) -> bytes:
+        self._store.ignore(client, command.tube)
+        return protocol.WATCHING % len(client.watched)
 
-    def _pause(self, guest: ClientState, command: PauseTube) -> bytes:
+    def _pause(self, client: ClientState, command: PauseTube) -> bytes:
         tube = self._store.tubes.get(command.tube)
         if tube is None:
-            return say.NOT_FOUND
+            return protocol.NOT_FOUND
         self._store.pause(tube, command.delay)
-        return say.PAUSED
+        return protocol.PAUSED
 
 
-def _refused(guest: ClientState, command: Refused) -> bytes:
+def _refused(client: ClientState, command: Refused) -> bytes:
     return command.reply
 
 
 def _done(done: bool | None, reply: bytes) -> bytes:
     """Map a store result to a reply. None means that the log has no space for the change."""
     if done is None:
-        return say.OUT_OF_MEMORY
-    return reply if done else say.NOT_FOUND
+        return protocol.OUT_OF_MEMORY
+    return reply if done else protocol.NOT_FOUND
 
 
 def _found(job: Job | None) -> bytes:
-    return say.NOT_FOUND if job is None else say.FOUND % (job.id, len(job.body), job.body)
+    return protocol.NOT_FOUND if job is None else protocol.FOUND % (job.id, len(job.body), job.body)

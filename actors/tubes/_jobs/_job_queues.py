@@ -30,7 +30,7 @@ class JobQueues:
     def __init__(self, now: float) -> None:
         self.now: float = now
         self.jobs: dict[int, Job] = {}
-        self.agenda: TimerHeap = TimerHeap()
+        self.timers: TimerHeap = TimerHeap()
         self.served: list[tuple[ClientState, Job | None]] = []
         """Waiting clients to notify, each with its reserved job, or None for `DEADLINE_SOON`."""
         self.offered: list[ClientState] = []
@@ -41,20 +41,20 @@ class JobQueues:
     def advance(self, now: float) -> None:
         """Advance the clock to `now`, expiring delays, pauses and reservations."""
         self.now = now
-        while (thing := self.agenda.pop(now)) is not None:
-            if isinstance(thing, Tube):
-                self._look_at_tube(thing)
+        while (target := self.timers.pop(now)) is not None:
+            if isinstance(target, Tube):
+                self._on_tube_timer(target)
             else:
-                self._look_at_guest(thing)
+                self._on_client_timer(target)
 
     # ---------------------------------------------------------------- peeking
 
     def first_ready(self, tube: Tube) -> Job | None:
         """Return the tube's next ready or offered job, or None."""
-        places = [rank(self.jobs[number]) for number in tube.offers]
-        if self._clean(tube):
-            places.append(tube.ready[0])
-        return self.jobs[min(places) & ID_MASK] if places else None
+        ranks = [rank(self.jobs[number]) for number in tube.offers]
+        if self._prune_ready(tube):
+            ranks.append(tube.ready[0])
+        return self.jobs[min(ranks) & ID_MASK] if ranks else None
 
     def first_delayed(self, tube: Tube) -> Job | None:
         """Return the delayed job that is due first, or None."""
@@ -83,7 +83,7 @@ class JobQueues:
         if job.priority < URGENT:
             tube.urgent += 1
 
-    def _put_off(self, job: Job) -> None:
+    def _delay(self, job: Job) -> None:
         tube = job.tube
         job.state = "delayed"
         tube.delays += 1
@@ -91,7 +91,7 @@ class JobQueues:
         if len(tube.delayed) > 2 * tube.delays + SLACK:
             tube.delayed = [entry for entry in set(tube.delayed) if self._is_delayed(entry)]
             heapify(tube.delayed)
-        self.agenda.arm(tube, job.due)
+        self.timers.arm(tube, job.due)
 
     def _is_delayed(self, entry: tuple[float, int]) -> bool:
         job = self.jobs.get(entry[1])
@@ -103,14 +103,16 @@ class JobQueues:
         job.due = self._burials
         job.tube.buried[job.id] = None
 
-    def _take_out(self, job: Job) -> None:
+    def _dequeue(self, job: Job) -> None:
         """Remove an unreserved job from its queue or offer."""
         tube = job.tube
         match job.state:
             case "ready":
                 tube.stale += 1
                 if tube.stale > SLACK + len(tube.ready) // 2:
-                    tube.ready = [place for place in set(tube.ready) if self._is_ready(place) and place != rank(job)]
+                    tube.ready = [
+                        job_rank for job_rank in set(tube.ready) if self._is_ready(job_rank) and job_rank != rank(job)
+                    ]
                     heapify(tube.ready)
                     tube.stale = 0
             case "delayed":
@@ -122,21 +124,21 @@ class JobQueues:
         if job.state in ("ready", "offered") and job.priority < URGENT:
             tube.urgent -= 1
 
-    def _take_away(self, job: Job) -> None:
+    def _dequeue_and_rewait(self, job: Job) -> None:
         """Remove a job that was requested by ID. A client that was offered it resumes waiting."""
-        guest = job.tube.offers.get(job.id)
-        self._take_out(job)
-        if guest is not None:
-            self.stand(guest, guest.number)
+        client = job.tube.offers.get(job.id)
+        self._dequeue(job)
+        if client is not None:
+            self.add_waiter(client, client.number)
 
-    def _take_next(self, tube: Tube) -> Job:
+    def _pop_ready(self, tube: Tube) -> Job:
         """Pop the next ready job. The top of the heap must not be stale."""
         job = self.jobs[heappop(tube.ready) & ID_MASK]
         if job.priority < URGENT:
             tube.urgent -= 1
         return job
 
-    def _clean(self, tube: Tube) -> bool:
+    def _prune_ready(self, tube: Tube) -> bool:
         """Drop stale entries from the top of the ready heap, and return whether a job remains."""
         ready = tube.ready
         while tube.stale and ready and not self._is_ready(ready[0]):
@@ -144,52 +146,52 @@ class JobQueues:
             tube.stale -= 1
         return bool(ready)
 
-    def _is_ready(self, place: int) -> bool:
-        job = self.jobs.get(place & ID_MASK)
-        return job is not None and job.state == "ready" and job.priority == place >> ID_BITS
+    def _is_ready(self, job_rank: int) -> bool:
+        job = self.jobs.get(job_rank & ID_MASK)
+        return job is not None and job.state == "ready" and job.priority == job_rank >> ID_BITS
 
-    def _best(self, guest: ClientState) -> Tube | None:
+    def _best(self, client: ClientState) -> Tube | None:
         """Return the watched, unpaused tube with the best job at the top of its heap, or None."""
         best: Tube | None = None
         least = 0
-        for tube in guest.watched:
-            if not tube.ready or tube.is_paused or (tube.stale and not self._clean(tube)):
+        for tube in client.watched:
+            if not tube.ready or tube.is_paused or (tube.stale and not self._prune_ready(tube)):
                 continue
-            place = tube.ready[0]
-            if best is None or place < least:
-                best, least = tube, place
+            job_rank = tube.ready[0]
+            if best is None or job_rank < least:
+                best, least = tube, job_rank
         return best
 
     # ---------------------------------------------------------------- reservations
 
-    def _hand(self, job: Job, guest: ClientState) -> None:
+    def _assign(self, job: Job, client: ClientState) -> None:
         job.state = "reserved"
         job.reserves += 1
         job.tube.reserved += 1
-        guest.reserved[job.id] = job
-        self._set_deadline(job, guest)
+        client.reserved[job.id] = job
+        self._set_deadline(job, client)
 
-    def _set_deadline(self, job: Job, guest: ClientState) -> None:
+    def _set_deadline(self, job: Job, client: ClientState) -> None:
         due = job.due = self.now + job.ttr
-        deadlines = guest.deadlines
+        deadlines = client.deadlines
         heappush(deadlines, (due, job.id))
-        if len(deadlines) > 2 * len(guest.reserved) + SLACK:
-            guest.reserved = dict(guest.reserved)  # compact it: iteration also visits deleted entries
-            guest.deadlines = [(held.due, held.id) for held in guest.reserved.values()]
-            heapify(guest.deadlines)
-        if due < guest.armed:
-            self.agenda.arm(guest, due)
+        if len(deadlines) > 2 * len(client.reserved) + SLACK:
+            client.reserved = dict(client.reserved)  # compact it: iteration also visits deleted entries
+            client.deadlines = [(held.due, held.id) for held in client.reserved.values()]
+            heapify(client.deadlines)
+        if due < client.armed:
+            self.timers.arm(client, due)
 
-    def _take_from(self, guest: ClientState, job: Job) -> None:
-        del guest.reserved[job.id]
+    def _unreserve(self, client: ClientState, job: Job) -> None:
+        del client.reserved[job.id]
         job.tube.reserved -= 1
 
-    def _soonest(self, guest: ClientState) -> float:
+    def _next_expiry(self, client: ClientState) -> float:
         """Return the time at which the client's next reservation expires, or infinity."""
-        deadlines = guest.deadlines
+        deadlines = client.deadlines
         while deadlines:
             due, number = deadlines[0]
-            job = guest.reserved.get(number)
+            job = client.reserved.get(number)
             if job is not None and job.due == due:
                 return due
             heappop(deadlines)
@@ -197,56 +199,56 @@ class JobQueues:
 
     # ---------------------------------------------------------------- waiting clients
 
-    def is_deadline_soon(self, guest: ClientState) -> bool:
+    def is_deadline_soon(self, client: ClientState) -> bool:
         """Return whether one of the client's reservations expires within `SAFETY_MARGIN`."""
-        return self._soonest(guest) - SAFETY_MARGIN <= self.now
+        return self._next_expiry(client) - SAFETY_MARGIN <= self.now
 
-    def wait(self, guest: ClientState) -> None:
+    def wait(self, client: ClientState) -> None:
         """Queue a client for which no job is ready. It later appears in `served` or `offered`."""
-        guest.is_waiting = True
-        for tube in guest.watched:
-            tube.waiting[guest] = None
-        if guest.reserved:
-            self.agenda.arm(guest, self._soonest(guest) - SAFETY_MARGIN)
+        client.is_waiting = True
+        for tube in client.watched:
+            tube.waiting[client] = None
+        if client.reserved:
+            self.timers.arm(client, self._next_expiry(client) - SAFETY_MARGIN)
 
-    def stand(self, guest: ClientState, number: int) -> None:
+    def add_waiter(self, client: ClientState, number: int) -> None:
         """Queue a client that waits on several owners, or offer it a ready job.
 
         `number` (above 0) identifies the wait.
         """
-        guest.number = number
-        tube = self._best(guest)
+        client.number = number
+        tube = self._best(client)
         if tube is None:
-            self.wait(guest)
+            self.wait(client)
         else:
-            self._offer(self._take_next(tube), guest)
+            self._offer(self._pop_ready(tube), client)
 
-    def _stop_waiting(self, guest: ClientState) -> None:
-        if guest.is_waiting:
-            guest.is_waiting = False
-            for tube in guest.watched:
-                tube.waiting.pop(guest, None)
+    def _stop_waiting(self, client: ClientState) -> None:
+        if client.is_waiting:
+            client.is_waiting = False
+            for tube in client.watched:
+                tube.waiting.pop(client, None)
 
-    def _serve(self, guest: ClientState, job: Job) -> None:
-        self._stop_waiting(guest)
-        if guest.number:
-            self._offer(job, guest)
+    def _serve(self, client: ClientState, job: Job) -> None:
+        self._stop_waiting(client)
+        if client.number:
+            self._offer(job, client)
         else:
-            self._hand(job, guest)
-            self.served.append((guest, job))
+            self._assign(job, client)
+            self.served.append((client, job))
 
-    def _offer(self, job: Job, guest: ClientState) -> None:
+    def _offer(self, job: Job, client: ClientState) -> None:
         job.state = "offered"
-        job.tube.offers[job.id] = guest
+        job.tube.offers[job.id] = client
         if job.priority < URGENT:
             job.tube.urgent += 1
-        guest.offer = job
-        self.offered.append(guest)
+        client.offer = job
+        self.offered.append(client)
 
     def _serve_waiting(self, tube: Tube) -> None:
         """Deliver ready jobs to waiting clients after a pause."""
-        while tube.waiting and self._clean(tube):
-            self._serve(next(iter(tube.waiting)), self._take_next(tube))
+        while tube.waiting and self._prune_ready(tube):
+            self._serve(next(iter(tube.waiting)), self._pop_ready(tube))
 
     # ---------------------------------------------------------------- timers
 
@@ -259,15 +261,17 @@ class JobQueues:
         """Requeue a job whose worker timed out or disconnected."""
         self._make_ready(job)
 
-    def reply_sent(self, guest: ClientState, prepared_at: float) -> None:
-        """Start the time to run of the jobs in a reply that was counted in `guest.unsent` and is now being sent."""
-        guest.unsent -= 1
+    def reply_sent(self, client: ClientState, prepared_at: float) -> None:
+        """Start the time to run of the jobs in a reply that was counted in `client.unsent` and is now being sent."""
+        client.unsent -= 1
         if self.now - prepared_at > NEGLIGIBLE_DELAY:
-            for job in list(takewhile(lambda job: job.due >= prepared_at + job.ttr, reversed(guest.reserved.values()))):
-                self._set_deadline(job, guest)
-        self.agenda.arm(guest, self._soonest(guest) - (SAFETY_MARGIN if guest.is_waiting else 0.0))
+            for job in list(
+                takewhile(lambda job: job.due >= prepared_at + job.ttr, reversed(client.reserved.values()))
+            ):
+                self._set_deadline(job, client)
+        self.timers.arm(client, self._next_expiry(client) - (SAFETY_MARGIN if client.is_waiting else 0.0))
 
-    def _look_at_tube(self, tube: Tube) -> None:
+    def _on_tube_timer(self, tube: Tube) -> None:
         if tube.is_paused and tube.resumes <= self.now:
             self._resume(tube)
         while (job := self.first_delayed(tube)) is not None and job.due <= self.now:
@@ -275,25 +279,25 @@ class JobQueues:
             tube.delays -= 1
             self._make_ready(job)
         if job is not None:
-            self.agenda.arm(tube, job.due)
+            self.timers.arm(tube, job.due)
         if tube.is_paused:
-            self.agenda.arm(tube, tube.resumes)
+            self.timers.arm(tube, tube.resumes)
 
-    def _look_at_guest(self, guest: ClientState) -> None:
-        if guest.unsent:
+    def _on_client_timer(self, client: ClientState) -> None:
+        if client.unsent:
             return  # `reply_sent` arms the timer again
-        is_soon = self.is_deadline_soon(guest)
-        while (due := self._soonest(guest)) <= self.now:
-            job = guest.reserved[heappop(guest.deadlines)[1]]
-            self._take_from(guest, job)
+        is_deadline_soon = self.is_deadline_soon(client)
+        while (due := self._next_expiry(client)) <= self.now:
+            job = client.reserved[heappop(client.deadlines)[1]]
+            self._unreserve(client, job)
             job.timeouts += 1
             self.timeouts += 1
             self._requeue(job)
-        if guest.is_waiting:
-            if is_soon:
-                self._stop_waiting(guest)
-                self.served.append((guest, None))
+        if client.is_waiting:
+            if is_deadline_soon:
+                self._stop_waiting(client)
+                self.served.append((client, None))
             else:
                 due -= SAFETY_MARGIN
-        if guest.reserved:
-            self.agenda.arm(guest, due)
+        if client.reserved:
+            self.timers.arm(client, due)

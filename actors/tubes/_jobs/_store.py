@@ -62,7 +62,7 @@ class TubeStore(JobQueues):
 
     # ---------------------------------------------------------------- tubes
 
-    def make(self, name: bytes) -> Tube:
+    def get_or_create(self, name: bytes) -> Tube:
         """Return the named tube, creating it if necessary."""
         tube = self.tubes.get(name)
         if tube is None:
@@ -70,44 +70,44 @@ class TubeStore(JobQueues):
             if name in self._pauses.active:  # paused under the previous owner
                 tube.pause, tube.resumes = self._pauses.active[name]
                 tube.is_paused = True
-                self.agenda.arm(tube, tube.resumes)
+                self.timers.arm(tube, tube.resumes)
         return tube
 
-    def use(self, guest: ClientState, name: bytes | None) -> None:
+    def use(self, client: ClientState, name: bytes | None) -> None:
         """Set the client's used tube. None means that it uses no tube of this slot."""
-        old, guest.used = guest.used, None if name is None else self.make(name)
-        if guest.used is not None:
-            guest.used.users.add(guest)
-        if old is not None and old is not guest.used:
-            old.users.discard(guest)
-            self._drop_unwanted(old)
+        old, client.used = client.used, None if name is None else self.get_or_create(name)
+        if client.used is not None:
+            client.used.users.add(client)
+        if old is not None and old is not client.used:
+            old.users.discard(client)
+            self._drop_if_unused(old)
 
-    def watch(self, guest: ClientState, name: bytes) -> None:
+    def watch(self, client: ClientState, name: bytes) -> None:
         """Add a tube to the client's watch list."""
-        tube = self.make(name)
-        tube.watchers.add(guest)
-        guest.watched[tube] = None
+        tube = self.get_or_create(name)
+        tube.watchers.add(client)
+        client.watched[tube] = None
 
-    def ignore(self, guest: ClientState, name: bytes) -> None:
+    def ignore(self, client: ClientState, name: bytes) -> None:
         """Remove a tube from the client's watch list, without affecting its reservations."""
         tube = self.tubes.get(name)
-        if tube is not None and tube in guest.watched:
-            del guest.watched[tube]
-            tube.watchers.discard(guest)
-            self._drop_unwanted(tube)
+        if tube is not None and tube in client.watched:
+            del client.watched[tube]
+            tube.watchers.discard(client)
+            self._drop_if_unused(tube)
 
-    def leave(self, guest: ClientState) -> None:
+    def leave(self, client: ClientState) -> None:
         """Remove a disconnected client and requeue its reserved jobs."""
-        self.withdraw(guest)
-        jobs, guest.reserved = list(guest.reserved.values()), {}
-        guest.deadlines.clear()
-        guest.armed = -1.0  # invalidates its timer entries
+        self.remove_waiter(client)
+        jobs, client.reserved = list(client.reserved.values()), {}
+        client.deadlines.clear()
+        client.armed = -1.0  # invalidates its timer entries
         for job in jobs:
             job.tube.reserved -= 1
             self._requeue(job)
-        self.use(guest, None)
-        for tube in list(guest.watched):
-            self.ignore(guest, tube.name)
+        self.use(client, None)
+        for tube in list(client.watched):
+            self.ignore(client, tube.name)
 
     def pause(self, tube: Tube, seconds: int) -> None:
         """Suspend delivery from a tube for `seconds`; 0 resumes it."""
@@ -116,7 +116,7 @@ class TubeStore(JobQueues):
         tube.is_paused = seconds > 0
         tube.resumes = self.now + seconds
         if seconds:
-            self.agenda.arm(tube, tube.resumes)
+            self.timers.arm(tube, tube.resumes)
             self._pauses.add(tube.name, seconds, tube.resumes)
         else:
             self._resume(tube)
@@ -130,7 +130,7 @@ class TubeStore(JobQueues):
         self._pauses.remove(tube.name)
         super()._resume(tube)
 
-    def _drop_unwanted(self, tube: Tube) -> None:
+    def _drop_if_unused(self, tube: Tube) -> None:
         if not tube.is_wanted:
             del self.tubes[tube.name]
             tube.armed = -1.0
@@ -160,21 +160,21 @@ class TubeStore(JobQueues):
         if journal is not None:
             journal.put(job)
         if delay:
-            self._put_off(job)
+            self._delay(job)
         else:
             self._make_ready(job)
         return job
 
-    def delete(self, guest: ClientState, number: int) -> bool:
+    def delete(self, client: ClientState, number: int) -> bool:
         """Delete a job. Return False if it is missing or reserved by another client."""
-        job = guest.reserved.pop(number, None)
+        job = client.reserved.pop(number, None)
         if job is not None:
             job.tube.reserved -= 1
         else:
             job = self.jobs.get(number)
             if job is None or job.state == "reserved":
                 return False
-            self._take_away(job)
+            self._dequeue_and_rewait(job)
         del self.jobs[number]
         if self._memory is not None:
             self._memory.remove(job.body)
@@ -184,20 +184,20 @@ class TubeStore(JobQueues):
         tube.jobs -= 1
         tube.deletes += 1
         if not tube.jobs:
-            self._drop_unwanted(tube)
+            self._drop_if_unused(tube)
         return True
 
     def restore(self, saved: Iterable[SavedJob]) -> None:
         """Load saved jobs without counting them as new. Buried jobs must be in burial order."""
         for kept in saved:
-            tube = self.make(kept.tube)
+            tube = self.get_or_create(kept.tube)
             tube.jobs += 1
             job = self.jobs[kept.id] = restored(kept, tube)
             if kept.state == "buried":
                 self._burials = max(self._burials, int(kept.due) - 1)  # keep the journal's burial number
                 self._bury(job)
             elif kept.state == "delayed" and kept.due > self.now:
-                self._put_off(job)
+                self._delay(job)
             else:
                 self._make_ready(job)
         if self._memory is not None:
@@ -205,21 +205,21 @@ class TubeStore(JobQueues):
 
     # ---------------------------------------------------------------- reserving
 
-    def reserve(self, guest: ClientState) -> Job | None:
+    def reserve(self, client: ClientState) -> Job | None:
         """Reserve the best job of the client's watched tubes, or return None if none is ready."""
-        tube = self._best(guest)
+        tube = self._best(client)
         if tube is None:
             return None
-        job = self._take_next(tube)
-        self._hand(job, guest)
+        job = self._pop_ready(tube)
+        self._assign(job, client)
         return job
 
-    def reserve_at_once(self, guest: ClientState) -> Job | None:
+    def reserve_nowait(self, client: ClientState) -> Job | None:
         """Reserve for a client that will not wait, and may therefore take an offered job. See `best`."""
-        place = self.best(guest, at_once=True)
-        return None if place is None else self.claim(guest, place)
+        job_rank = self.best(client, nowait=True)
+        return None if job_rank is None else self.claim(client, job_rank)
 
-    def reserve_job(self, guest: ClientState, number: int) -> Job | Literal[False] | None:
+    def reserve_job(self, client: ClientState, number: int) -> Job | Literal[False] | None:
         """Reserve a job by ID. Return False if it is missing or reserved, or None if the log is full."""
         job = self.jobs.get(number)
         if job is None or job.state == "reserved":
@@ -227,67 +227,67 @@ class TubeStore(JobQueues):
         is_moved = job.state in ("delayed", "buried")  # must be logged, so that it recovers as ready
         if is_moved and not self._admits_change():
             return None
-        self._take_away(job)
-        self._hand(job, guest)
+        self._dequeue_and_rewait(job)
+        self._assign(job, client)
         if self._journal is not None and is_moved:
             self._journal.change(job)
         return job
 
-    def withdraw(self, guest: ClientState) -> bool:
+    def remove_waiter(self, client: ClientState) -> bool:
         """Cancel a client's wait and requeue any job offered to it. Return whether it was still waiting."""
-        was_waiting = guest.is_waiting
-        self._stop_waiting(guest)
-        guest.number = 0
-        job = guest.offer
+        was_waiting = client.is_waiting
+        self._stop_waiting(client)
+        client.number = 0
+        job = client.offer
         if job is not None:
-            self._take_out(job)
+            self._dequeue(job)
             self._make_ready(job)
             return True
         return was_waiting
 
     # ---------------------------------------------------------------- reserving across owners
 
-    def best(self, guest: ClientState, *, at_once: bool = False) -> int | None:
+    def best(self, client: ClientState, *, nowait: bool = False) -> int | None:
         """Return the rank of the best job for the client, or None.
 
-        With `at_once`, fall back to jobs offered to other clients: an offer may be declined, so the tube must not be
+        With `nowait`, fall back to jobs offered to other clients: an offer may be declined, so the tube must not be
         reported as empty.
         """
-        tube = self._best(guest)
+        tube = self._best(client)
         if tube is not None:
             return tube.ready[0]
-        if not at_once:
+        if not nowait:
             return None
-        tubes = (tube for tube in guest.watched if tube.offers and not tube.is_paused)
+        tubes = (tube for tube in client.watched if tube.offers and not tube.is_paused)
         return min((rank(self.jobs[number]) for tube in tubes for number in tube.offers), default=None)
 
-    def claim(self, guest: ClientState, place: int) -> Job | None:
+    def claim(self, client: ClientState, job_rank: int) -> Job | None:
         """Reserve the job with a rank from `best` or from an offer. Return None if it is no longer available."""
-        job = self.jobs.get(place & ID_MASK)
-        if job is not None and job.state == "offered" and rank(job) == place:
-            if job is guest.offer:
-                self._take_out(job)
+        job = self.jobs.get(job_rank & ID_MASK)
+        if job is not None and job.state == "offered" and rank(job) == job_rank:
+            if job is client.offer:
+                self._dequeue(job)
             else:
-                self._take_away(job)
+                self._dequeue_and_rewait(job)
         else:
-            tube = self._best(guest)
-            if tube is None or tube.ready[0] != place:
+            tube = self._best(client)
+            if tube is None or tube.ready[0] != job_rank:
                 return None
-            job = self._take_next(tube)
-        guest.number = 0
-        self._hand(job, guest)
+            job = self._pop_ready(tube)
+        client.number = 0
+        self._assign(job, client)
         return job
 
     # ---------------------------------------------------------------- operations on reserved jobs
 
-    def release(self, guest: ClientState, number: int, priority: int, delay: int) -> bool | None:
+    def release(self, client: ClientState, number: int, priority: int, delay: int) -> bool | None:
         """Requeue a job. Return False unless the client has reserved it, or None if the log is full."""
-        job = guest.reserved.get(number)
+        job = client.reserved.get(number)
         if job is None:
             return False
         if not self._admits_change():
             return None
-        self._take_from(guest, job)
+        self._unreserve(client, job)
         job.priority = priority
         job.delay = delay
         job.releases += 1
@@ -300,19 +300,19 @@ class TubeStore(JobQueues):
         if self._journal is not None:
             self._journal.change(job)
         if delay:
-            self._put_off(job)
+            self._delay(job)
         else:
             self._make_ready(job)
         return True
 
-    def bury(self, guest: ClientState, number: int, priority: int) -> bool | None:
+    def bury(self, client: ClientState, number: int, priority: int) -> bool | None:
         """Bury a job. Return False unless the client has reserved it, or None if the log is full."""
-        job = guest.reserved.get(number)
+        job = client.reserved.get(number)
         if job is None:
             return False
         if not self._admits_change():
             return None
-        self._take_from(guest, job)
+        self._unreserve(client, job)
         job.priority = priority
         job.buries += 1
         self._bury(job)
@@ -337,12 +337,12 @@ class TubeStore(JobQueues):
         self.poisoned.append(job)
         return True
 
-    def touch(self, guest: ClientState, number: int) -> bool:
+    def touch(self, client: ClientState, number: int) -> bool:
         """Restart a job's time to run. Return False unless the client has reserved it."""
-        job = guest.reserved.get(number)
+        job = client.reserved.get(number)
         if job is None:
             return False
-        self._set_deadline(job, guest)
+        self._set_deadline(job, client)
         return True
 
     # ---------------------------------------------------------------- kicking
@@ -373,7 +373,7 @@ class TubeStore(JobQueues):
     def _kick(self, job: Job) -> bool:
         if not self._admits_change():
             return False
-        self._take_out(job)
+        self._dequeue(job)
         job.kicks += 1
         job.state = "ready"
         if self._journal is not None:

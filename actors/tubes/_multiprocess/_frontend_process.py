@@ -18,10 +18,10 @@ from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.tubes._frontend._frontend import Frontend
 from actors.tubes._frontend._server_state import ServerState
-from actors.tubes._frontend._stats import ask_all
+from actors.tubes._frontend._stats import collect_stats
 
 from ._owner_proxy import OwnerProxy
-from ._shared_memory import DRAINED, DRAINING, SharedCounters, SharedTraffic
+from ._shared_memory import DRAINED, DRAINING, SharedConnectionCounters, SharedCounters
 from ._worker_config import WorkerConfig
 
 if TYPE_CHECKING:
@@ -33,44 +33,48 @@ if TYPE_CHECKING:
 LISTENERS: Final = "listeners"
 """The name of the Unix socket over which the main process passes its listeners to frontends."""
 
-MOST_LISTENERS: Final = 64
+MAX_LISTENERS: Final = 64
 
 
 @final
 class MultiprocessServerState(ServerState):
     """A `ServerState` whose counters and drain flags are in shared memory."""
 
-    is_spread: ClassVar[bool] = True
+    is_multiprocess: ClassVar[bool] = True
 
-    def __init__(self, plan: WorkerConfig, board: SharedCounters, number: int, ports: tuple[OwnerProxy, ...]) -> None:
-        self._board = board
-        self._ports = ports
-        super().__init__(plan.settings(board.fence(plan.token)), cast("Any", ports), plan.read_topology().slot_of)
-        traffic = SharedTraffic(board.frontend(number))
-        traffic.begin()
-        self.traffic = cast("ConnectionCounters", traffic)
-        self.opened_at -= time.monotonic() - plan.begun
-        self.id = plan.id
-        self.pid = plan.pid
-        self._routes: dict[Ref[SessionEvent], CommandRouter] = {}
-        for port in ports:
-            port.routes = self._routes
+    def __init__(
+        self, config: WorkerConfig, shared: SharedCounters, number: int, proxies: tuple[OwnerProxy, ...]
+    ) -> None:
+        self._shared = shared
+        self._proxies = proxies
+        super().__init__(
+            config.settings(shared.fence(config.token)), cast("Any", proxies), config.read_topology().slot_of
+        )
+        counters = SharedConnectionCounters(shared.frontend(number))
+        counters.begin()
+        self.counters = cast("ConnectionCounters", counters)
+        self.opened_at -= time.monotonic() - config.begun
+        self.id = config.id
+        self.pid = config.pid
+        self._routers: dict[Ref[SessionEvent], CommandRouter] = {}
+        for proxy in proxies:
+            proxy.routers = self._routers
 
-    def all_traffic(self) -> ConnectionCounters:
-        return cast("ConnectionCounters", self._board.all_traffic())
+    def total_counters(self) -> ConnectionCounters:
+        return cast("ConnectionCounters", self._shared.total_counters())
 
-    def join(self, session: Ref[SessionEvent], route: CommandRouter) -> None:
-        self._routes[session] = route
+    def join(self, session: Ref[SessionEvent], router: CommandRouter) -> None:
+        self._routers[session] = router
 
     def leave(self, session: Ref[SessionEvent]) -> None:
-        self._routes.pop(session, None)
-        for port in self._ports:
-            port.leave(session)
+        self._routers.pop(session, None)
+        for proxy in self._proxies:
+            proxy.leave(session)
 
     @property
     def is_draining(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # shared flag
         """Whether the server is in drain mode, which permanently refuses new jobs."""
-        return bool(self._board.numbers[DRAINING])
+        return bool(self._shared.numbers[DRAINING])
 
     @is_draining.setter
     def is_draining(self, _: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # shared flag
@@ -79,7 +83,7 @@ class MultiprocessServerState(ServerState):
     @property
     def has_drained(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # shared flag
         """Whether all puts that were in flight when drain mode began have completed."""
-        return bool(self._board.numbers[DRAINED])
+        return bool(self._shared.numbers[DRAINED])
 
     @has_drained.setter
     def has_drained(self, _: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # shared flag
@@ -96,42 +100,44 @@ class FrontendProcess(Actor[Settle]):
 
     interrupt_on_stop_: ClassVar[bool] = True
 
-    def __init__(self, plan: WorkerConfig, number: int) -> None:
-        self._plan = plan
+    def __init__(self, config: WorkerConfig, number: int) -> None:
+        self._config = config
         self._number = number
 
     async def started(self) -> None:
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # a service manager may send the drain signal to every process
-        plan, context = self._plan, self.context
-        ports = tuple(OwnerProxy(plan, slot) for slot in range(plan.read_topology().slots))
-        for port in ports:
-            context.start_soon(port.keep)
-        self._lobby = MultiprocessServerState(plan, SharedCounters(plan.place, plan.frontends), self._number, ports)
-        await ask_all(self._lobby)
+        config, context = self._config, self.context
+        proxies = tuple(OwnerProxy(config, slot) for slot in range(config.read_topology().slots))
+        for proxy in proxies:
+            context.start_soon(proxy.run)
+        self._server = MultiprocessServerState(
+            config, SharedCounters(config.place, config.frontends), self._number, proxies
+        )
+        await collect_stats(self._server)
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
-        await context.supervise(strategy, Child(Frontend, self._lobby, _fetch_listeners(plan), name="frontend"))
+        await context.supervise(strategy, Child(Frontend, self._server, _fetch_listeners(config), name="frontend"))
 
     @handles(Settle)
     async def settle(self, msg: Settle) -> None:
         """See `Settle`."""
-        await ask_all(self._lobby)
+        await collect_stats(self._server)
 
 
-def _fetch_listeners(plan: WorkerConfig) -> list[socket.socket]:
+def _fetch_listeners(config: WorkerConfig) -> list[socket.socket]:
     """Receive the listening sockets from the main process. Blocks briefly."""
-    with socket.socket(socket.AF_UNIX) as door:
-        door.connect(str(plan.place / LISTENERS))
-        _, descriptors, _, _ = socket.recv_fds(door, 1, MOST_LISTENERS)
+    with socket.socket(socket.AF_UNIX) as ipc_listener:
+        ipc_listener.connect(str(config.place / LISTENERS))
+        _, descriptors, _, _ = socket.recv_fds(ipc_listener, 1, MAX_LISTENERS)
     return [socket.socket(fileno=descriptor) for descriptor in descriptors]
 
 
-async def give_listeners(door: trio.socket.SocketType, listeners: list[socket.socket]) -> None:
+async def serve_listeners(ipc_listener: trio.socket.SocketType, listeners: list[socket.socket]) -> None:
     """Pass the listening sockets to each process that connects. Directory permissions admit only the same user."""
     descriptors = [listener.fileno() for listener in listeners]
-    with door:
+    with ipc_listener:
         while True:
-            visitor, _ = await door.accept()
-            with socket.socket(fileno=visitor.detach()) as plain:
+            peer, _ = await ipc_listener.accept()
+            with socket.socket(fileno=peer.detach()) as plain:
                 try:
                     socket.send_fds(plain, [b"."], descriptors)
                 except OSError:

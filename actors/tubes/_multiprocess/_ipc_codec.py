@@ -12,64 +12,64 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from actors.tubes._owner._messages import (
-    Answer,
-    Claim,
+    AddWaiter,
+    ClaimJob,
+    Execute,
     FindBest,
-    GetFigures,
+    GetStats,
     Offered,
+    OwnerReply,
+    OwnerStats,
+    RemoveWaiter,
     Served,
-    Stand,
     StopUsing,
-    TubeFigures,
-    Withdraw,
-    Work,
 )
 from transport.beanstalk import Command, RefusedPut
 
 if TYPE_CHECKING:
     from actors._core._ref import Ref
-    from actors.tubes._owner._messages import AnswerKind, FromSession, OwnerMessage, SessionEvent
+    from actors.tubes._owner._messages import OwnerMessage, ReplyKind, SessionEvent, SessionRequest
 
 
 HEAD: Final = struct.Struct("<QQ")
 
-KINDS: Final[tuple[type[FromSession], ...]] = (Work, StopUsing, FindBest, Claim, Stand, Withdraw)
+KINDS: Final[tuple[type[SessionRequest], ...]] = (Execute, StopUsing, FindBest, ClaimJob, AddWaiter, RemoveWaiter)
 _CODES: Final = {kind: code for code, kind in enumerate(KINDS)}
-_FIGURES: Final = len(KINDS)
+_GET_STATS: Final = len(KINDS)
 
 _pack: Final = msgspec.msgpack.Encoder().encode
 _read_head: Final = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw]).decode
 _read_work: Final = msgspec.msgpack.Decoder(tuple[float, list[Command | RefusedPut]]).decode
 _read_plain: Final = msgspec.msgpack.Decoder(tuple[int, int]).decode
-_read_answer: Final = msgspec.msgpack.Decoder(tuple[int, list[bytes], bool, int, int, bool, bool, str]).decode
+_read_reply: Final = msgspec.msgpack.Decoder(tuple[int, list[bytes], bool, int, int, bool, bool, str]).decode
 _read_event: Final = msgspec.msgpack.Decoder(tuple[bytes, int, int, int | None, int]).decode
-_read_figures: Final = msgspec.msgpack.Decoder(TubeFigures).decode
+_read_stats: Final = msgspec.msgpack.Decoder(OwnerStats).decode
 
 _HALF: Final = 2**64
 """Ranks have 96 bits, so they are sent as two integers. A high part of `_NONE` encodes None."""
 _NONE: Final = _HALF - 1
 
 
-def _halves(place: int | None) -> tuple[int, int]:
-    return (_NONE, 0) if place is None else divmod(place, _HALF)
+def _split_rank(job_rank: int | None) -> tuple[int, int]:
+    return (_NONE, 0) if job_rank is None else divmod(job_rank, _HALF)
 
 
-def _whole(high: int, low: int) -> int | None:
+def _join_rank(high: int, low: int) -> int | None:
     return None if high == _NONE else high * _HALF + low
 
 
 def pack_message(message: OwnerMessage) -> bytes:
     """Encode a request to an owner."""
     match message:
-        case GetFigures():
-            return _pack((_FIGURES, 0, None))
-        case Work():
+        case GetStats():
+            return _pack((_GET_STATS, 0, None))
+        case Execute():
             return _pack((0, message.generation, (message.late, message.commands)))
         case FindBest():
-            content = (int(message.at_once), 0)
-        case Claim():
-            content = _halves(message.place)
-        case Stand():
+            content = (int(message.nowait), 0)
+        case ClaimJob():
+            content = _split_rank(message.job_rank)
+        case AddWaiter():
             content = (message.number, 0)
         case _:
             content = (0, 0)
@@ -79,48 +79,50 @@ def pack_message(message: OwnerMessage) -> bytes:
 def unpack_message(data: bytes, session: Ref[SessionEvent]) -> OwnerMessage:
     """Decode a request, with `session` as its sender."""
     code, generation, content = _read_head(data)
-    if code == _FIGURES:
-        return GetFigures()
+    if code == _GET_STATS:
+        return GetStats()
     kind: Any = KINDS[code]
-    if kind is Work:
+    if kind is Execute:
         late, commands = _read_work(content)
-        return Work(session, generation, commands, late)
+        return Execute(session, generation, commands, late)
     high, low = _read_plain(content)
     if kind is FindBest:
         return FindBest(session, generation, bool(high))
-    if kind is Claim:
-        return Claim(session, generation, high * _HALF + low)
-    if kind is Stand:
-        return Stand(session, generation, high)
+    if kind is ClaimJob:
+        return ClaimJob(session, generation, high * _HALF + low)
+    if kind is AddWaiter:
+        return AddWaiter(session, generation, high)
     return kind(session, generation)  # type: ignore[no-any-return]
 
 
-def pack_answer(answer: Answer | TubeFigures, *, holds: bool) -> bytes:
+def pack_reply(answer: OwnerReply | OwnerStats, *, holds: bool) -> bytes:
     """Encode an owner's reply. `holds` is whether the session has reserved any of that owner's jobs."""
-    if isinstance(answer, TubeFigures):
+    if isinstance(answer, OwnerStats):
         return _pack(answer)
-    high, low = _halves(answer.place)
-    return _pack((answer.generation, answer.replies, answer.is_waiting, high, low, answer.is_soon, holds, answer.kind))
+    high, low = _split_rank(answer.job_rank)
+    return _pack(
+        (answer.generation, answer.replies, answer.is_waiting, high, low, answer.is_deadline_soon, holds, answer.kind)
+    )
 
 
-def unpack_answer(data: bytes) -> Answer:
+def unpack_reply(data: bytes) -> OwnerReply:
     """Decode the reply to a session's request."""
-    generation, replies, is_waiting, high, low, is_soon, holds, kind = _read_answer(data)
+    generation, replies, is_waiting, high, low, is_deadline_soon, holds, kind = _read_reply(data)
     known: Any = kind
-    answer_kind: AnswerKind = known
-    return Answer(generation, replies, is_waiting, _whole(high, low), is_soon, holds, answer_kind)
+    answer_kind: ReplyKind = known
+    return OwnerReply(generation, replies, is_waiting, _join_rank(high, low), is_deadline_soon, holds, answer_kind)
 
 
-def unpack_figures(data: bytes) -> TubeFigures:
-    """Decode the reply to `GetFigures`."""
-    return _read_figures(data)
+def unpack_stats(data: bytes) -> OwnerStats:
+    """Decode the reply to `GetStats`."""
+    return _read_stats(data)
 
 
 def pack_event(event: SessionEvent) -> bytes:
     """Encode an event from an owner to a session."""
     if isinstance(event, Served):
         return _pack((event.reply, 0, 0, None, 0))
-    assert isinstance(event, Offered), "all else is known without a word"
+    assert isinstance(event, Offered), "other events originate in the frontend"
     return _pack((b"", event.slot, event.number, event.priority, event.id))
 
 

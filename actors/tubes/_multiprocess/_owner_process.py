@@ -17,20 +17,21 @@ from actors._core._message import Exit, Request, Terminated
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
-from actors.tubes._datadir._directory import claim_slot, slot_path
-from actors.tubes._datadir._fence import files_within
+from actors.tubes._datadir._directory import lock_slot, slot_path
+from actors.tubes._datadir._fence import local_files
 from actors.tubes._jobs._pauses import PauseFiles
 from actors.tubes._jobs._tube import DEFAULT
 from actors.tubes._limits import JobMemory
-from actors.tubes._owner._messages import Answer, OwnerLost, TubeFigures
+from actors.tubes._owner._messages import OwnerLost, OwnerReply, OwnerStats
 from actors.tubes._owner._owner import Owner
 from actors.tubes._owner._slot import LogLocation, Slot
 from actors.tubes._wal._settings import LogSettings
+from lifecycle._util._released_name import released_as
 from transport.beanstalk import Put
 
-from ._ipc_codec import HEAD, pack_answer, pack_event, unpack_message
+from ._ipc_codec import HEAD, pack_event, pack_reply, unpack_message
 from ._ipc_connection import IpcConnection
-from ._shared_memory import LIFE, SharedCounters, SharedIdSequences
+from ._shared_memory import GENERATION, SharedCounters, SharedIdSequences
 from ._worker_config import WorkerConfig, owner_name
 
 if TYPE_CHECKING:
@@ -51,7 +52,7 @@ RECONNECT_GRACE: Final = 10.0
 
 
 @final
-class SlotPlace:
+class SlotDirectory:
     """An owner process's view of the data directory, whose lock the main process holds."""
 
     def __init__(self, files: FileLayer, path: Path, topology: Topology) -> None:
@@ -65,50 +66,51 @@ class SlotPlace:
 
     def claim(self, slot: int) -> DirectoryLock:
         """See `DataDirectory.claim`."""
-        return claim_slot(self.files, self.path, slot)
+        return lock_slot(self.files, self.path, slot)
 
 
 @final
 class SessionProxy:
     """A substitute for the ref of a session in a frontend process."""
 
-    __slots__ = ("_line", "_number", "alive")
+    __slots__ = ("_ipc", "_number", "alive")
 
-    def __init__(self, line: IpcConnection, number: int) -> None:
-        self._line = line
+    def __init__(self, ipc: IpcConnection, number: int) -> None:
+        self._ipc = ipc
         self._number = number
         self.alive: bool = True
 
     def tell_quietly_(self, event: SessionEvent) -> bool:
         """See `Ref.tell_quietly_`. `OwnerLost` is not sent: the frontend infers it from the disconnect."""
         if self.alive and not isinstance(event, OwnerLost):
-            self._line.post(HEAD.pack(0, self._number), pack_event(event))
+            self._ipc.post(HEAD.pack(0, self._number), pack_event(event))
         return self.alive
 
 
-class FarOwner(Owner):
+@released_as("FarOwner")
+class IpcOwner(Owner):
     """An owner for sessions in other processes. It dispatches IPC requests directly, bypassing its mailbox."""
 
     def __init__(
         self,
         slot: Slot,
-        board: SharedCounters,
+        shared: SharedCounters,
         numbers: SharedIdSequences,
-        door: trio.socket.SocketType,
+        ipc_listener: trio.socket.SocketType,
         fingerprint: bytes,
     ) -> None:
         super().__init__(slot)
-        self._board = board
+        self._shared = shared
         self._numbers = numbers
-        self._door = door
+        self._ipc_listener = ipc_listener
         self._fingerprint = fingerprint
-        self._reply: Callable[[Answer | TubeFigures], None] | None = None
+        self._reply: Callable[[OwnerReply | OwnerStats], None] | None = None
         """Sends the reply to the current request."""
 
     async def started(self) -> None:
         await super().started()
-        self._generation = self._board.take(LIFE) + 1  # must increase across process restarts too
-        self.context.start_soon(self._welcome)
+        self._generation = self._shared.take(GENERATION) + 1  # must increase across process restarts too
+        self.context.start_soon(self._accept)
 
     def _restore_clients(self) -> None:
         """The frontends restore their clients when they reconnect; see `OwnerProxy`."""
@@ -119,59 +121,59 @@ class FarOwner(Owner):
         await trio.sleep(RECONNECT_GRACE)
         self._store.drop_unused_pauses()
 
-    async def _welcome(self) -> None:
+    async def _accept(self) -> None:
         while True:
-            connection, _ = await self._door.accept()
+            connection, _ = await self._ipc_listener.accept()
             self.context.start_soon(self._serve, IpcConnection(socket.socket(fileno=connection.detach())))
 
-    async def _serve(self, line: IpcConnection) -> None:
+    async def _serve(self, ipc: IpcConnection) -> None:
         """Serve one frontend until it disconnects, then remove its sessions."""
         sessions: dict[int, SessionProxy] = {}
         is_known = False
 
-        def take(letter: bytes) -> None:
+        def take(frame: bytes) -> None:
             nonlocal is_known
             if is_known:
-                self._take(line, sessions, letter)
-            elif letter == self._fingerprint:
+                self._on_frame(ipc, sessions, frame)
+            elif frame == self._fingerprint:
                 is_known = True
-                line.post(letter)
+                ipc.post(frame)
             else:
-                line.hang_up()
+                ipc.hang_up()
 
-        await line.run(take)
+        await ipc.run(take)
         for session in sessions.values():
-            self._part(session)
+            self._remove_session(session)
 
-    def _take(self, line: IpcConnection, sessions: dict[int, SessionProxy], letter: bytes) -> None:
-        serial, number = HEAD.unpack_from(letter)
+    def _on_frame(self, ipc: IpcConnection, sessions: dict[int, SessionProxy], frame: bytes) -> None:
+        serial, number = HEAD.unpack_from(frame)
         if not serial:
-            self._part(sessions.pop(number))
+            self._remove_session(sessions.pop(number))
             return
         session = sessions.get(number)
         if session is None:
-            session = SessionProxy(line, number)
+            session = SessionProxy(ipc, number)
             if number:
                 sessions[number] = session
-        asked = unpack_message(letter[HEAD.size :], cast("Ref[SessionEvent]", session))
+        asked = unpack_message(frame[HEAD.size :], cast("Ref[SessionEvent]", session))
 
-        def reply(answer: Answer | TubeFigures) -> None:
-            guest = self._guests.get(cast("AnyRef", session))
-            line.post(HEAD.pack(serial, 0), pack_answer(answer, holds=guest is not None and bool(guest.reserved)))
+        def reply(answer: OwnerReply | OwnerStats) -> None:
+            client = self._clients.get(cast("AnyRef", session))
+            ipc.post(HEAD.pack(serial, 0), pack_reply(answer, holds=client is not None and bool(client.reserved)))
 
         self._reply = reply
-        answer: Answer | TubeFigures | Later[Any] = self.handlers_.sync_handlers[type(asked)](self, asked)
+        answer: OwnerReply | OwnerStats | Later[Any] = self.handlers_.sync_handlers[type(asked)](self, asked)
         if self._numbers.kept:
-            self._numbers.give_back()
-        if isinstance(answer, (Answer, TubeFigures)):
+            self._numbers.return_unused()
+        if isinstance(answer, (OwnerReply, OwnerStats)):
             reply(answer)
 
-    def _carry_out(self, guest: ClientState, commands: Iterable[Command], late: float) -> Answer:
+    def _execute(self, client: ClientState, commands: Iterable[Command], late: float) -> OwnerReply:
         if isinstance(commands, list):  # the whole batch was admitted, so take its IDs under one lock
             self._numbers.has(len(list(takewhile(_is_put, commands))))
-        return super()._carry_out(guest, commands, late)
+        return super()._execute(client, commands, late)
 
-    def _part(self, session: SessionProxy) -> None:
+    def _remove_session(self, session: SessionProxy) -> None:
         session.alive = False
         self.session_ended(Terminated(cast("AnyRef", session), Exit("stopped")))
 
@@ -181,15 +183,15 @@ class FarOwner(Owner):
     def defer(self, msg: Request[Any]) -> Any:
         """See `Owner.defer`."""
         assert self._reply is not None
-        return _Later(self._reply)
+        return _IpcLater(self._reply)
 
 
 @final
 @attrs.frozen
-class _Later:
+class _IpcLater:
     """The IPC equivalent of `Later`: a deferred reply."""
 
-    set: Callable[[Answer | TubeFigures], None]
+    set: Callable[[OwnerReply | OwnerStats], None]
 
 
 def _is_put(command: Command) -> bool:
@@ -204,33 +206,33 @@ class GetSlot(Request[int]):
 class OwnerProcess(Actor[GetSlot]):
     """The root actor of an owner process. It is ready once the owner has recovered its jobs."""
 
-    def __init__(self, plan: WorkerConfig, number: int) -> None:
-        self._plan = plan
+    def __init__(self, config: WorkerConfig, number: int) -> None:
+        self._config = config
         self._number = number
         self._log: LogLocation | None = None
 
     async def started(self) -> None:
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # a service manager may send the drain signal to every process
-        plan, number = self._plan, self._number
-        board = SharedCounters(plan.place, plan.frontends)
-        topology = plan.read_topology()
-        if plan.directory is not None:
-            files = files_within(board.fence(plan.token))
-            place: Any = SlotPlace(files, plan.place.__class__(plan.directory), topology)
-            self._log = LogLocation(place, number, LogSettings(plan.policy(), plan.file_size))
+        config, number = self._config, self._number
+        shared = SharedCounters(config.place, config.frontends)
+        topology = config.read_topology()
+        if config.directory is not None:
+            files = local_files(shared.fence(config.token))
+            place: Any = SlotDirectory(files, config.place.__class__(config.directory), topology)
+            self._log = LogLocation(place, number, LogSettings(config.policy(), config.file_size))
         permanent = (DEFAULT,) if number == topology.slot_of(DEFAULT) else ()
-        numbers = SharedIdSequences(board)
-        limit = plan.max_memory
-        memory = None if limit is None else JobMemory(limit, board.memory_usage(topology.slots), number)
-        pauses = PauseFiles(plan.place / f"pauses-{number}", trio.current_time())
-        slot = Slot(number, cast("IdSequences", numbers), permanent, self._log, memory, plan.max_reserves, pauses)
-        address = plan.place / owner_name(number)
+        numbers = SharedIdSequences(shared)
+        limit = config.max_memory
+        memory = None if limit is None else JobMemory(limit, shared.memory_usage(topology.slots), number)
+        pauses = PauseFiles(config.place / f"pauses-{number}", trio.current_time())
+        slot = Slot(number, cast("IdSequences", numbers), permanent, self._log, memory, config.max_reserves, pauses)
+        address = config.place / owner_name(number)
         address.unlink(missing_ok=True)  # left by a previous process
-        door = trio.socket.socket(trio.socket.AF_UNIX)
-        await door.bind(str(address))
-        door.listen(plan.frontends)
+        ipc_listener = trio.socket.socket(trio.socket.AF_UNIX)
+        await ipc_listener.bind(str(address))
+        ipc_listener.listen(config.frontends)
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
-        owner = Child(FarOwner, slot, board, numbers, door, topology.fingerprint, name="owner")
+        owner = Child(IpcOwner, slot, shared, numbers, ipc_listener, topology.fingerprint, name="owner")
         await self.context.supervise(strategy, owner)
 
     @handles(GetSlot)

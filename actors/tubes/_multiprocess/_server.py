@@ -19,21 +19,21 @@ from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.node import in_process
 from actors.tubes._datadir._directory import open_directory
-from actors.tubes._datadir._fence import files_within
-from actors.tubes._datadir._ids import AHEAD, RETRY, keep_last
+from actors.tubes._datadir._fence import local_files
+from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, save_next_id
 from actors.tubes._datadir._topology import new_topology
 from actors.tubes._datadir._topology_file import encode_topology
 from actors.tubes._listen import name_of
 from actors.tubes._server import Drain, GetAddresses
 from actors.tubes._server_base import ServerBase
 from actors.tubes._settings import TubeSettings
-from actors.tubes._wal._blocking import run_to_its_end
+from actors.tubes._wal._blocking import run_to_completion
 from lifecycle import LifecycleError
 from lifecycle._lanes._draining import DrainingLane
 
-from ._frontend_process import LISTENERS, FrontendProcess, Settle, give_listeners
+from ._frontend_process import LISTENERS, FrontendProcess, Settle, serve_listeners
 from ._owner_process import OwnerProcess
-from ._shared_memory import DRAINED, DRAINING, END, EVERY, FAILING, NEEDED, NEXT, TUBE, SharedCounters
+from ._shared_memory import DRAINED, DRAINING, END, FAILING, NEEDED, NEXT, TUBE, UNLIMITED, SharedCounters
 from ._worker_config import WorkerConfig, frontend_name, owner_name
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from actors.tubes._datadir._ids_file import IdsFile
     from lifecycle import RunBlocking
 
-LAST_CALLS: Final = 2
+SHUTDOWN_CALLS: Final = 2
 
 _log = logging.getLogger("tenure.tubes")
 
@@ -67,30 +67,30 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
         self._frontends: list[Ref[Settle]] = []
         self._directory: DataDirectory | None = None
         self._folder: Path | None = None
-        self._board: SharedCounters | None = None
+        self._shared: SharedCounters | None = None
 
     async def _begin(self) -> None:
         context, settings = self.context, self._settings
-        self._run = run = DrainingLane(context.service, context.service.lanes.storage_io, LAST_CALLS)
+        self._run = run = DrainingLane(context.service, context.service.lanes.storage_io, SHUTDOWN_CALLS)
         self._folder = folder = Path(tempfile.mkdtemp(prefix="tenure-tubes-"))
-        self._board = board = SharedCounters(folder, self._count, create=True)
+        self._shared = shared = SharedCounters(folder, self._count, create=True)
         topology = new_topology(settings.slots)
         if settings.directory is not None:
-            open_it = partial(open_directory, files_within(settings.fence), settings.directory, settings.slots)
-            directory = self._directory = await run_to_its_end(run, open_it)
+            open_it = partial(open_directory, local_files(settings.fence), settings.directory, settings.slots)
+            directory = self._directory = await run_to_completion(run, open_it)
             topology = directory.topology
         if settings.fence is not None:
-            settings.fence.share(board.open_until)
-        board.numbers[TUBE] = 1
-        board.numbers[NEXT] = 1 if self._directory is None else self._directory.ids.end
-        board.numbers[END] = EVERY if self._directory is None else board.numbers[NEXT]
+            settings.fence.share(shared.open_until)
+        shared.numbers[TUBE] = 1
+        shared.numbers[NEXT] = 1 if self._directory is None else self._directory.ids.end
+        shared.numbers[END] = UNLIMITED if self._directory is None else shared.numbers[NEXT]
         if self._directory is not None:
-            self._helpers.append(context.start_soon(_keep_ids, board, self._directory.ids, run))
-        door = trio.socket.socket(trio.socket.AF_UNIX)
-        await door.bind(str(folder / LISTENERS))
-        door.listen(self._count)
-        self._helpers.append(context.start_soon(give_listeners, door, self._listeners))
-        plan = WorkerConfig(
+            self._helpers.append(context.start_soon(_reserve_ids, shared, self._directory.ids, run))
+        ipc_listener = trio.socket.socket(trio.socket.AF_UNIX)
+        await ipc_listener.bind(str(folder / LISTENERS))
+        ipc_listener.listen(self._count)
+        self._helpers.append(context.start_soon(serve_listeners, ipc_listener, self._listeners))
+        config = WorkerConfig(
             str(folder), encode_topology(topology), self._count,
             None if settings.directory is None else str(settings.directory), settings.sync, settings.file_size,
             settings.max_job_size, settings.max_connections, settings.stall_timeout, id=secrets.token_hex(8),
@@ -99,25 +99,25 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
         )  # fmt: skip
         async with trio.open_nursery() as nursery:
             for number in range(topology.slots):
-                nursery.start_soon(self._keep, OwnerProcess, plan, number, owner_name(number))
+                nursery.start_soon(self._start_process, OwnerProcess, config, number, owner_name(number))
         async with trio.open_nursery() as nursery:
             for number in range(self._count):
-                nursery.start_soon(self._keep, FrontendProcess, plan, number, frontend_name(number))
+                nursery.start_soon(self._start_process, FrontendProcess, config, number, frontend_name(number))
 
-    async def _keep(self, body: Any, plan: WorkerConfig, number: int, name: str) -> None:
+    async def _start_process(self, body: Any, config: WorkerConfig, number: int, name: str) -> None:
         """Start a supervised child process."""
         strategy = one_for_one(max_restarts=10, within=60, backoff=Backoff(0.05, max=1))
-        family = await self.context.supervise(strategy, Child[Any](in_process(body), plan, number, name=name))
-        self._families.append(family)
+        family = await self.context.supervise(strategy, Child[Any](in_process(body), config, number, name=name))
+        self._supervisors.append(family)
         if body is FrontendProcess:
             self._frontends.append(family.child(name, FrontendProcess))
 
     async def _end(self) -> None:
-        if self._directory is not None and self._board is not None:
-            await keep_last(self._directory.ids, self._board.numbers[NEXT], self._run)
+        if self._directory is not None and self._shared is not None:
+            await save_next_id(self._directory.ids, self._shared.numbers[NEXT], self._run)
             await self._run(self._directory.close)
-        if self._board is not None:
-            self._board.close()
+        if self._shared is not None:
+            self._shared.close()
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
 
@@ -129,8 +129,8 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
     @handles(Drain)
     def drain(self, msg: Drain) -> Later[None]:
         """See `Drain`."""
-        assert self._board is not None
-        later, numbers = self.context.later(msg), self._board.numbers
+        assert self._shared is not None
+        later, numbers = self.context.later(msg), self._shared.numbers
 
         async def drain() -> None:
             for frontend in self._frontends:
@@ -146,14 +146,14 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
         return later
 
 
-async def _keep_ids(board: SharedCounters, ids: IdsFile, run_blocking: RunBlocking) -> None:
+async def _reserve_ids(shared: SharedCounters, ids: IdsFile, run_blocking: RunBlocking) -> None:
     """Reserve blocks of job IDs for all owner processes, like `IdSequences.run`."""
-    numbers = board.numbers
+    numbers = shared.numbers
     while True:
-        while numbers[END] - numbers[NEXT] >= max(AHEAD // 2, numbers[NEEDED]):
-            await trio.lowlevel.wait_readable(board.bell)
-            os.read(board.bell, 4096)
-        end = numbers[NEXT] + max(AHEAD, numbers[NEEDED])
+        while numbers[END] - numbers[NEXT] >= max(ID_BLOCK_SIZE // 2, numbers[NEEDED]):
+            await trio.lowlevel.wait_readable(shared.wakeup_fd)
+            os.read(shared.wakeup_fd, 4096)
+        end = numbers[NEXT] + max(ID_BLOCK_SIZE, numbers[NEEDED])
         numbers[NEEDED] = 0
         try:
             await run_blocking(ids.reserve, end)
@@ -161,7 +161,7 @@ async def _keep_ids(board: SharedCounters, ids: IdsFile, run_blocking: RunBlocki
             if not numbers[FAILING]:
                 _log.error("Cannot reserve more job ids, so new jobs are refused: %s", error)
             numbers[FAILING] = 1
-            await trio.sleep(RETRY)
+            await trio.sleep(RETRY_INTERVAL)
         else:
             numbers[FAILING] = 0
             numbers[END] = end

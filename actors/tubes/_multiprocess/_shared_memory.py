@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from actors.tubes._datadir._fence import Fence
-from actors.tubes._datadir._ids import AHEAD
-from actors.tubes._errors import NumbersExhausted
+from actors.tubes._datadir._ids import ID_BLOCK_SIZE
+from actors.tubes._errors import IdsExhausted
 from actors.tubes._frontend._connection_counters import COUNTED
 from transport.beanstalk import Put, RefusedPut
 
@@ -24,19 +24,19 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-EVERY: Final = 2**64 - 1
+UNLIMITED: Final = 2**64 - 1
 
-NEXT, END, NEEDED, FAILING, TUBE, LIFE, DRAINING, DRAINED, OPEN_UNTIL, HEAD = range(10)
+NEXT, END, NEEDED, FAILING, TUBE, GENERATION, DRAINING, DRAINED, OPEN_UNTIL, HEAD = range(10)
 """Indexes of the server-wide values. `HEAD` is their count."""
 
-KINDS: Final[dict[type[object], int]] = {kind: place for place, kind in enumerate(COUNTED.values())}
+KINDS: Final[dict[type[object], int]] = {kind: index for index, kind in enumerate(COUNTED.values())}
 CONNECTIONS, PRODUCERS, WORKERS, WAITING, TOTAL = range(len(KINDS), len(KINDS) + 5)
 WIDTH: Final = TOTAL + 1
 """The number of counters per frontend."""
 
 MAX_SLOTS: Final = 4096
 
-LOOK_EVERY: Final = 0.001
+ID_POLL_INTERVAL: Final = 0.001
 """Seconds between checks for newly reserved IDs."""
 
 
@@ -46,12 +46,12 @@ class SharedCounters:
 
     def __init__(self, folder: Path, frontends: int, *, create: bool = False) -> None:
         size = 8 * (HEAD + frontends * WIDTH + MAX_SLOTS)
-        path, bell = folder / "board", folder / "bell"
+        path, wakeup_fd = folder / "board", folder / "bell"
         if create:
             path.write_bytes(bytes(size))
-            os.mkfifo(bell, 0o600)
+            os.mkfifo(wakeup_fd, 0o600)
         self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
-        self.bell = os.open(bell, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
+        self.wakeup_fd = os.open(wakeup_fd, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
         """A FIFO that becomes readable when any process calls `wake`."""
         self.numbers = memoryview(mmap.mmap(self._file, size)).cast("Q")
         self._frontends = frontends
@@ -59,25 +59,25 @@ class SharedCounters:
     def close(self) -> None:
         """Close the descriptors. The mapping stays valid while it is referenced."""
         os.close(self._file)
-        os.close(self.bell)
+        os.close(self.wakeup_fd)
 
-    def take(self, place: int, count: int = 1) -> int:
+    def take(self, index: int, count: int = 1) -> int:
         """Atomically add `count` to a counter and return its previous value.
 
-        Raises `NumbersExhausted` if too few job IDs are reserved.
+        Raises `IdsExhausted` if too few job IDs are reserved.
         """
         numbers = self.numbers
         fcntl.lockf(self._file, fcntl.LOCK_EX)
         try:
-            found = numbers[place]
-            if place == NEXT and found + count > numbers[END]:
-                raise NumbersExhausted(numbers[END] - 1)
-            numbers[place] = found + count
+            found = numbers[index]
+            if index == NEXT and found + count > numbers[END]:
+                raise IdsExhausted(numbers[END] - 1)
+            numbers[index] = found + count
         finally:
             fcntl.lockf(self._file, fcntl.LOCK_UN)
         return found
 
-    def give_back(self, ids: deque[int]) -> None:
+    def return_unused(self, ids: deque[int]) -> None:
         """Return unused IDs from the end of `ids` to the sequence, unless later ones have been allocated."""
         numbers = self.numbers
         fcntl.lockf(self._file, fcntl.LOCK_EX)
@@ -90,7 +90,7 @@ class SharedCounters:
     def wake(self) -> None:
         """Ask the main process to reserve more job IDs."""
         try:
-            os.write(self.bell, b".")
+            os.write(self.wakeup_fd, b".")
         except BlockingIOError:
             pass  # the FIFO is full, so a wake-up is already pending
 
@@ -112,10 +112,10 @@ class SharedCounters:
         """Return the bytes used by the jobs of each slot; see `JobMemory`."""
         return self.numbers[-MAX_SLOTS:][:slots]
 
-    def all_traffic(self) -> SharedTraffic:
+    def total_counters(self) -> SharedConnectionCounters:
         """Return a snapshot of the counters, summed over all frontends."""
         rows = [self.frontend(number) for number in range(self._frontends)]
-        return SharedTraffic(
+        return SharedConnectionCounters(
             memoryview(bytearray(8 * WIDTH)).cast("Q"), [sum(column) for column in zip(*rows, strict=True)]
         )
 
@@ -128,70 +128,70 @@ class SharedIdSequences:
     puts.
     """
 
-    def __init__(self, board: SharedCounters) -> None:
-        self._board = board
-        self._numbers = board.numbers
+    def __init__(self, shared: SharedCounters) -> None:
+        self._shared = shared
+        self._numbers = shared.numbers
         self.kept: deque[int] = deque()
 
     def job(self) -> int:
         """See `IdSequences.job`."""
         if not self.kept:
-            self._keep(1)
+            self._allocate(1)
         return self.kept.popleft()
 
     def tube(self) -> int:
         """See `IdSequences.tube`."""
-        return self._board.take(TUBE)
+        return self._shared.take(TUBE)
 
     def has(self, number: int) -> bool:
         """See `IdSequences.has`."""
         missing = number - len(self.kept)
         if missing > 0:
             try:
-                self._keep(missing)
-            except NumbersExhausted:
+                self._allocate(missing)
+            except IdsExhausted:
                 return False
         return True
 
-    async def make(self, number: int) -> bool:
-        """See `IdSequences.make`."""
+    async def wait_for_ids(self, number: int) -> bool:
+        """See `IdSequences.wait_for_ids`."""
         numbers = self._numbers
         while not self.has(number):
             if numbers[FAILING]:
                 return False
             numbers[NEEDED] = max(numbers[NEEDED], number)
-            self._board.wake()
-            await trio.sleep(LOOK_EVERY)
+            self._shared.wake()
+            await trio.sleep(ID_POLL_INTERVAL)
         return True
 
-    def give_back(self) -> None:
+    def return_unused(self) -> None:
         """Return unused IDs. If another process has allocated since, keep them for the next put."""
-        self._board.give_back(self.kept)
+        self._shared.return_unused(self.kept)
 
-    def _keep(self, count: int) -> None:
-        first = self._board.take(NEXT, count)
+    def _allocate(self, count: int) -> None:
+        first = self._shared.take(NEXT, count)
         self.kept.extend(range(first, first + count))
         left = self._numbers[END] - first
-        if left - count < AHEAD // 2 <= left:
-            self._board.wake()
+        if left - count < ID_BLOCK_SIZE // 2 <= left:
+            self._shared.wake()
 
 
 @final
 class SharedField:
     """A descriptor for an attribute that is stored in shared memory."""
 
-    def __init__(self, place: int) -> None:
-        self._place = place
+    def __init__(self, index: int) -> None:
+        self._index = index
 
-    def __get__(self, owner: SharedTraffic, _: object = None) -> int:
-        return owner.numbers[self._place]
+    def __get__(self, owner: SharedConnectionCounters, _: object = None) -> int:
+        return owner.numbers[self._index]
 
-    def __set__(self, owner: SharedTraffic, number: int) -> None:
-        owner.numbers[self._place] = number
+    def __set__(self, owner: SharedConnectionCounters, number: int) -> None:
+        owner.numbers[self._index] = number
 
 
 @final
-class SharedTraffic:
+class SharedConnectionCounters:
     """A frontend's `ConnectionCounters` in shared memory, where they outlive its process."""
 
     connections = SharedField(CONNECTIONS)
@@ -202,22 +202,22 @@ class SharedTraffic:
 
     def __init__(self, numbers: memoryview[int], start: Iterable[int] = ()) -> None:
         self.numbers = numbers
-        for place, number in enumerate(start):
-            numbers[place] = number
+        for index, number in enumerate(start):
+            numbers[index] = number
 
     def begin(self) -> None:
         """Reset the gauges for a new frontend process."""
-        for place in (CONNECTIONS, PRODUCERS, WORKERS, WAITING):
-            self.numbers[place] = 0
+        for index in (CONNECTIONS, PRODUCERS, WORKERS, WAITING):
+            self.numbers[index] = 0
 
     def count(self, commands: Iterable[object]) -> None:
         """See `ConnectionCounters.count`."""
         numbers = self.numbers
         for kind, count in Counter(map(type, commands)).items():
-            place = KINDS.get(Put if kind is RefusedPut else kind)
-            if place is not None:
-                numbers[place] += count
+            index = KINDS.get(Put if kind is RefusedPut else kind)
+            if index is not None:
+                numbers[index] += count
 
-    def figures(self) -> list[tuple[str, object]]:
-        """See `ConnectionCounters.figures`."""
-        return [(name, self.numbers[place]) for place, name in enumerate(COUNTED)]
+    def stats(self) -> list[tuple[str, object]]:
+        """See `ConnectionCounters.stats`."""
+        return [(name, self.numbers[index]) for index, name in enumerate(COUNTED)]

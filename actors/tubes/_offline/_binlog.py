@@ -72,8 +72,8 @@ def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
     found = BeanstalkdLog({}, 0, [])
     numbers = sorted(int(match[1]) for match in map(_NAME.fullmatch, files.names(directory)) if match)
     if not numbers:
-        raise ImportRefused(directory, "there is no file binlog.N of a beanstalkd in it")
-    reader = _Reader()
+        raise ImportRefused(directory, "the directory contains no beanstalkd binlog.N files")
+    reader = _BinlogReader()
     for number in range(numbers[0], numbers[-1] + 1):
         path = directory / f"binlog.{number}"
         if number not in numbers:
@@ -83,21 +83,21 @@ def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
             data = file.read(file.status().size, 0)
         version = _LENGTH.unpack_from(data)[0] if len(data) >= _LENGTH.size else 0
         if version not in (0, FORMAT):  # 0: beanstalkd was killed while creating the file
-            raise ImportRefused(path, f"it has format {version}, and only {FORMAT} can be read")
+            raise ImportRefused(path, f"unsupported binlog format {version}; expected {FORMAT}")
         try:
             if version:
                 reader.read(data)
-        except _Broken as broken:
+        except _InvalidRecord as broken:
             found.damage.append(Damage(path, reader.offset, str(broken)))
     reader.renumber()
     return attrs.evolve(found, jobs=reader.jobs, highest=reader.highest)
 
 
-class _Broken(Exception):
+class _InvalidRecord(Exception):
     """An invalid binlog record."""
 
 
-class _Reader:
+class _BinlogReader:
     def __init__(self) -> None:
         self.jobs: dict[int, SavedJob] = {}
         self.highest = 0
@@ -126,32 +126,32 @@ class _Reader:
         if not data[at : at + _LENGTH.size + _JOB.size].strip(b"\0"):
             return None
         if at + _LENGTH.size > len(data):
-            raise _Broken("the record is cut off")
+            raise _InvalidRecord("truncated record")
         length: int = _LENGTH.unpack_from(data, at)[0]
         if not 0 <= length <= LONGEST_NAME:
-            raise _Broken(f"a name cannot have {length} bytes")
+            raise _InvalidRecord(f"invalid tube name length {length}")
         at += _LENGTH.size
         name = data[at : at + length]
         at += length
         if at + _JOB.size > len(data):
-            raise _Broken("the record is cut off")
+            raise _InvalidRecord("truncated record")
         (
             number, priority, delay, ttr, size, created, due, reserves, timeouts, releases, buries, kicks, state,
         ) = _JOB.unpack_from(data, at)  # fmt: skip
         at += _JOB.size
         kind = _STATES.get(state)
         if not number or kind is None:
-            raise _Broken(f"a job cannot have the id {number} and the state {state}")
+            raise _InvalidRecord(f"invalid job ID {number} or state {state}")
         body = b""
         if length:
             if not is_tube_name(name):
-                raise _Broken(f"{name!r} is no name of a tube")
+                raise _InvalidRecord(f"invalid tube name {name!r}")
             if size < 2 or at + size > len(data):
-                raise _Broken("the body is cut off")
+                raise _InvalidRecord("truncated job body")
             body = data[at : at + size - 2]
             at += size
             if data[at - 2 : at] != b"\r\n":
-                raise _Broken("the body does not end as it should")
+                raise _InvalidRecord("job body does not end with CRLF")
         self.highest = max(self.highest, number)
         known = self.jobs.get(number)
         if kind == "deleted":

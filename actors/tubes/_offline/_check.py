@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, final
 
 import attrs
 
-from actors.tubes._datadir._directory import IDS, SLOTS, claim_to_read, look, read_topology, slot_path
+from actors.tubes._datadir._directory import IDS, SLOTS, lock_for_reading, look, read_topology, slot_path
 from actors.tubes._datadir._ids_file import FIRST_ID, read_ids
 from actors.tubes._errors import DirectoryFailed, DirectoryOfBeanstalkd, DirectoryRefused, TubesError
 from actors.tubes._wal._files import LogDirectory
@@ -76,10 +76,10 @@ def survey(files: FileLayer, path: Path) -> DirectoryReport:
         raise
     except TubesError as error:
         problem = str(error)
-    with claim_to_read(files, path):
+    with lock_for_reading(files, path):
         if topology is None:
             topology = _try_topology(files, path)
-        slots = [_survey_slot(files, path, slot, topology) for slot in _slots(files, path)]
+        slots = [_check_slot(files, path, slot, topology) for slot in _slots(files, path)]
         following = _following(files, path, topology, slots)
     if problem is None:
         problem = next((slot.problem for slot in slots if slot.problem is not None), None)
@@ -105,14 +105,14 @@ def _slots(files: FileLayer, path: Path) -> list[int]:
     return sorted(found)
 
 
-def _survey_slot(files: FileLayer, path: Path, slot: int, topology: Topology | None) -> SlotReport:
-    place = slot_path(path, slot)
-    found = salvage(files, place)
+def _check_slot(files: FileLayer, path: Path, slot: int, topology: Topology | None) -> SlotReport:
+    slot_dir = slot_path(path, slot)
+    found = salvage(files, slot_dir)
     jobs, problem = found.replay.jobs, None
     if topology is not None:
         replay = Replay(lambda name: topology.slot_of(name) == slot, 0.0)
         try:
-            read_log(LogDirectory(files, place, LogLabel(topology.fingerprint, slot)), replay).close()
+            read_log(LogDirectory(files, slot_dir, LogLabel(topology.fingerprint, slot)), replay).close()
             jobs = replay.jobs
         except TubesError as error:
             problem = str(error)

@@ -21,48 +21,48 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 EXPORT_FORMAT: Final = 1
-PIECE: Final = 1 << 20
+CHUNK_SIZE: Final = 1 << 20
 """Approximate bytes per write."""
 
-Whole: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
+UInt32: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
 
 
-class _Head(msgspec.Struct):
+class _ExportHeader(msgspec.Struct):
     tubes: Annotated[int, msgspec.Meta(ge=1)]
     jobs: Annotated[int, msgspec.Meta(ge=0)]
     next: Annotated[int, msgspec.Meta(ge=1)]
 
 
-class _Line(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
+class _ExportedJob(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     id: Annotated[int, msgspec.Meta(ge=1)]
     tube: str
-    priority: Whole
-    delay: Whole
+    priority: UInt32
+    delay: UInt32
     ttr: Annotated[int, msgspec.Meta(ge=1, le=2**32 - 1)]
     created: float
     body: bytes
     state: SavedState = "ready"
     due: float = 0.0
-    reserves: Whole = 0
-    timeouts: Whole = 0
-    releases: Whole = 0
-    buries: Whole = 0
-    kicks: Whole = 0
+    reserves: UInt32 = 0
+    timeouts: UInt32 = 0
+    releases: UInt32 = 0
+    buries: UInt32 = 0
+    kicks: UInt32 = 0
 
 
 def encode_export(jobs: Collection[SavedJob], following: int) -> Iterator[bytes]:
     """Yield the export file in chunks. Jobs must have Unix timestamps; `following` is the first unused ID."""
     encode = msgspec.json.Encoder().encode
-    piece = bytearray(encode(_Head(EXPORT_FORMAT, len(jobs), following)) + b"\n")
+    piece = bytearray(encode(_ExportHeader(EXPORT_FORMAT, len(jobs), following)) + b"\n")
     for job in jobs:
         piece += encode(
-            _Line(
+            _ExportedJob(
                 job.id, job.tube.decode("ascii"), job.priority, job.delay, job.ttr, job.created, job.body, job.state,
                 job.due, job.reserves, job.timeouts, job.releases, job.buries, job.kicks,
             )
         )  # fmt: skip
         piece += b"\n"
-        if len(piece) >= PIECE:
+        if len(piece) >= CHUNK_SIZE:
             yield bytes(piece)
             piece.clear()
     yield bytes(piece)
@@ -72,12 +72,12 @@ def decode_export(file: Path, data: bytes) -> tuple[dict[int, SavedJob], int]:
     """Return the jobs by ID and the first unused ID. Raises `ImportRefused`, which names `file`."""
     first, _, rest = data.partition(b"\n")
     try:
-        head = msgspec.json.decode(first, type=_Head)
+        head = msgspec.json.decode(first, type=_ExportHeader)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise ImportRefused(file, f"its first line is not that of an export ({error})") from None
+        raise ImportRefused(file, f"line 1 is not a valid export header ({error})") from None
     if head.tubes > EXPORT_FORMAT:
-        raise ImportRefused(file, f"it has format {head.tubes}, and this version reads up to {EXPORT_FORMAT}")
-    decode = msgspec.json.Decoder(_Line).decode
+        raise ImportRefused(file, f"the export has format {head.tubes}, but this version reads up to {EXPORT_FORMAT}")
+    decode = msgspec.json.Decoder(_ExportedJob).decode
     jobs: dict[int, SavedJob] = {}
     for number, text in enumerate(rest.splitlines(), 2):
         if not text.strip():
@@ -85,14 +85,14 @@ def decode_export(file: Path, data: bytes) -> tuple[dict[int, SavedJob], int]:
         try:
             line = decode(text)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise ImportRefused(file, f"line {number} is no job ({error})") from None
+            raise ImportRefused(file, f"line {number} is not a valid job ({error})") from None
         tube = line.tube.encode("utf-8", "replace")
         if not is_tube_name(tube):
-            raise ImportRefused(file, f"line {number} has {line.tube!r}, which is no name of a tube")
+            raise ImportRefused(file, f"line {number} has invalid tube name {line.tube!r}")
         if line.id in jobs:
-            raise ImportRefused(file, f"line {number} has the id {line.id}, which another job has too")
+            raise ImportRefused(file, f"line {number} has duplicate job ID {line.id}")
         if line.id >= 2**64 - 1:
-            raise ImportRefused(file, f"line {number} has the id {line.id}, after which there is no other")
+            raise ImportRefused(file, f"line {number} has out-of-range job ID {line.id}")
         jobs[line.id] = SavedJob(
             line.id, tube, line.priority, line.delay, line.ttr, line.body, line.created, line.state, line.due,
             line.reserves, line.timeouts, line.releases, line.buries, line.kicks,
@@ -100,6 +100,6 @@ def decode_export(file: Path, data: bytes) -> tuple[dict[int, SavedJob], int]:
     if len(jobs) != head.jobs:
         raise ImportRefused(
             file,
-            f"it has {len(jobs)} jobs, and says {head.jobs}: it is not whole; if that is right, correct its first line",
+            f"found {len(jobs)} jobs, but the header declares {head.jobs}; if the file is complete, correct line 1",
         )
     return jobs, max(head.next, max(jobs, default=0) + 1)

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     Ts = TypeVarTuple("Ts")
 
 
-GRACE: Final = 10.0
+CLOSE_TIMEOUT: Final = 10.0
 """Timeout in seconds for closing a failed log."""
 
 
@@ -60,7 +60,7 @@ def read_source(files: FileLayer, path: Path) -> Source:
     try:
         status = files.status(files.resolve(path))
         if status is None:
-            raise ImportRefused(path, "there is no such file or directory")
+            raise ImportRefused(path, "no such file or directory")
         if status.kind == "directory":
             found = read_beanstalkd(files, path)
             return Source(found.jobs, found.highest + 1, tuple(found.damage))
@@ -98,14 +98,14 @@ async def _write_log(files: FileLayer, directory: Path, label: LogLabel, saved: 
     failure: TubesError | None = None
     try:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(partial(log.run, _at_once, jobs))
+            nursery.start_soon(partial(log.run, _run_inline, jobs))
             failure = await _put_all(log, saved, jobs)
             await log.close()
     except* LogFailed as group:
         failure = _first(group)
     finally:
-        with trio.move_on_after(GRACE, shield=True):
-            await log.give_up()
+        with trio.move_on_after(CLOSE_TIMEOUT, shield=True):
+            await log.abort()
     if failure is not None:
         raise failure
 
@@ -113,7 +113,7 @@ async def _write_log(files: FileLayer, directory: Path, label: LogLabel, saved: 
 async def _put_all(log: SlotLog, saved: list[SavedJob], jobs: dict[int, Job]) -> TubesError | None:
     tubes: dict[bytes, Tube] = {}
     for one in saved:
-        if not await log.make_room(len(one.tube) + len(one.body)):
+        if not await log.wait_for_space(len(one.tube) + len(one.body)):
             return ImportStopped(one.id)
         job = jobs[one.id] = restored(one, tubes.setdefault(one.tube, Tube(one.tube, 0)))
         log.put(job)
@@ -127,7 +127,7 @@ def _first(group: BaseExceptionGroup[LogFailed]) -> LogFailed:
     return one if isinstance(one, LogFailed) else _first(one)
 
 
-async def _at_once(fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
+async def _run_inline(fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
     """Run a blocking call inline: an import has no clients to delay."""
     await trio.lowlevel.checkpoint()
     return fn(*args)

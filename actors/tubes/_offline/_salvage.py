@@ -71,22 +71,22 @@ class Salvage:
 def salvage(files: FileLayer, directory: Path) -> Salvage:
     """Read all segments of a log, regardless of their labels. Raises OSError."""
     found = Salvage()
-    place = LogDirectory(files, directory, LogLabel(b"", 0))
-    numbers = place.numbers()
+    slot_dir = LogDirectory(files, directory, LogLabel(b"", 0))
+    numbers = slot_dir.numbers()
     for number in numbers:
         found.files += 1
-        with files.open(place.file_path(number)) as file:
+        with files.open(slot_dir.file_path(number)) as file:
             _read_file(found, file, number)
     for number in range(found.replay.floor, max(numbers, default=0)):
         if number not in numbers:
-            found.damage.append(Damage(place.file_path(number), 0, "the file is missing"))
+            found.damage.append(Damage(slot_dir.file_path(number), 0, "the file is missing"))
     return found
 
 
 def _read_file(found: Salvage, file: OpenFile, number: int) -> None:
     header = read_header(file.read(HEADER_SIZE, 0))
     if isinstance(header, int):
-        found.damage.append(Damage(file.path, 0, f"a later version has written it, in format {header}"))
+        found.damage.append(Damage(file.path, 0, f"unsupported newer log format {header}"))
         return
     if header is not None:
         seed: int | None = header.seed
@@ -95,7 +95,7 @@ def _read_file(found: Salvage, file: OpenFile, number: int) -> None:
     else:
         seed = _find_seed(file)
         found.damage.append(
-            Damage(file.path, 0, "its header cannot be read" + (", nor anything else" * (seed is None)))
+            Damage(file.path, 0, "corrupt file header" + ("; no records are recoverable" * (seed is None)))
         )
     if seed is None:
         return
@@ -113,13 +113,13 @@ def _read_piece(found: Salvage, file: OpenFile, number: int, seed: int, start: i
             found.take(file.path, number, record)
     except LogDamaged as error:
         scan.problem = error.problem
-    if scan.is_ended:
+    if scan.is_sealed:
         return None
     data = file.read(max(0, file.status().size - scan.end), scan.end)
     used = len(data.rstrip(b"\0"))
     if not used:
         return None
-    found.damage.append(Damage(file.path, scan.end, scan.problem or "there are zeros instead of records"))
+    found.damage.append(Damage(file.path, scan.end, scan.problem or "zeros where records were expected"))
     following = _next_record(data[: used + SUM_SIZE], seed)  # a checksum may end with zeros
     return None if following is None else scan.end + following
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 OVERHEAD: Final = 512
 """An upper bound on the log bytes of one command, excluding a job body."""
 
-CHANGING: Final = (Put, Release, Bury, Kick, KickJob, ReserveJob)
+WRITE_COMMANDS: Final = (Put, Release, Bury, Kick, KickJob, ReserveJob)
 """Commands that write to the log and are refused when it is full."""
 
 
@@ -34,7 +34,7 @@ class WriteAdmission:
         self._log = log
         self._numbers = numbers
 
-    def is_ample(self, commands: Sequence[Command]) -> bool:
+    def fits_batch(self, commands: Sequence[Command]) -> bool:
         """Return whether the whole batch is certain to fit. A fast, conservative check."""
         jobs, size = 0, OVERHEAD * len(commands)
         for command in commands:
@@ -43,42 +43,42 @@ class WriteAdmission:
                 size += len(command.body)
             elif isinstance(command, Kick):
                 return False  # it may change many jobs
-        return self._log.is_ample(size) and self._numbers.has(jobs)
+        return self._log.fits_batch(size) and self._numbers.has(jobs)
 
-    def is_there(self, guest: ClientState, command: Command) -> bool:
+    def fits(self, client: ClientState, command: Command) -> bool:
         """Return whether all records of `command` fit. Deletions always do."""
-        if not isinstance(command, CHANGING):
+        if not isinstance(command, WRITE_COMMANDS):
             return True
-        jobs, size = _needs(guest, command)
+        jobs, size = _needs(client, command)
         return self._log.admits(size) and self._numbers.has(jobs)
 
-    def while_there(self, guest: ClientState, commands: Sequence[Command]) -> Iterator[Command]:
+    def admitted_prefix(self, client: ClientState, commands: Sequence[Command]) -> Iterator[Command]:
         """Yield the first command, then further ones while they fit. The session resubmits the rest."""
         for number, command in enumerate(commands):
-            if number and not self.is_there(guest, command):
+            if number and not self.fits(client, command):
                 return
             yield command
 
-    async def make(self, guest: ClientState, command: Command) -> None:
+    async def wait_until_fits(self, client: ClientState, command: Command) -> None:
         """Wait until `command` fits or the disk is full.
 
         If the log fails, wait for the owner's crash instead, because a refusal would look like a full disk to the
         client.
         """
-        jobs, size = _needs(guest, command)
+        jobs, size = _needs(client, command)
         log, numbers = self._log, self._numbers
         while not (log.admits(size) and numbers.has(jobs)):  # one may run out while we wait for the other
-            if not (await numbers.make(jobs) and await log.make_room(size)):
+            if not (await numbers.wait_for_ids(jobs) and await log.wait_for_space(size)):
                 break
         if log.has_failed:
             await trio.sleep_forever()
 
 
-def _needs(guest: ClientState, command: Command) -> tuple[int, int]:
+def _needs(client: ClientState, command: Command) -> tuple[int, int]:
     """Return the job IDs and log bytes that a command needs. A size of 0 means one change record."""
     if isinstance(command, Put):
         return 1, len(command.body) + OVERHEAD
-    if isinstance(command, Kick) and guest.used is not None:
-        number = min(command.bound, len(guest.used.buried) or guest.used.delays)
+    if isinstance(command, Kick) and client.used is not None:
+        number = min(command.bound, len(client.used.buried) or client.used.delays)
         return 0, number * CHANGE_SIZE if number > 1 else 0
     return 0, 0

@@ -8,6 +8,7 @@ import attrs
 
 from actors._core._message import Request
 from actors.tubes._jobs._job import rank_of
+from lifecycle._util._released_name import released_as
 from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from actors._core._ref import Ref
     from transport.beanstalk import Command
 
-AnswerKind = Literal["done", "stranger", "dismissed"]
+ReplyKind = Literal["done", "stranger", "dismissed"]
 """The outcome of a request.
 
 *stranger*: nothing was executed, and the session must register first. *dismissed*: the session lost its reservations in
@@ -24,7 +25,7 @@ an owner crash and must close.
 """
 
 
-class Answer(Struct, frozen=True, gc=False):
+class OwnerReply(Struct, frozen=True, gc=False):
     """An owner's reply to a session."""
 
     generation: int
@@ -32,18 +33,18 @@ class Answer(Struct, frozen=True, gc=False):
     replies: list[bytes]
     """The protocol replies of the executed commands."""
     is_waiting: bool = False
-    """Whether the session is waiting for a job or, for `Withdraw`, was still waiting."""
-    place: int | None = None
+    """Whether the session is waiting for a job or, for `RemoveWaiter`, was still waiting."""
+    job_rank: int | None = None
     """The rank of the best available job."""
-    is_soon: bool = False
+    is_deadline_soon: bool = False
     """Whether one of the session's reservations is about to expire."""
     holds: bool = False
     """Whether the session has reserved any job of this owner."""
-    kind: AnswerKind = "done"
+    kind: ReplyKind = "done"
 
 
 @attrs.frozen(eq=False)
-class FromSession(Request[Answer]):
+class SessionRequest(Request[OwnerReply]):
     """The base class of session requests. They are handled even if the session stops waiting for the reply."""
 
     shield: ClassVar[bool] = True
@@ -53,8 +54,9 @@ class FromSession(Request[Answer]):
     """The owner incarnation that the session is registered with, or 0 to register."""
 
 
+@released_as("Work")
 @attrs.frozen(eq=False)
-class Work(FromSession):
+class Execute(SessionRequest):
     """A request to execute commands in order until one blocks."""
 
     commands: Sequence[Command]
@@ -63,39 +65,42 @@ class Work(FromSession):
 
 
 @attrs.frozen(eq=False)
-class StopUsing(FromSession):
+class StopUsing(SessionRequest):
     """A request to release the used tube, because the session now uses one in another slot."""
 
 
 @attrs.frozen(eq=False)
-class FindBest(FromSession):
+class FindBest(SessionRequest):
     """A request for the rank of the best job available to the session."""
 
-    at_once: bool
+    nowait: bool
     """Whether the session will not wait, and may therefore take a job that is offered to another."""
 
 
+@released_as("Claim")
 @attrs.frozen(eq=False)
-class Claim(FromSession):
-    """A request to reserve the job with a given rank. `Answer.replies` is empty if it is no longer available."""
+class ClaimJob(SessionRequest):
+    """A request to reserve the job with a given rank. `OwnerReply.replies` is empty if it is no longer available."""
 
-    place: int
+    job_rank: int
 
 
+@released_as("Stand")
 @attrs.frozen(eq=False)
-class Stand(FromSession):
+class AddWaiter(SessionRequest):
     """A request to register a wait that spans several owners. Resulting offers carry `number`."""
 
     number: int
 
 
+@released_as("Withdraw")
 @attrs.frozen(eq=False)
-class Withdraw(FromSession):
-    """A request to cancel a wait. If `Answer.is_waiting` is false, the session has already been served."""
+class RemoveWaiter(SessionRequest):
+    """A request to cancel a wait. If `OwnerReply.is_waiting` is false, the session has already been served."""
 
 
 @attrs.frozen
-class TubeFigures:
+class OwnerStats:
     """One owner's contribution to `stats` and `list-tubes`."""
 
     names: tuple[tuple[int, bytes], ...]
@@ -113,15 +118,16 @@ class TubeFigures:
     written: int = 0
 
 
-class GetFigures(Request[TubeFigures]):
+@released_as("GetFigures")
+class GetStats(Request[OwnerStats]):
     """A request for an owner's statistics."""
 
     shield: ClassVar[bool] = True
 
 
-SessionMessage: TypeAlias = Work | StopUsing | FindBest | Claim | Stand | Withdraw
+SessionMessage: TypeAlias = Execute | StopUsing | FindBest | ClaimJob | AddWaiter | RemoveWaiter
 
-OwnerMessage: TypeAlias = SessionMessage | GetFigures
+OwnerMessage: TypeAlias = SessionMessage | GetStats
 
 
 @attrs.frozen(eq=False)
@@ -142,7 +148,7 @@ class Offered:
     id: int = 0
 
     @property
-    def place(self) -> int | None:
+    def job_rank(self) -> int | None:
         """The rank of the job."""
         return None if self.priority is None else rank_of(self.priority, self.id)
 

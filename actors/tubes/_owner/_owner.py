@@ -17,23 +17,23 @@ from actors.tubes._jobs._executor import CommandExecutor, reserved
 from actors.tubes._jobs._store import TubeStore
 from actors.tubes._jobs._tube import ClientState
 from lifecycle._lanes._draining import DrainingLane
-from transport.beanstalk import _replies as say
+from transport.beanstalk import _replies as protocol
 
 from ._admission import WriteAdmission
 from ._messages import (
-    Answer,
-    Claim,
+    AddWaiter,
+    ClaimJob,
+    Execute,
     FindBest,
-    GetFigures,
+    GetStats,
     Offered,
     OwnerLost,
     OwnerMessage,
+    OwnerReply,
+    OwnerStats,
+    RemoveWaiter,
     Served,
-    Stand,
     StopUsing,
-    TubeFigures,
-    Withdraw,
-    Work,
 )
 
 if TYPE_CHECKING:
@@ -46,14 +46,14 @@ if TYPE_CHECKING:
     from actors.tubes._wal._log import SlotLog
     from transport.beanstalk import Command
 
-    from ._messages import FromSession, SessionEvent
+    from ._messages import SessionEvent, SessionRequest
     from ._slot import Slot
 
 R = TypeVar("R")
 
 _log = logging.getLogger("tenure.tubes")
 
-LAST_CALLS: Final = 1024
+SHUTDOWN_CALLS: Final = 1024
 """Blocking calls that the log may still make during shutdown."""
 
 
@@ -70,13 +70,13 @@ class Owner(Actor[OwnerMessage | Terminated]):
     def __init__(self, slot: Slot) -> None:
         self._slot = slot
         self._store = TubeStore(slot.numbers)
-        self._desk = CommandExecutor(self._store)
+        self._executor = CommandExecutor(self._store)
         self._log: SlotLog | None = None
-        self._room: WriteAdmission | None = None
-        self._guests: dict[AnyRef, ClientState] = {}
+        self._admission: WriteAdmission | None = None
+        self._clients: dict[AnyRef, ClientState] = {}
         self._generation = 0
-        self._alarm = trio.CancelScope()
-        self._waiting_for_space: set[Later[Answer]] = set()
+        self._timer_scope = trio.CancelScope()
+        self._waiting_for_space: set[Later[OwnerReply]] = set()
         """Kept alive here so that a crash fails them with its cause. A dropped `Later` would raise `NoReply`."""
         self._held: deque[tuple[int, Callable[[], object], ClientState | None, float]] = deque()
         """Replies that wait for the log: its position, the send function, the job holder, and since when."""
@@ -92,21 +92,21 @@ class Owner(Actor[OwnerMessage | Terminated]):
         new_store = partial(TubeStore, memory=slot.memory, max_reserves=slot.max_reserves, pauses=slot.pauses)
         if slot.log is None:
             store = new_store(slot.numbers, now=trio.current_time())
-            saved = slot.take_kept()
+            saved = slot.take_saved_jobs()
         else:
             service = context.service
-            run_blocking = DrainingLane(service, service.lanes.storage_io, LAST_CALLS)
+            run_blocking = DrainingLane(service, service.lanes.storage_io, SHUTDOWN_CALLS)
             self._log, saved = await slot.log.open(run_blocking)
-            self._log.tell = self._tell_held
-            self._room = WriteAdmission(self._log, slot.numbers)
+            self._log.on_commit = self._send_committed
+            self._admission = WriteAdmission(self._log, slot.numbers)
             store = new_store(slot.numbers, self._log, now=trio.current_time())
             context.start_soon(self._log.run, run_blocking, store.jobs)
-        self._store, self._desk = store, CommandExecutor(store)
+        self._store, self._executor = store, CommandExecutor(store)
         for name in slot.permanent:
-            store.make(name).is_permanent = True
+            store.get_or_create(name).is_permanent = True
         store.restore(saved)
         self._restore_clients()
-        context.start_soon(self._keep_time)
+        context.start_soon(self._run_timers)
 
     def _restore_clients(self) -> None:
         """Restore what connected clients use and watch. An idle session would not do so until its next command."""
@@ -114,115 +114,122 @@ class Owner(Actor[OwnerMessage | Terminated]):
         for session, used, watched in clients:
             if session.alive:
                 self.context.watch(session)
-                guest = self._guests[session] = ClientState(session)
-                self._store.use(guest, used)
+                client = self._clients[session] = ClientState(session)
+                self._store.use(client, used)
                 for name in watched:
-                    self._store.watch(guest, name)
+                    self._store.watch(client, name)
         self._store.drop_unused_pauses()
 
     async def stopping(self, reason: Exit) -> None:
         if self._log is not None:
-            await (self._log.give_up() if self._slot.is_lost else self._log.close())
+            await (self._log.abort() if self._slot.is_lost else self._log.close())
 
     async def restarting(self, cause: BaseException) -> None:
-        self._slot.keep(self._store, self._guests)
+        self._slot.save_after_crash(self._store, self._clients)
         lost = OwnerLost(self._slot.number, self._generation)
-        for session in self._guests:
+        for session in self._clients:
             session.tell_quietly_(lost)  # type: ignore[arg-type]
         if self._log is not None:
-            await self._log.give_up()
+            await self._log.abort()
 
-    async def _keep_time(self) -> None:
+    async def _run_timers(self) -> None:
         while True:
-            with trio.CancelScope(deadline=self._store.agenda.next) as self._alarm:
+            with trio.CancelScope(deadline=self._store.timers.next) as self._timer_scope:
                 await trio.sleep_forever()
             self._store.advance(trio.current_time())
-            self._settle()
+            self._notify_clients()
 
     # ---------------------------------------------------------------- request handlers
 
-    @handles(Work)
-    def work(self, msg: Work) -> Answer | Later[Answer]:
-        """See `Work`."""
-        guest = self._guest_of(msg)
-        if guest is None:
+    @handles(Execute)
+    def execute(self, msg: Execute) -> OwnerReply | Later[OwnerReply]:
+        """See `Execute`."""
+        client = self._client_of(msg)
+        if client is None:
             return self._refusal(msg)
-        room, commands = self._room, msg.commands
-        if room is None or room.is_ample(commands):
-            return self._finish(msg, self._carry_out(guest, commands, msg.late), guest)
-        if not commands or room.is_there(guest, commands[0]):
-            return self._finish(msg, self._carry_out(guest, room.while_there(guest, commands), msg.late), guest)
+        admission, commands = self._admission, msg.commands
+        if admission is None or admission.fits_batch(commands):
+            return self._reply_when_durable(msg, self._execute(client, commands, msg.late), client)
+        if not commands or admission.fits(client, commands[0]):
+            return self._reply_when_durable(
+                msg, self._execute(client, admission.admitted_prefix(client, commands), msg.late), client
+            )
         later = self.defer(msg)
         self._waiting_for_space.add(later)
-        self.context.start_soon(self._work_later, room, guest, msg, later)
+        self.context.start_soon(self._execute_when_admitted, admission, client, msg, later)
         return later
 
-    def _carry_out(self, guest: ClientState, commands: Iterable[Command], late: float) -> Answer:
+    def _execute(self, client: ClientState, commands: Iterable[Command], late: float) -> OwnerReply:
         store = self._store
         store.late = late
         now = trio.current_time()
-        if now < store.agenda.next:
+        if now < store.timers.next:
             store.now = now
         else:
             store.advance(now)
-        replies = self._desk.answer(guest, commands)
-        return Answer(self._generation, replies, guest.is_waiting)
+        replies = self._executor.execute(client, commands)
+        return OwnerReply(self._generation, replies, client.is_waiting)
 
     @handles(StopUsing)
-    def stop_using(self, msg: StopUsing) -> Answer | Later[Answer]:
+    def stop_using(self, msg: StopUsing) -> OwnerReply | Later[OwnerReply]:
         """See `StopUsing`."""
-        guest = self._guest_now(msg)
-        if guest is None:
+        client = self._advance_and_get_client(msg)
+        if client is None:
             return self._refusal(msg)
-        self._store.use(guest, None)
-        return self._finish(msg, Answer(self._generation, []))
+        self._store.use(client, None)
+        return self._reply_when_durable(msg, OwnerReply(self._generation, []))
 
     @handles(FindBest)
-    def find_best(self, msg: FindBest) -> Answer | Later[Answer]:
+    def find_best(self, msg: FindBest) -> OwnerReply | Later[OwnerReply]:
         """See `FindBest`."""
-        guest = self._guest_now(msg)
-        if guest is None:
+        client = self._advance_and_get_client(msg)
+        if client is None:
             return self._refusal(msg)
         store = self._store
-        place, is_soon = store.best(guest, at_once=msg.at_once), store.is_deadline_soon(guest)
-        return self._finish(msg, Answer(self._generation, [], place=place, is_soon=is_soon, holds=bool(guest.reserved)))
+        job_rank, is_deadline_soon = store.best(client, nowait=msg.nowait), store.is_deadline_soon(client)
+        return self._reply_when_durable(
+            msg,
+            OwnerReply(
+                self._generation, [], job_rank=job_rank, is_deadline_soon=is_deadline_soon, holds=bool(client.reserved)
+            ),
+        )
 
-    @handles(Claim)
-    def claim(self, msg: Claim) -> Answer | Later[Answer]:
-        """See `Claim`."""
-        guest = self._guest_now(msg)
-        if guest is None:
+    @handles(ClaimJob)
+    def claim(self, msg: ClaimJob) -> OwnerReply | Later[OwnerReply]:
+        """See `ClaimJob`."""
+        client = self._advance_and_get_client(msg)
+        if client is None:
             return self._refusal(msg)
-        job = self._store.claim(guest, msg.place)
+        job = self._store.claim(client, msg.job_rank)
         replies = [] if job is None else [reserved(job)]
-        return self._finish(msg, Answer(self._generation, replies), guest)
+        return self._reply_when_durable(msg, OwnerReply(self._generation, replies), client)
 
-    @handles(Stand)
-    def stand(self, msg: Stand) -> Answer | Later[Answer]:
-        """See `Stand`."""
-        guest = self._guest_now(msg)
-        if guest is None:
+    @handles(AddWaiter)
+    def add_waiter(self, msg: AddWaiter) -> OwnerReply | Later[OwnerReply]:
+        """See `AddWaiter`."""
+        client = self._advance_and_get_client(msg)
+        if client is None:
             return self._refusal(msg)
-        self._store.stand(guest, msg.number)
-        return self._finish(msg, Answer(self._generation, []))
+        self._store.add_waiter(client, msg.number)
+        return self._reply_when_durable(msg, OwnerReply(self._generation, []))
 
-    @handles(Withdraw)
-    def withdraw(self, msg: Withdraw) -> Answer | Later[Answer]:
-        """See `Withdraw`."""
-        guest = self._guest_now(msg)
-        if guest is None:
+    @handles(RemoveWaiter)
+    def remove_waiter(self, msg: RemoveWaiter) -> OwnerReply | Later[OwnerReply]:
+        """See `RemoveWaiter`."""
+        client = self._advance_and_get_client(msg)
+        if client is None:
             return self._refusal(msg)
-        was_waiting = self._store.withdraw(guest)
-        return self._finish(msg, Answer(self._generation, [], was_waiting))
+        was_waiting = self._store.remove_waiter(client)
+        return self._reply_when_durable(msg, OwnerReply(self._generation, [], was_waiting))
 
-    @handles(GetFigures)
-    def get_figures(self, msg: GetFigures) -> TubeFigures | Later[TubeFigures]:
-        """See `GetFigures`."""
+    @handles(GetStats)
+    def get_stats(self, msg: GetStats) -> OwnerStats | Later[OwnerStats]:
+        """See `GetStats`."""
         store, log = self._store, self._log
         store.advance(trio.current_time())
         tubes = store.tubes.values()
-        files = None if log is None else log.figures
-        figures = TubeFigures(
+        files = None if log is None else log.stats
+        stats = OwnerStats(
             names=tuple((tube.number, tube.name) for tube in tubes),
             urgent=sum(tube.urgent for tube in tubes),
             ready=sum(tube.ready_jobs for tube in tubes),
@@ -236,47 +243,47 @@ class Owner(Actor[OwnerMessage | Terminated]):
             migrated=0 if files is None else files.moved,
             written=0 if files is None else files.written,
         )
-        return self._finish(msg, figures)
+        return self._reply_when_durable(msg, stats)
 
     @handles(Terminated)
     def session_ended(self, msg: Terminated) -> None:
         """Release the jobs and tubes of a session that has exited."""
-        guest = self._guests.pop(msg.ref, None)
-        if guest is not None:
+        client = self._clients.pop(msg.ref, None)
+        if client is not None:
             self._store.advance(trio.current_time())
-            self._store.leave(guest)
-            self._settle()
-            guest.key = None  # a stale timer entry may still refer to the client, and must not retain the session
+            self._store.leave(client)
+            self._notify_clients()
+            client.key = None  # a stale timer entry may still refer to the client, and must not retain the session
 
     # ---------------------------------------------------------------- sessions
 
-    def _guest_of(self, msg: FromSession) -> ClientState | None:
+    def _client_of(self, msg: SessionRequest) -> ClientState | None:
         """Return the sender's state, registering it if its generation is 0.
 
         Return None if the session is unregistered, stopped or dismissed.
         """
-        guest = self._guests.get(msg.session)
-        if guest is not None and msg.generation == self._generation:
-            return guest
+        client = self._clients.get(msg.session)
+        if client is not None and msg.generation == self._generation:
+            return client
         if msg.generation or not msg.session.alive or self._slot.is_dismissed(msg.session):
             return None
-        if guest is None:
+        if client is None:
             self.watch(msg.session)
-            guest = self._guests[msg.session] = ClientState(msg.session)
-        return guest
+            client = self._clients[msg.session] = ClientState(msg.session)
+        return client
 
     def watch(self, session: Ref[SessionEvent]) -> None:
         """Subscribe to the session's exit."""
         self.context.watch(session)
 
-    def _guest_now(self, msg: FromSession) -> ClientState | None:
+    def _advance_and_get_client(self, msg: SessionRequest) -> ClientState | None:
         """Advance the store's clock, then return the sender's state."""
         self._store.advance(trio.current_time())
-        return self._guest_of(msg)
+        return self._client_of(msg)
 
-    def _refusal(self, msg: FromSession) -> Answer:
+    def _refusal(self, msg: SessionRequest) -> OwnerReply:
         is_dismissed = self._slot.is_dismissed(msg.session)
-        return Answer(self._generation, [], kind="dismissed" if is_dismissed else "stranger")
+        return OwnerReply(self._generation, [], kind="dismissed" if is_dismissed else "stranger")
 
     # ---------------------------------------------------------------- replies
 
@@ -284,31 +291,33 @@ class Owner(Actor[OwnerMessage | Terminated]):
         """Defer the reply to the current request."""
         return self.context.later(msg)
 
-    def _finish(self, msg: Request[R], answer: R, guest: ClientState | None = None) -> R | Later[R]:
+    def _reply_when_durable(self, msg: Request[R], answer: R, client: ClientState | None = None) -> R | Later[R]:
         """Return `answer`, or defer it until the log has committed all changes so far."""
-        self._settle()
+        self._notify_clients()
         log = self._log
         if log is None or log.durable >= log.position:
             return answer
         later = self.defer(msg)
-        self._when_durable(partial(later.set, answer), guest)
+        self._when_durable(partial(later.set, answer), client)
         return later
 
-    def _settle(self) -> None:
+    def _notify_clients(self) -> None:
         """Notify waiting clients, log buried poison jobs and update the timer."""
         store = self._store
         if store.served:
-            for guest, job in store.served:
-                if guest.number:
-                    self._tell(guest, Offered(self._slot.number, guest.number))
+            for client, job in store.served:
+                if client.number:
+                    self._tell(client, Offered(self._slot.number, client.number))
                 else:
-                    reply = say.DEADLINE_SOON if job is None else reserved(job)
-                    self._tell(guest, Served(reply))
+                    reply = protocol.DEADLINE_SOON if job is None else reserved(job)
+                    self._tell(client, Served(reply))
             store.served.clear()
         if store.offered:
-            for guest in store.offered:
-                if guest.offer is not None:
-                    self._tell(guest, Offered(self._slot.number, guest.number, guest.offer.priority, guest.offer.id))
+            for client in store.offered:
+                if client.offer is not None:
+                    self._tell(
+                        client, Offered(self._slot.number, client.number, client.offer.priority, client.offer.id)
+                    )
             store.offered.clear()
         if store.poisoned:
             for job in store.poisoned:
@@ -319,43 +328,45 @@ class Owner(Actor[OwnerMessage | Terminated]):
                     job.reserves,
                 )
             store.poisoned.clear()
-        if store.agenda.next < self._alarm.deadline:
-            self._alarm.deadline = store.agenda.next
+        if store.timers.next < self._timer_scope.deadline:
+            self._timer_scope.deadline = store.timers.next
 
-    def _tell(self, guest: ClientState, event: SessionEvent) -> None:
-        self._when_durable(partial(guest.key.tell_quietly_, event), guest)
+    def _tell(self, client: ClientState, event: SessionEvent) -> None:
+        self._when_durable(partial(client.key.tell_quietly_, event), client)
 
-    def _when_durable(self, tell: Callable[[], object], guest: ClientState | None) -> None:
+    def _when_durable(self, tell: Callable[[], object], client: ClientState | None) -> None:
         """Call `tell` once the log has committed all changes so far."""
         log = self._log
         if log is None or log.durable >= log.position:
             tell()
-        elif guest is not None and guest.reserved:
-            guest.unsent += 1  # a slow disk must not use up the time to run of a job that is not delivered yet
-            self._held.append((log.position, tell, guest, self._store.now))
+        elif client is not None and client.reserved:
+            client.unsent += 1  # a slow disk must not use up the time to run of a job that is not delivered yet
+            self._held.append((log.position, tell, client, self._store.now))
         else:
             self._held.append((log.position, tell, None, 0.0))
 
-    def _tell_held(self) -> None:
+    def _send_committed(self) -> None:
         """Send the held replies that the log has now committed, in order."""
         log, held = self._log, self._held
         assert log is not None
         self._store.now = trio.current_time()
         while held and held[0][0] <= log.durable:
-            _, tell, guest, prepared_at = held.popleft()
-            if guest is not None:
-                self._store.reply_sent(guest, prepared_at)
+            _, tell, client, prepared_at = held.popleft()
+            if client is not None:
+                self._store.reply_sent(client, prepared_at)
             tell()
-        self._settle()
+        self._notify_clients()
 
-    async def _work_later(self, room: WriteAdmission, guest: ClientState, msg: Work, later: Later[Answer]) -> None:
+    async def _execute_when_admitted(
+        self, admission: WriteAdmission, client: ClientState, msg: Execute, later: Later[OwnerReply]
+    ) -> None:
         """Wait for log space, then execute the batch. If the disk is full, its first command is refused."""
-        await room.make(guest, msg.commands[0])
-        known = self._guest_of(msg)
+        await admission.wait_until_fits(client, msg.commands[0])
+        known = self._client_of(msg)
         if known is None:
             answer = self._refusal(msg)
         else:
-            answer = self._carry_out(known, room.while_there(known, msg.commands), msg.late)
-        self._settle()
+            answer = self._execute(known, admission.admitted_prefix(known, msg.commands), msg.late)
+        self._notify_clients()
         self._when_durable(partial(later.set, answer), known)
         self._waiting_for_space.remove(later)

@@ -11,7 +11,7 @@ import trio
 from actors.tubes._datadir._fence import FencedFiles
 from actors.tubes._jobs._pauses import Pauses
 from actors.tubes._jobs._saved_job import in_order, save
-from actors.tubes._wal._blocking import run_to_its_end
+from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._settings import LogLabel
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ class LogLocation:
 
         directory, number = self._directory, self._number
         if self._lock is None:
-            self._lock = await run_to_its_end(run_blocking, partial(directory.claim, number))
+            self._lock = await run_to_completion(run_blocking, partial(directory.claim, number))
         topology = directory.topology
         label = LogLabel(topology.fingerprint, number)
         owns = partial(_owns, topology.slot_of, number)
@@ -55,7 +55,7 @@ class LogLocation:
             open_log, directory.files, directory.slot(number), label, self._settings,
             now=trio.current_time(), wall=time.time(), owns=owns,
         )  # fmt: skip
-        return await run_to_its_end(run_blocking, open_it)
+        return await run_to_completion(run_blocking, open_it)
 
     @property
     def is_lost(self) -> bool:
@@ -122,19 +122,19 @@ class Slot:
         """Whether another server may have taken over the log. See `Fence`."""
         return self.log is not None and self.log.is_lost
 
-    def keep(self, store: TubeStore, guests: Mapping[AnyRef, ClientState]) -> None:
+    def save_after_crash(self, store: TubeStore, clients: Mapping[AnyRef, ClientState]) -> None:
         """Save the clients of a crashed owner and, without a log, its jobs. Dismiss sessions with reservations."""
         if self.log is None:
             self._kept = in_order(save(job) for job in store.jobs.values())
         self._dismissed = {session for session in self._dismissed if session.alive}
-        self._dismissed.update(session for session, guest in guests.items() if guest.reserved)
+        self._dismissed.update(session for session, client in clients.items() if client.reserved)
         self.clients = [
-            (session, None if guest.used is None else guest.used.name, [tube.name for tube in guest.watched])
-            for session, guest in guests.items()
-            if not guest.reserved
+            (session, None if client.used is None else client.used.name, [tube.name for tube in client.watched])
+            for session, client in clients.items()
+            if not client.reserved
         ]
 
-    def take_kept(self) -> list[SavedJob]:
+    def take_saved_jobs(self) -> list[SavedJob]:
         """Remove and return the previous owner's jobs, ordered for `TubeStore.restore`."""
         kept, self._kept = self._kept, []
         return kept

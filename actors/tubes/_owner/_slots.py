@@ -6,12 +6,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 from actors.tubes._datadir._directory import open_directory
-from actors.tubes._datadir._fence import files_within
+from actors.tubes._datadir._fence import local_files
 from actors.tubes._datadir._ids import IdSequences
 from actors.tubes._datadir._topology import new_topology
 from actors.tubes._jobs._tube import DEFAULT
 from actors.tubes._limits import JobMemory
-from actors.tubes._wal._blocking import run_to_its_end
+from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._settings import LogSettings
 from lifecycle._lanes._draining import DrainingLane
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from actors.tubes._settings import TubeSettings
     from lifecycle import ServiceContext
 
-LAST_CALLS: Final = 2
+SHUTDOWN_CALLS: Final = 2
 
 
 @final
@@ -57,7 +57,7 @@ class Slots:
     def __repr__(self) -> str:
         return f"<Slots, {len(self.all)} of {self._directory}>"
 
-    async def keep_numbers(self) -> None:
+    async def reserve_ids(self) -> None:
         """Reserve blocks of job IDs until cancelled."""
         await self.numbers.run(self._run)
 
@@ -73,9 +73,9 @@ class Slots:
 
 async def open_slots(context: ServiceContext, settings: TubeSettings) -> Slots:
     """Create the slots and open the data directory, if any. Raises `TubesError` without changing stored data."""
-    run = DrainingLane(context, context.lanes.storage_io, LAST_CALLS)
+    run = DrainingLane(context, context.lanes.storage_io, SHUTDOWN_CALLS)
     if settings.directory is None:
         return Slots(new_topology(settings.slots), IdSequences(), None, run, settings)
-    files = files_within(settings.fence)
-    directory = await run_to_its_end(run, partial(open_directory, files, settings.directory, settings.slots))
+    files = local_files(settings.fence)
+    directory = await run_to_completion(run, partial(open_directory, files, settings.directory, settings.slots))
     return Slots(directory.topology, IdSequences(directory.ids), directory, run, settings)

@@ -15,12 +15,12 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-PAUSE: Final = 0.01
+POLL_INTERVAL: Final = 0.01
 """Seconds between checks on a slow call, and between attempts to submit one."""
 
 
 @final
-class _Work(Generic[T]):
+class _TrackedCall(Generic[T]):
     """A function call that records whether it has started, and its outcome."""
 
     __slots__ = ("_error", "_fn", "_result", "is_begun", "is_over")
@@ -47,22 +47,22 @@ class _Work(Generic[T]):
         return cast("T", self._result)
 
 
-async def run_to_its_end(run_blocking: RunBlocking, fn: Callable[[], T]) -> T:
+async def run_to_completion(run_blocking: RunBlocking, fn: Callable[[], T]) -> T:
     """Run `fn` in a lane and return its result or raise its error.
 
     Waits through cancellation, lane timeouts and a full lane. Raises `LifecycleError` if the lane rejects the call for
     another reason.
     """
-    work = _Work(fn)
+    work = _TrackedCall(fn)
     with trio.CancelScope(shield=True):
         while not work.is_over:
             if work.is_begun:  # the lane timed out, but the thread is still running
-                await trio.sleep(PAUSE)
+                await trio.sleep(POLL_INTERVAL)
                 continue
             try:
                 await run_blocking(work.use_log)
             except (LaneFull, LaneQueueTimedOut):
-                await trio.sleep(PAUSE)
+                await trio.sleep(POLL_INTERVAL)
             except LaneTaskTimedOut:
                 work.is_begun = True
             except LifecycleError:

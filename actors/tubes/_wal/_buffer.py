@@ -43,9 +43,9 @@ if TYPE_CHECKING:
     from ._files import LogFile
     from ._replay import Replay
 
-OWED: Final = DELETE_SIZE + CHANGE_SIZE
+RESERVED_PER_JOB: Final = DELETE_SIZE + CHANGE_SIZE
 """Bytes reserved per job for one change and its deletion."""
-COST: Final = 3 * JOB_SIZE + OWED
+PUT_OVERHEAD: Final = 3 * JOB_SIZE + RESERVED_PER_JOB
 """The fixed part of a new job's worst-case space cost.
 
 Its record counts three times, as do its name and body: once for the write and twice for the compaction reserve.
@@ -56,8 +56,28 @@ class WalBuffer:
     """A `Journal` that encodes records in order and assigns them to segments. `take` returns the next commit group."""
 
     __slots__ = (
-        "_chunks", "_count", "_current", "_first", "_free", "_ids", "_left", "_number", "_offset", "_parts", "_seed",
-        "_start", "_widest", "ahead", "floor", "highest", "is_idle", "live", "moved", "old", "position", "used",
+        "_chunks",
+        "_count",
+        "_current",
+        "_first",
+        "_free",
+        "_ids",
+        "_left",
+        "_max_file_size",
+        "_number",
+        "_offset",
+        "_parts",
+        "_seed",
+        "_start",
+        "ahead",
+        "floor",
+        "highest",
+        "is_idle",
+        "live",
+        "moved",
+        "old",
+        "position",
+        "used",
     )  # fmt: skip
 
     def __init__(self, replay: Replay, used: Iterable[LogFile], ahead: Iterable[LogFile], offset: float) -> None:
@@ -65,7 +85,7 @@ class WalBuffer:
         """Segments with records, oldest first. New records go into the last one."""
         self.ahead: deque[LogFile] = deque(ahead)
         """Empty preallocated segments, in order of use."""
-        self.old: int = sum(one.used for one in self.used if one.is_ended)
+        self.old: int = sum(one.used for one in self.used if one.is_sealed)
         """Total bytes in sealed segments."""
         self.floor: int = replay.floor
         """The number of the oldest segment that recovery needs."""
@@ -81,14 +101,14 @@ class WalBuffer:
         """The size in bytes of one full record for every live job."""
         self._offset = offset
         self._count = len(replay.jobs)
-        self._widest = max((one.size for one in self.used), default=0)
+        self._max_file_size = max((one.size for one in self.used), default=0)
         self._chunks: list[Chunk] = []
         self._current: LogFile | None = None
         self._seed = self._number = self._left = 0
         self._ids: array[int] = array("Q")
-        if self.used and not self.used[-1].is_ended:
+        if self.used and not self.used[-1].is_sealed:
             last = self.used[-1]
-            self._go_on_in(last, max(0, last.size - END_SIZE - last.used))
+            self._switch_to(last, max(0, last.size - END_SIZE - last.used))
         self._begin_group()
 
     def wake(self) -> None:
@@ -96,20 +116,20 @@ class WalBuffer:
 
     def admits(self, size: int) -> bool:
         """See `Journal`."""
-        return 3 * size + COST <= self._free or self._admits(size)
+        return 3 * size + PUT_OVERHEAD <= self._free or self._admits(size)
 
-    def is_ample(self, size: int) -> bool:
+    def fits_batch(self, size: int) -> bool:
         """Return whether a batch of changes totaling `size` bytes is certain to fit."""
-        return 3 * size + COST <= self._free
+        return 3 * size + PUT_OVERHEAD <= self._free
 
     def put(self, job: Job) -> None:
         """See `Journal`."""
         name, body = job.tube.name, job.body
         size = JOB_SIZE + len(name) + len(body)
         if size > self._left:
-            self._turn(size)
+            self._roll_over(size)
         self._left -= size
-        self._free -= 3 * size + OWED
+        self._free -= 3 * size + RESERVED_PER_JOB
         self.live += size
         self._count += 1
         number = job.id
@@ -131,7 +151,7 @@ class WalBuffer:
     def change(self, job: Job) -> None:
         """See `Journal`."""
         if self._left < CHANGE_SIZE:
-            self._turn(CHANGE_SIZE)
+            self._roll_over(CHANGE_SIZE)
         self._left -= CHANGE_SIZE
         self._free -= CHANGE_SIZE
         state = STATE_NUMBERS[job.state]
@@ -148,7 +168,7 @@ class WalBuffer:
     def delete(self, job: Job) -> None:
         """See `Journal`."""
         if self._left < DELETE_SIZE:
-            self._turn(DELETE_SIZE)
+            self._roll_over(DELETE_SIZE)
         self._left -= DELETE_SIZE
         self._free -= DELETE_SIZE
         self.live -= JOB_SIZE + len(job.tube.name) + len(job.body)
@@ -173,7 +193,7 @@ class WalBuffer:
         if not self._can_spend(size):
             return False
         if size > self._left:
-            self._turn(size)
+            self._roll_over(size)
         self._left -= size
         self._free -= size
         job.file = self._number
@@ -187,7 +207,7 @@ class WalBuffer:
         if not self._can_spend(FLOOR_SIZE):
             return False
         if self._left < FLOOR_SIZE:
-            self._turn(FLOOR_SIZE)
+            self._roll_over(FLOOR_SIZE)
         self._left -= FLOOR_SIZE
         self._free -= FLOOR_SIZE
         self.floor = floor
@@ -197,7 +217,7 @@ class WalBuffer:
     # ---------------------------------------------------------------- commit groups
 
     @property
-    def has_notes(self) -> bool:
+    def has_pending(self) -> bool:
         """Whether any records are waiting to be written."""
         return bool(self._chunks) or len(self._parts) > self._first
 
@@ -220,15 +240,15 @@ class WalBuffer:
     def margin(self, size: int = 0) -> int:
         """Return the unreserved bytes, optionally after adding a job record of `size` bytes to the current segment."""
         count = self._count + (size > 0)
-        return self._room() - size - count * OWED - self._reserve(self.live + size)
+        return self._available_bytes() - size - count * RESERVED_PER_JOB - self._reserve(self.live + size)
 
-    def _room(self) -> int:
+    def _available_bytes(self) -> int:
         # The end of each segment may waste up to the size of a change record.
-        return self._left + sum(one.room - CHANGE_SIZE for one in self.ahead)
+        return self._left + sum(one.capacity - CHANGE_SIZE for one in self.ahead)
 
     def _reserve(self, live: int) -> int:
         """Return the bytes needed to compact one segment, including waste at a segment boundary."""
-        return min(2 * live, self._widest + self._widest // 4)
+        return min(2 * live, self._max_file_size + self._max_file_size // 4)
 
     def _admits(self, size: int) -> bool:
         self.recount()
@@ -241,7 +261,7 @@ class WalBuffer:
     def _can_spend(self, size: int) -> bool:
         """Return whether a compaction record fits. It may use all space except that reserved for deletions."""
         waste = self._waste(size)
-        return waste is not None and self._room() - waste - size >= self._count * DELETE_SIZE
+        return waste is not None and self._available_bytes() - waste - size >= self._count * DELETE_SIZE
 
     def _waste(self, size: int) -> int | None:
         """Return the bytes skipped to reach a segment that fits a record of `size`, or None if none does."""
@@ -249,9 +269,9 @@ class WalBuffer:
             return 0
         waste = self._left
         for one in self.ahead:
-            if size <= one.room:
+            if size <= one.capacity:
                 return waste
-            waste += one.room
+            waste += one.capacity
         return None
 
     def _begin_group(self) -> None:
@@ -275,28 +295,28 @@ class WalBuffer:
             self._parts[0] = mark_record(self._seed, current.synced)
         return Chunk(current, self._start, self._parts, is_end)
 
-    def _turn(self, size: int) -> None:
+    def _roll_over(self, size: int) -> None:
         """Roll over to the next segment that fits a record of `size` bytes."""
-        assert any(size <= one.room for one in self.ahead), "room is asked for before"
+        assert any(size <= one.capacity for one in self.ahead), "the caller must check for space first"
         while size > self._left:
             if self._current is not None:
-                self._end_file(self._current)
+                self._seal(self._current)
             following = self.ahead.popleft()
             self.used.append(following)
-            self._go_on_in(following, following.room)
+            self._switch_to(following, following.capacity)
             self._start = HEADER_SIZE
             self._first = 0
             self._parts = [floor_record(self._seed, self.floor, self.highest)]
         self.recount()
 
-    def _end_file(self, file: LogFile) -> None:
+    def _seal(self, file: LogFile) -> None:
         self._parts.append(end_record(self._seed))
         self._chunks.append(self._chunk(is_end=True))
-        file.is_ended = True
+        file.is_sealed = True
         file.used = file.size = file.size - self._left
         self.old += file.used
 
-    def _go_on_in(self, file: LogFile, left: int) -> None:
+    def _switch_to(self, file: LogFile, left: int) -> None:
         self._current = file
         self._seed, self._number, self._ids, self._left = file.seed, file.number, file.ids, left
-        self._widest = max(self._widest, file.size)
+        self._max_file_size = max(self._max_file_size, file.size)

@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from ._buffer import WalBuffer
     from ._files import LogFile
 
-MOST_LOOKED_AT: Final = 2000
-MOST_BYTES: Final = 256 * 1024
+MAX_STEP_JOBS: Final = 2000
+MAX_STEP_BYTES: Final = 256 * 1024
 """Limits per compaction step, which blocks the event loop."""
 
 
@@ -21,10 +21,10 @@ MOST_BYTES: Final = 256 * 1024
 class Compactor:
     """An incremental, sans-I/O log compactor."""
 
-    __slots__ = ("_jobs", "_next", "_notes", "is_stuck")
+    __slots__ = ("_buffer", "_jobs", "_next", "is_stuck")
 
-    def __init__(self, notes: WalBuffer, jobs: Mapping[int, Job]) -> None:
-        self._notes = notes
+    def __init__(self, buffer: WalBuffer, jobs: Mapping[int, Job]) -> None:
+        self._buffer = buffer
         self._jobs = jobs
         self._next = 0
         self.is_stuck: bool = False
@@ -32,35 +32,35 @@ class Compactor:
 
     def is_wanted(self, is_full: bool) -> bool:
         """Return whether sealed segments exceed twice the live data or, on a full disk, a segment can be freed."""
-        notes = self._notes
-        oldest = notes.used[0] if notes.used else None
-        if oldest is None or not oldest.is_ended:
+        buffer = self._buffer
+        oldest = buffer.used[0] if buffer.used else None
+        if oldest is None or not oldest.is_sealed:
             return False
-        return notes.old > 2 * notes.live or (is_full and notes.garbage > oldest.used)
+        return buffer.old > 2 * buffer.live or (is_full and buffer.garbage > oldest.used)
 
     def step(self) -> LogFile | None:
         """Relocate some jobs from the oldest segment, stopping early if space runs out.
 
         Returns the segment once it has no live jobs. It may be deleted after all records so far are fsynced.
         """
-        notes, jobs = self._notes, self._jobs
+        buffer, jobs = self._buffer, self._jobs
         self.is_stuck = True
-        oldest = notes.used[0]
+        oldest = buffer.used[0]
         number, ids = oldest.number, oldest.ids
-        room = MOST_BYTES
-        last = min(len(ids), self._next + MOST_LOOKED_AT)
-        while self._next < last and room > 0:
+        capacity = MAX_STEP_BYTES
+        last = min(len(ids), self._next + MAX_STEP_JOBS)
+        while self._next < last and capacity > 0:
             job = jobs.get(ids[self._next])
             if job is not None and job.file == number:
-                if not notes.move(job):
+                if not buffer.move(job):
                     return None
-                room -= len(job.body)
+                capacity -= len(job.body)
             self._next += 1
-        if self._next == len(ids) and not notes.raise_floor(number + 1):
+        if self._next == len(ids) and not buffer.raise_floor(number + 1):
             return None
         self.is_stuck = False
         if self._next < len(ids):
             return None
         self._next = 0
-        notes.old -= oldest.used
-        return notes.used.popleft()
+        buffer.old -= oldest.used
+        return buffer.used.popleft()

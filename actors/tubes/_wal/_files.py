@@ -36,7 +36,7 @@ _NAME: Final = re.compile(r"log\.([1-9][0-9]{0,18})")
 class LogFile:
     """One segment of a log."""
 
-    __slots__ = ("file", "ids", "is_done", "is_ended", "number", "reopen", "seed", "size", "synced", "used")
+    __slots__ = ("file", "ids", "is_done", "is_sealed", "number", "reopen", "seed", "size", "synced", "used")
 
     def __init__(self, file: OpenFile, number: int, seed: int, size: int, used: int = HEADER_SIZE) -> None:
         self.file: OpenFile = file
@@ -50,7 +50,7 @@ class LogFile:
         """The offset of the end of the records."""
         self.synced: int = used
         """The offset up to which the file is fsynced."""
-        self.is_ended: bool = False
+        self.is_sealed: bool = False
         """Whether the segment is sealed with an `END` record."""
         self.is_done: bool = False
         """Whether the sealed segment has been completely written."""
@@ -67,7 +67,7 @@ class LogFile:
             self.reopen = None
 
     @property
-    def room(self) -> int:
+    def capacity(self) -> int:
         """The bytes available for records while the segment is empty."""
         return self.size - HEADER_SIZE - FLOOR_SIZE - END_SIZE
 
@@ -132,7 +132,7 @@ class LogDirectory:
         found = (_NAME.fullmatch(name) for name in self.files.names(self.path))
         return sorted(int(match[1]) for match in found if match)
 
-    def make(self, number: int, size: int, is_retry: bool = False) -> LogFile | None:
+    def create_segment(self, number: int, size: int, is_retry: bool = False) -> LogFile | None:
         """Create a preallocated file, so that later writes cannot hit a full disk.
 
         Returns None when out of disk space or file descriptors, and logs the cause unless this is a retry.

@@ -12,12 +12,12 @@ import trio
 from actors.tubes._errors import LogFailed
 from lifecycle import LifecycleError
 
-from ._blocking import run_to_its_end
+from ._blocking import run_to_completion
 from ._buffer import WalBuffer
 from ._compaction import Compactor
 from ._files import sync_file, write_chunks
 from ._segments import SegmentManager
-from ._settings import LEAST_FILE
+from ._settings import MIN_FILE_SIZE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from lifecycle import RunBlocking
 
     from ._files import LogDirectory, LogFile
-    from ._replay import FoundLog
+    from ._replay import RecoveredLog
     from ._settings import LogSettings
 
 T = TypeVar("T")
@@ -34,7 +34,7 @@ Ts = TypeVarTuple("Ts")
 
 
 @attrs.frozen
-class LogFigures:
+class LogStats:
     """Log statistics for `stats`."""
 
     oldest: int
@@ -56,27 +56,45 @@ class SlotLog(WalBuffer):
     """
 
     __slots__ = (
-        "_bell", "_directory", "_ended", "_failure", "_file_size", "_groups", "_has_begun", "_is_closing", "_is_over",
-        "_run_blocking", "_scope", "_sync", "_sync_lock", "_synced", "_syncing", "_unsynced",
-        "_unsynced_bell", "_upkeep", "_written", "durable", "tell",
+        "_directory",
+        "_ended",
+        "_failure",
+        "_file_size",
+        "_groups",
+        "_has_begun",
+        "_is_closing",
+        "_is_over",
+        "_run_blocking",
+        "_scope",
+        "_segments",
+        "_sync",
+        "_sync_lock",
+        "_sync_wakeup",
+        "_synced",
+        "_syncing",
+        "_unsynced",
+        "_writer_wakeup",
+        "_written",
+        "durable",
+        "on_commit",
     )  # fmt: skip
 
-    def __init__(self, place: LogDirectory, settings: LogSettings, found: FoundLog, offset: float) -> None:
+    def __init__(self, log_dir: LogDirectory, settings: LogSettings, found: RecoveredLog, offset: float) -> None:
         super().__init__(found.replay, found.used, found.ahead, offset)
         self.durable: int = 0
         """The position up to which changes are committed under the fsync policy."""
-        self.tell: Callable[[], object] = lambda: None
+        self.on_commit: Callable[[], object] = lambda: None
         """Called in the Trio thread after each commit."""
-        self._directory = place.path
+        self._directory = log_dir.path
         self._sync = settings.sync
-        self._file_size = max(settings.file_size, LEAST_FILE)
-        self._upkeep = SegmentManager(self, place, self._file_size, found.last.number if found.last else 0)
+        self._file_size = max(settings.file_size, MIN_FILE_SIZE)
+        self._segments = SegmentManager(self, log_dir, self._file_size, found.last.number if found.last else 0)
         self._run_blocking: RunBlocking | None = None
         self._scope = trio.CancelScope()
         self._failure: LogFailed | None = None
         self._has_begun = self._is_closing = self._is_over = False
         self._ended = trio.Event()
-        self._bell = trio.lowlevel.ParkingLot()
+        self._writer_wakeup = trio.lowlevel.ParkingLot()
         # Commit groups are numbered from 1.
         self._groups = 0
         self._written: tuple[int, LogFile, int] | None = None
@@ -86,31 +104,31 @@ class SlotLog(WalBuffer):
         self._sync_lock = trio.Lock()
         self._unsynced = inf
         """The time of the oldest write that is not fsynced, or infinity."""
-        self._unsynced_bell = trio.lowlevel.ParkingLot()
+        self._sync_wakeup = trio.lowlevel.ParkingLot()
 
     def __repr__(self) -> str:
         return f"<SlotLog {str(self._directory)!r}, {self.position - self.durable} changes to be written>"
 
     @property
-    def figures(self) -> LogFigures:
+    def stats(self) -> LogStats:
         """The current log statistics."""
-        doomed = self._upkeep.doomed
-        oldest = doomed[0][1].number if doomed else self.used[0].number if self.used else 0
+        obsolete = self._segments.obsolete
+        oldest = obsolete[0][1].number if obsolete else self.used[0].number if self.used else 0
         current = self.used[-1].number if self.used else 0
-        return LogFigures(oldest, current, self.position + self.moved, self.moved, self._file_size)
+        return LogStats(oldest, current, self.position + self.moved, self.moved, self._file_size)
 
     @property
     def has_failed(self) -> bool:
         """Whether `run` has raised `LogFailed`, or is about to."""
         return self._failure is not None
 
-    async def make_room(self, size: int) -> bool:
+    async def wait_for_space(self, size: int) -> bool:
         """Wait until `admits(size)` is true, or return False if the disk is full or the log has stopped.
 
         Record the change before the next checkpoint, because the space is not held for the caller. Not a checkpoint if
         space is already available.
         """
-        return await self._upkeep.make_room(size)
+        return await self._segments.wait_for_space(size)
 
     # ---------------------------------------------------------------- lifecycle
 
@@ -123,20 +141,20 @@ class SlotLog(WalBuffer):
         if self._is_over:
             return
         self._run_blocking = run_blocking
-        self._upkeep.mover = Compactor(self, jobs)
+        self._segments.compactor = Compactor(self, jobs)
         self._has_begun = True
         try:
             async with trio.open_nursery() as nursery:
                 self._scope = nursery.cancel_scope
-                nursery.start_soon(self._upkeep.run, self._call, self._make_durable)
+                nursery.start_soon(self._segments.run, self._call, self._make_durable)
                 if isinstance(self._sync, (int, float)):
-                    nursery.start_soon(self._sync_in_time, self._sync)
+                    nursery.start_soon(self._sync_periodically, self._sync)
                 await self._write_groups()
                 nursery.cancel_scope.cancel()
         except* LogFailed:
             pass  # the first failure is raised below, without a group
         finally:
-            self._upkeep.end()
+            self._segments.end()
             self._ended.set()
         if self._failure is not None:
             raise self._failure
@@ -145,18 +163,18 @@ class SlotLog(WalBuffer):
         """Write and fsync all pending records, regardless of the policy, and close the files.
 
         No changes may be recorded afterward. Makes a few blocking calls even if `run` has exited, but does nothing
-        after `give_up`. Raises `LogFailed`.
+        after `abort`. Raises `LogFailed`.
         """
         if self._is_over:
             return
         self._is_closing = True
         try:
-            if self._has_begun or self.has_notes:  # pending records imply that `run` is about to start
+            if self._has_begun or self.has_pending:  # pending records imply that `run` is about to start
                 self.wake()
                 await self._ended.wait()
                 if self._failure is not None:
                     raise self._failure
-                while self.has_notes:
+                while self.has_pending:
                     await self._write(sync=True)
                 await self._make_durable(self._groups)
                 mark = self.final_mark()
@@ -165,7 +183,7 @@ class SlotLog(WalBuffer):
         finally:
             self._close_files()
 
-    async def give_up(self) -> None:
+    async def abort(self) -> None:
         """Close the files without writing pending records, as after an owner crash. Waits for running I/O."""
         if self._has_begun:
             self._scope.cancel()
@@ -175,14 +193,14 @@ class SlotLog(WalBuffer):
 
     def _close_files(self) -> None:
         self._is_over = True
-        self._upkeep.end()
+        self._segments.end()
         for one in (*self.used, *self.ahead):
             one.file.close()
 
     async def _call(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
         assert self._run_blocking is not None
         try:
-            return await run_to_its_end(self._run_blocking, partial(fn, *args))
+            return await run_to_completion(self._run_blocking, partial(fn, *args))
         except (OSError, LifecycleError) as error:
             if self._failure is None:
                 self._failure = LogFailed(self._directory)
@@ -194,22 +212,22 @@ class SlotLog(WalBuffer):
     def wake(self) -> None:
         """Wake the writer."""
         self.is_idle = False
-        self._bell.unpark_all()
+        self._writer_wakeup.unpark_all()
 
     async def _write_groups(self) -> None:
-        upkeep = self._upkeep
+        segments = self._segments
         while True:
-            if upkeep.mover.is_wanted(upkeep.is_full):
-                free = upkeep.mover.step()
+            if segments.compactor.is_wanted(segments.is_full):
+                free = segments.compactor.step()
                 if free is not None:
-                    upkeep.doomed.append((self._groups + 1, free))
-            if self.has_notes:
+                    segments.obsolete.append((self._groups + 1, free))
+            if self.has_pending:
                 await self._write(sync=self._sync == "always")
             elif self._is_closing:
                 return
             else:
                 self.is_idle = True
-                await self._bell.park()
+                await self._writer_wakeup.park()
 
     async def _write(self, *, sync: bool) -> None:
         position = self.position
@@ -228,10 +246,10 @@ class SlotLog(WalBuffer):
             self._synced = group
         elif self._unsynced == inf:
             self._unsynced = began
-            self._unsynced_bell.unpark_all()
+            self._sync_wakeup.unpark_all()
         self.durable = position
-        self.tell()
-        self._upkeep.look()
+        self.on_commit()
+        self._segments.check()
 
     def _finish(self, log: LogFile) -> None:
         """Close a sealed segment. If an fsync is in flight on it, that call closes it instead."""
@@ -240,10 +258,10 @@ class SlotLog(WalBuffer):
         if log is not self._syncing:
             log.file.close()
 
-    async def _sync_in_time(self, seconds: float) -> None:
+    async def _sync_periodically(self, seconds: float) -> None:
         while True:
             while self._unsynced == inf:
-                await self._unsynced_bell.park()
+                await self._sync_wakeup.park()
             await trio.sleep_until(self._unsynced + seconds)
             self._unsynced = inf
             await self._make_durable(self._groups)

@@ -12,10 +12,10 @@ from lifecycle._files._persist import create_temporary
 
 from ._files import LogDirectory
 from ._log import SlotLog
-from ._reader import PIECE
+from ._reader import CHUNK_SIZE
 from ._records import LogHeader
 from ._replay import Replay, read_log
-from ._settings import LEAST_FILE
+from ._settings import MIN_FILE_SIZE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from lifecycle import FileLayer, OpenFile
 
     from ._files import LogFile
-    from ._replay import FoundLog
+    from ._replay import RecoveredLog
     from ._settings import LogLabel, LogSettings
 
 _log: Final = logging.getLogger("tenure.tubes")
@@ -46,18 +46,18 @@ def open_log(
     An empty directory is an empty log. `now` and `wall` are the same instant on the owner's clock and in Unix time. The
     returned jobs are fsynced under every policy. A torn final write is discarded with a warning.
 
-    This call blocks. The caller must hold the directory's lock, and finish with `SlotLog.close` or `SlotLog.give_up`.
+    This call blocks. The caller must hold the directory's lock, and finish with `SlotLog.close` or `SlotLog.abort`.
     Raises `LogDamaged`, `LogFileMissing`, `LogForeign` or `LogTooNew` without changing anything, and `LogFailed` on an
     I/O error.
     """
     replay = Replay(owns, wall - now)
-    place = LogDirectory(files, directory, label, fills=settings.sync == "always")
+    log_dir = LogDirectory(files, directory, label, fills=settings.sync == "always")
     try:
-        found = read_log(place, replay, write=True)
+        found = read_log(log_dir, replay, write=True)
         try:
-            _settle(place, found)
+            _prepare_for_append(log_dir, found)
             if found.last is None:
-                first = place.make(1, max(settings.file_size, LEAST_FILE))
+                first = log_dir.create_segment(1, max(settings.file_size, MIN_FILE_SIZE))
                 if first is not None:
                     found.ahead.append(first)
         except BaseException:
@@ -69,37 +69,37 @@ def open_log(
     by_number = {one.number: one for one in found.used}
     for job in jobs.values():
         by_number[job.file].ids.append(job.id)
-    return SlotLog(place, settings, found, wall - now), in_order(jobs.values())
+    return SlotLog(log_dir, settings, found, wall - now), in_order(jobs.values())
 
 
-def _settle(place: LogDirectory, found: FoundLog) -> None:
+def _prepare_for_append(log_dir: LogDirectory, found: RecoveredLog) -> None:
     """Make all replayed records durable, and ensure that only zeros follow the last one.
 
     The tail is rewritten first: after a failed fsync, another fsync can succeed without writing the data.
     """
-    if found.unborn is not None:
-        place.remove(found.unborn)
+    if found.incomplete is not None:
+        log_dir.remove(found.incomplete)
     torn = found.torn
     if torn is not None:
         cut = _clear(torn.file, torn.used)
-        _log.warning("%s: %d bytes after byte %d were never finished, and are cut off", torn.file.path, cut, torn.used)
+        _log.warning("Discarded a torn write at the end of %s: %d bytes at offset %d.", torn.file.path, cut, torn.used)
     for log in _each_open(found.ahead):
-        log.file.write(LogHeader(place.label, log.number, log.seed).pack(), 0)
+        log.file.write(LogHeader(log_dir.label, log.number, log.seed).pack(), 0)
         log.file.sync()
     if found.used:
         last = found.used[-1]
-        if last.is_ended:
-            with place.files.open(last.file.path, write=True) as file:
-                _write_again(file, last)
+        if last.is_sealed:
+            with log_dir.files.open(last.file.path, write=True) as file:
+                _rewrite_tail(file, last)
         else:
-            _write_again(last.file, last)
-    place.files.sync_directory(place.path)
+            _rewrite_tail(last.file, last)
+    log_dir.files.sync_directory(log_dir.path)
     while found.used and found.used[0].number < found.replay.floor:
-        place.remove(found.used.pop(0).number)
-    if isinstance(place.files, FencedFiles):
+        log_dir.remove(found.used.pop(0).number)
+    if isinstance(log_dir.files, FencedFiles):
         for log in _each_open([*found.used[-1:], *found.ahead]):
-            if not log.is_ended:
-                _renew(place, log)
+            if not log.is_sealed:
+                _replace_with_copy(log_dir, log)
 
 
 def _each_open(logs: list[LogFile]) -> Iterator[LogFile]:
@@ -113,39 +113,39 @@ def _each_open(logs: list[LogFile]) -> Iterator[LogFile]:
             log.reopen = layer
 
 
-def _write_again(file: OpenFile, log: LogFile) -> None:
+def _rewrite_tail(file: OpenFile, log: LogFile) -> None:
     """Rewrite and fsync the part of a segment that is not known to be durable."""
-    for start in range(log.synced, log.used, PIECE):
-        file.write(file.read(min(PIECE, log.used - start), start), start)
+    for start in range(log.synced, log.used, CHUNK_SIZE):
+        file.write(file.read(min(CHUNK_SIZE, log.used - start), start), start)
     file.sync()
     log.synced = log.used
 
 
-def _renew(place: LogDirectory, log: LogFile) -> None:
+def _replace_with_copy(log_dir: LogDirectory, log: LogFile) -> None:
     """Replace a writable segment with a copy.
 
     A late write by the previous claim holder then goes to the unlinked file and cannot corrupt the log.
     """
-    path = place.file_path(log.number)
-    with create_temporary(place.files, path, 0o600) as copy:
+    path = log_dir.file_path(log.number)
+    with create_temporary(log_dir.files, path, 0o600) as copy:
         try:
             copy.preallocate(log.size)
-            for start in range(0, log.used, PIECE):
-                copy.write(log.file.read(min(PIECE, log.used - start), start), start)
+            for start in range(0, log.used, CHUNK_SIZE):
+                copy.write(log.file.read(min(CHUNK_SIZE, log.used - start), start), start)
             copy.sync()
-            place.files.rename(copy.path, path)
+            log_dir.files.rename(copy.path, path)
         except BaseException:
-            place.files.remove(copy.path)
+            log_dir.files.remove(copy.path)
             raise
-    place.files.sync_directory(place.path)
+    log_dir.files.sync_directory(log_dir.path)
     log.file.close()
-    log.file = place.files.open(path, write=True)
+    log.file = log_dir.files.open(path, write=True)
 
 
 def _clear(file: OpenFile, start: int) -> int:
     """Zero the file from `start`, and return the length of the discarded data."""
     first, last = start, start
-    while piece := file.read(PIECE, start):
+    while piece := file.read(CHUNK_SIZE, start):
         if used := len(piece.rstrip(b"\0")):
             last = start + used
             file.write(bytes(used), start)

@@ -121,7 +121,7 @@ def _sealed(data: bytes, seed: int) -> bytes:
 _MAGIC: Final = b"tubeslog"
 _HEADER = Struct("<8sIIQQB64s23x")
 HEADER_SIZE: Final = _HEADER.size + SUM_SIZE
-LEAST_USED: Final = HEADER_SIZE + FLOOR_SIZE + END_SIZE
+SEGMENT_OVERHEAD: Final = HEADER_SIZE + FLOOR_SIZE + END_SIZE
 """The minimum bytes in a segment besides job records."""
 
 

@@ -10,7 +10,7 @@ from actors.tubes._errors import LogDamaged, LogFileMissing, LogForeign
 from actors.tubes._jobs._saved_job import SavedJob
 
 from ._files import LogFile
-from ._reader import PIECE, SegmentReader, open_header
+from ._reader import CHUNK_SIZE, SegmentReader, open_header
 from ._records import (
     CHANGE,
     DELETE,
@@ -63,7 +63,7 @@ class Replay:
             if job is None:
                 name = data[at + JOB_BODY :][: data[at + JOB_BODY - 1]]
                 tube = name.decode("ascii", "replace")
-                raise LogForeign(path, offset, "a job of the tube", tube, f"one of slot {self.slot}")
+                raise LogForeign(path, offset, "a job for tube", tube, f"a tube of slot {self.slot}")
             self.jobs[job.id] = job
             self.highest = max(self.highest, job.id)
         elif kind == CHANGE:
@@ -106,7 +106,7 @@ class Replay:
 
 
 @attrs.define
-class FoundLog:
+class RecoveredLog:
     """The segments and jobs found by `read_log`."""
 
     replay: Replay
@@ -114,7 +114,7 @@ class FoundLog:
     """Segments with records, oldest first. Only an unsealed last segment is open."""
     ahead: list[LogFile] = attrs.field(factory=list)
     """Preallocated, without records. Only the first few are open."""
-    unborn: int | None = None
+    incomplete: int | None = None
     """The number of a segment whose creation was interrupted."""
     torn: LogFile | None = None
     """The segment that ends with a torn write, if any."""
@@ -130,63 +130,63 @@ class FoundLog:
             one.file.close()
 
 
-def read_log(place: LogDirectory, replay: Replay, *, write: bool = False) -> FoundLog:
+def read_log(log_dir: LogDirectory, replay: Replay, *, write: bool = False) -> RecoveredLog:
     """Replay all segments, opening them for writing too if `write` is true.
 
     On `LogDamaged`, `LogFileMissing`, `LogForeign`, `LogTooNew` or OSError, all files are closed.
     """
-    replay.slot = place.label.slot
-    found = FoundLog(replay)
-    numbers = place.numbers()
+    replay.slot = log_dir.label.slot
+    found = RecoveredLog(replay)
+    numbers = log_dir.numbers()
     try:
         for number in numbers:
-            file = place.files.open(place.file_path(number), write=write)
+            file = log_dir.files.open(log_dir.file_path(number), write=write)
             try:
-                is_open = _read_file(file, number, place, found, number == numbers[-1])
+                is_open = _read_file(file, number, log_dir, found, number == numbers[-1])
             except BaseException:
                 file.close()
                 raise
             if not is_open:
                 file.close()
-        _check_numbers(place, set(numbers), found)
+        _check_numbers(log_dir, set(numbers), found)
     except BaseException:
         found.close()
         raise
     return found
 
 
-def _read_file(file: OpenFile, number: int, place: LogDirectory, found: FoundLog, is_last: bool) -> bool:
+def _read_file(file: OpenFile, number: int, log_dir: LogDirectory, found: RecoveredLog, is_last: bool) -> bool:
     """Replay one segment and return whether it must stay open."""
-    header = open_header(file, number, place.label)
+    header = open_header(file, number, log_dir.label)
     if header is None:
         if not is_last:
-            raise LogDamaged(file.path, 0, "its header is missing")
-        found.unborn = number
+            raise LogDamaged(file.path, 0, "missing file header")
+        found.incomplete = number
         return False
     log = LogFile(file, number, header.seed, file.status().size)
     before = found.last
-    if before is not None and not before.is_ended:
-        if file.read(PIECE, HEADER_SIZE).strip(b"\0"):
+    if before is not None and not before.is_sealed:
+        if file.read(CHUNK_SIZE, HEADER_SIZE).strip(b"\0"):
             path = file.path.with_name(f"log.{before.number}")
-            raise LogDamaged(path, before.used, f"the records before those of {file.path.name!r} are missing")
-        place.add_ahead(found.ahead, log)
+            raise LogDamaged(path, before.used, f"records are missing before {file.path.name!r}")
+        log_dir.add_ahead(found.ahead, log)
         return True
     scan = SegmentReader(file, header.seed)
     for record in scan.records():
         found.replay.take(file.path, number, record)
-    log.used, log.synced, log.is_ended = scan.end, scan.synced, scan.is_ended
-    if not scan.is_ended and scan.settle_end():
+    log.used, log.synced, log.is_sealed = scan.end, scan.synced, scan.is_sealed
+    if not scan.is_sealed and scan.has_torn_tail():
         found.torn = log
     (found.used if log.used > HEADER_SIZE else found.ahead).append(log)
-    return not log.is_ended
+    return not log.is_sealed
 
 
-def _check_numbers(place: LogDirectory, numbers: set[int], found: FoundLog) -> None:
+def _check_numbers(log_dir: LogDirectory, numbers: set[int], found: RecoveredLog) -> None:
     """Raise `LogFileMissing` if a segment at or above the floor is missing."""
     if numbers:
         last = max(numbers)
-        if found.last is not None and found.last.is_ended and found.unborn is None:
+        if found.last is not None and found.last.is_sealed and found.incomplete is None:
             last += 1  # a segment is sealed only after its successor exists
         for number in range(found.replay.floor, last + 1):
             if number not in numbers:
-                raise LogFileMissing(place.file_path(number))
+                raise LogFileMissing(log_dir.file_path(number))

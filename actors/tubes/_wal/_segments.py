@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar, TypeVarTuple, final
 import trio
 
 from ._compaction import Compactor
-from ._records import JOB_SIZE, LEAST_USED
+from ._records import JOB_SIZE, SEGMENT_OVERHEAD
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
-RETRY: Final = 1.0
+RETRY_INTERVAL: Final = 1.0
 """Seconds between retries when disk space or file descriptors have run out."""
 
 
-class Caller(Protocol):
+class BlockingRunner(Protocol):
     """A function that runs the log's blocking calls."""
 
     async def __call__(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T: ...
@@ -35,18 +35,28 @@ class SegmentManager:
     """The manager of a log's disk space. `run` does the I/O; other methods only wake it or wait for it."""
 
     __slots__ = (
-        "_changed", "_file_size", "_is_over", "_last_number", "_needed", "_notes", "_place", "_retry", "_wanted",
-        "doomed", "is_full", "mover",
+        "_buffer",
+        "_changed",
+        "_file_size",
+        "_is_over",
+        "_last_number",
+        "_log_dir",
+        "_needed",
+        "_retry",
+        "_wanted",
+        "compactor",
+        "is_full",
+        "obsolete",
     )  # fmt: skip
 
-    def __init__(self, notes: WalBuffer, place: LogDirectory, file_size: int, last_number: int) -> None:
-        self.doomed: deque[tuple[int, LogFile]] = deque()
+    def __init__(self, buffer: WalBuffer, log_dir: LogDirectory, file_size: int, last_number: int) -> None:
+        self.obsolete: deque[tuple[int, LogFile]] = deque()
         """Segments to delete, each with the commit group that must be fsynced first."""
         self.is_full: bool = False
         """Whether the last attempt to create a segment failed."""
-        self.mover: Compactor = Compactor(notes, {})
-        self._notes = notes
-        self._place = place
+        self.compactor: Compactor = Compactor(buffer, {})
+        self._buffer = buffer
+        self._log_dir = log_dir
         self._file_size = file_size
         self._last_number = last_number
         self._needed = 0
@@ -55,25 +65,25 @@ class SegmentManager:
         self._wanted = trio.lowlevel.ParkingLot()
         self._changed = trio.lowlevel.ParkingLot()
 
-    async def make_room(self, size: int) -> bool:
-        """See `SlotLog.make_room`."""
-        while not self._notes.admits(size):
-            if self._is_over or (self.is_full and not self._can_save()):
+    async def wait_for_space(self, size: int) -> bool:
+        """See `SlotLog.wait_for_space`."""
+        while not self._buffer.admits(size):
+            if self._is_over or (self.is_full and not self._can_reclaim()):
                 return False
             if not self.is_full:
                 self._needed = max(self._needed, size)
                 self._wanted.unpark_all()
-            with trio.move_on_after(RETRY):
+            with trio.move_on_after(RETRY_INTERVAL):
                 await self._changed.park()
         return True
 
-    def _can_save(self) -> bool:
+    def _can_reclaim(self) -> bool:
         """Return whether compaction is about to free space on a full disk."""
-        return bool(self.doomed) or (self.mover.is_wanted(True) and not self.mover.is_stuck)
+        return bool(self.obsolete) or (self.compactor.is_wanted(True) and not self.compactor.is_stuck)
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Wake `run` if a segment must be created or deleted. Called after each write."""
-        if self.doomed or self._lacks_room() or self._has_surplus():
+        if self.obsolete or self._needs_space() or self._has_surplus():
             self._wanted.unpark_all()
 
     def end(self) -> None:
@@ -81,7 +91,7 @@ class SegmentManager:
         self._is_over = True
         self._changed.unpark_all()
 
-    async def run(self, call: Caller, make_durable: Callable[[int], Awaitable[bool]]) -> None:
+    async def run(self, call: BlockingRunner, make_durable: Callable[[int], Awaitable[bool]]) -> None:
         """Create and delete segments until cancelled.
 
         `make_durable` fsyncs a commit group, or returns False if the group is not written yet.
@@ -89,12 +99,12 @@ class SegmentManager:
         while True:
             if self.is_full and trio.current_time() >= self._retry:
                 self.is_full = False
-            if self.doomed and await make_durable(self.doomed[0][0]):
-                await self._remove(call, self.doomed[0][1].number)
-                self.doomed.popleft()
+            if self.obsolete and await make_durable(self.obsolete[0][0]):
+                await self._remove(call, self.obsolete[0][1].number)
+                self.obsolete.popleft()
                 self.is_full = False
                 self._changed.unpark_all()
-            elif not self.is_full and self._lacks_room():
+            elif not self.is_full and self._needs_space():
                 await self._add(call)
             elif not self._needed and self._has_surplus():
                 await self._drop(call)
@@ -103,37 +113,37 @@ class SegmentManager:
                 with trio.move_on_at(self._retry if self.is_full else inf):
                     await self._wanted.park()
 
-    def _lacks_room(self) -> bool:
-        notes = self._notes
-        return notes.margin() < self._file_size // 4 or (self._needed > 0 and not notes.admits(self._needed))
+    def _needs_space(self) -> bool:
+        buffer = self._buffer
+        return buffer.margin() < self._file_size // 4 or (self._needed > 0 and not buffer.admits(self._needed))
 
     def _has_surplus(self) -> bool:
-        notes = self._notes
-        return len(notes.ahead) > 1 and notes.margin() - notes.ahead[-1].room > self._file_size
+        buffer = self._buffer
+        return len(buffer.ahead) > 1 and buffer.margin() - buffer.ahead[-1].capacity > self._file_size
 
-    async def _add(self, call: Caller) -> None:
-        size = max(self._file_size, self._needed + JOB_SIZE + LEAST_USED)
+    async def _add(self, call: BlockingRunner) -> None:
+        size = max(self._file_size, self._needed + JOB_SIZE + SEGMENT_OVERHEAD)
         is_retry = self._retry > -inf
-        file = await call(self._place.make, self._last_number + 1, size, is_retry)
+        file = await call(self._log_dir.create_segment, self._last_number + 1, size, is_retry)
         if file is None:
             self.is_full = True
-            self._retry = trio.current_time() + RETRY
+            self._retry = trio.current_time() + RETRY_INTERVAL
             self._needed = 0
         else:
             self._last_number = file.number
             self._retry = -inf
-            self._place.add_ahead(self._notes.ahead, file)
-            self._notes.recount()
+            self._log_dir.add_ahead(self._buffer.ahead, file)
+            self._buffer.recount()
         self._changed.unpark_all()
-        self._notes.wake()  # compaction may now be possible, or necessary
+        self._buffer.wake()  # compaction may now be possible, or necessary
 
-    async def _drop(self, call: Caller) -> None:
-        file = self._notes.ahead.pop()
-        self._notes.recount()
+    async def _drop(self, call: BlockingRunner) -> None:
+        file = self._buffer.ahead.pop()
+        self._buffer.recount()
         file.file.close()
         await self._remove(call, file.number)
         self._last_number -= 1
 
-    async def _remove(self, call: Caller, number: int) -> None:
-        while not await call(self._place.try_remove, number):  # noqa: ASYNC110 (no event signals a free descriptor)
-            await trio.sleep(RETRY)
+    async def _remove(self, call: BlockingRunner, number: int) -> None:
+        while not await call(self._log_dir.try_remove, number):  # noqa: ASYNC110 (no event signals a free descriptor)
+            await trio.sleep(RETRY_INTERVAL)

@@ -12,7 +12,7 @@ from actors.tubes._errors import TubeSettingsInvalid
 SyncPolicy: TypeAlias = "Literal['always', 'never'] | float"
 """The fsync policy: before every reply, never, or within this many seconds of a write."""
 
-LEAST_FILE: Final = 4096
+MIN_FILE_SIZE: Final = 4096
 """The minimum segment size in bytes, regardless of the settings."""
 
 
@@ -32,9 +32,9 @@ class LogSettings:
     def __attrs_post_init__(self) -> None:
         mistakes: list[str] = []
         if not _is_sync(self.sync):
-            mistakes.append(f"sync is 'always', 'never' or seconds above 0, not {self.sync!r}")
+            mistakes.append(f"sync must be 'always', 'never' or a positive number of seconds (got {self.sync!r})")
         if not 1 <= self.file_size <= 2**31:
-            mistakes.append(f"file_size is a number of bytes from 1 to 2**31, not {self.file_size!r}")
+            mistakes.append(f"file_size must be from 1 to 2**31 bytes (got {self.file_size!r})")
         if mistakes:
             raise TubeSettingsInvalid(tuple(mistakes))
 

@@ -32,7 +32,7 @@ def check(store: TubeStore, guests: Collection[ClientState]) -> None:
     for guest in guests:
         _check_guest(store, guest)
     _check_hands(store, guests)
-    _check_agenda(store, guests)
+    _check_timers(store, guests)
     assert sum(tube.total for tube in by_tube) <= store.total_jobs
 
 
@@ -93,8 +93,8 @@ def _check_guest(store: TubeStore, guest: ClientState) -> None:
         assert job.state == "reserved"
         assert job.due > store.now, "the time for a job is over, and it is still reserved"
         assert (job.due, job.id) in guest.deadlines
-        is_soon = job.due - SAFETY_MARGIN <= store.now
-        assert not (is_soon and guest.is_waiting) or store.agenda.next <= store.now, f"{guest!r} is not warned"
+        is_deadline_soon = job.due - SAFETY_MARGIN <= store.now
+        assert not (is_deadline_soon and guest.is_waiting) or store.timers.next <= store.now, f"{guest!r} is not warned"
     assert _is_heap(guest.deadlines)
     assert len(guest.deadlines) <= 2 * len(guest.reserved) + SLACK + 1 or not guest.reserved
 
@@ -105,10 +105,10 @@ def _check_hands(store: TubeStore, guests: Collection[ClientState]) -> None:
     assert set(held) == {job.id for job in store.jobs.values() if job.state == "reserved"}
 
 
-def _check_agenda(store: TubeStore, guests: Collection[ClientState]) -> None:
+def _check_timers(store: TubeStore, guests: Collection[ClientState]) -> None:
     """Nothing will be done too late."""
-    agenda = store.agenda
-    entries = {(when, thing) for when, _, thing in agenda._entries}
+    timers = store.timers
+    entries = {(when, thing) for when, _, thing in timers._entries}
     needs: list[tuple[float, Tube | ClientState]] = []
     for tube in store.tubes.values():
         dues = [job.due for job in store.jobs.values() if job.tube is tube and job.state == "delayed"]
@@ -121,7 +121,7 @@ def _check_agenda(store: TubeStore, guests: Collection[ClientState]) -> None:
         if when < inf:
             assert thing.armed <= when, f"{thing!r} is looked at too late"
             assert (thing.armed, thing) in entries
-            assert agenda.next <= when
+            assert timers.next <= when
 
 
 def _is_heap(heap: Sequence[int] | Sequence[tuple[float, int]]) -> bool:

@@ -42,8 +42,8 @@ BAD = Refused(b"BAD_FORMAT\r\n")
 UNKNOWN = Refused(b"UNKNOWN_COMMAND\r\n")
 BAD_PUT = RefusedPut(b"BAD_FORMAT\r\n")
 
-MOST_32 = 2**32 - 1
-MOST_64 = 2**64 - 1
+MAX_UINT32 = 2**32 - 1
+MAX_UINT64 = 2**64 - 1
 NAME_BYTES = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/;.$_()-"
 
 
@@ -148,20 +148,20 @@ def test_a_nul_is_a_mistake_anywhere_in_a_line(line: bytes) -> None:
 
 # A line with one number left open, the command that it makes, and the greatest number there.
 NUMBERS = [
-    (b"delete %b", Delete, MOST_64),
-    (b"peek %b", Peek, MOST_64),
-    (b"touch %b", Touch, MOST_64),
-    (b"kick-job %b", KickJob, MOST_64),
-    (b"reserve-job %b", ReserveJob, MOST_64),
-    (b"stats-job %b", StatsJob, MOST_64),
-    (b"kick %b", Kick, MOST_32),
+    (b"delete %b", Delete, MAX_UINT64),
+    (b"peek %b", Peek, MAX_UINT64),
+    (b"touch %b", Touch, MAX_UINT64),
+    (b"kick-job %b", KickJob, MAX_UINT64),
+    (b"reserve-job %b", ReserveJob, MAX_UINT64),
+    (b"stats-job %b", StatsJob, MAX_UINT64),
+    (b"kick %b", Kick, MAX_UINT32),
     (b"reserve-with-timeout %b", ReserveWithTimeout, 2**31 - 1),
-    (b"bury %b 5", lambda number: Bury(number, 5), MOST_64),
-    (b"bury 5 %b", lambda number: Bury(5, number), MOST_32),
-    (b"release %b 5 6", lambda number: Release(number, 5, 6), MOST_64),
-    (b"release 5 %b 6", lambda number: Release(5, number, 6), MOST_32),
-    (b"release 5 6 %b", lambda number: Release(5, 6, number), MOST_32),
-    (b"pause-tube t %b", lambda number: PauseTube(b"t", number), MOST_32),
+    (b"bury %b 5", lambda number: Bury(number, 5), MAX_UINT64),
+    (b"bury 5 %b", lambda number: Bury(5, number), MAX_UINT32),
+    (b"release %b 5 6", lambda number: Release(number, 5, 6), MAX_UINT64),
+    (b"release 5 %b 6", lambda number: Release(5, number, 6), MAX_UINT32),
+    (b"release 5 6 %b", lambda number: Release(5, 6, number), MAX_UINT32),
+    (b"pause-tube t %b", lambda number: PauseTube(b"t", number), MAX_UINT32),
 ]
 IDS = [line.decode() for line, _, _ in NUMBERS]
 
@@ -197,10 +197,10 @@ def test_nothing_may_follow_the_last_number(line: bytes, make: type[Delete], mos
 @pytest.mark.parametrize("place", range(4))
 def test_the_numbers_of_put(place: int) -> None:
     numbers = [b"1", b"2", b"3", b"4"]
-    for bad in (b"-1", b"x", b"+1", b"%d" % (MOST_32 + 1), b""):
+    for bad in (b"-1", b"x", b"+1", b"%d" % (MAX_UINT32 + 1), b""):
         assert read(b"put " + b" ".join([*numbers[:place], bad, *numbers[place + 1 :]])) == BAD
     if place < 3:
-        numbers[place] = b"%d" % MOST_32
+        numbers[place] = b"%d" % MAX_UINT32
         put = Put(*(int(number) for number in numbers[:3]), b"body")
         assert CommandParser().receive(b"put  " + b"  ".join(numbers) + b"\r\nbody\r\n") == [put]
 

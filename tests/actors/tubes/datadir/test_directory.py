@@ -24,7 +24,7 @@ from actors.tubes import (
     TopologyMissing,
     TubesError,
 )
-from actors.tubes._datadir._directory import DataDirectory, claim_slot, look, open_directory
+from actors.tubes._datadir._directory import DataDirectory, lock_slot, look, open_directory
 from actors.tubes._datadir._topology import Topology, new_topology
 from actors.tubes._datadir._topology_file import encode_topology
 from lifecycle import FileLayer, LocalFiles
@@ -114,7 +114,7 @@ def test_stored_jobs_are_not_served_by_another_topology(full: Path) -> None:
         (3, "slots", 2, 3),
         (new_topology(4), "slots", 2, 4),
         (new_topology(2, partitions=1024), "partitions", 4096, 1024),
-        (new_topology(2, map=places), "for partition 9 the slot", 1, 0),
+        (new_topology(2, map=places), "partition 9 in slot", 1, 0),
     ):
         error = refused(full, TopologyDiffers, wanted)
         assert (error.file, error.what, error.found, error.wanted) == (file, what, found, other)
@@ -283,10 +283,10 @@ def test_the_directory_of_a_real_beanstalkd_is_not_taken_for_an_empty_one(tmp_pa
 
 
 def test_what_is_no_data_directory_is_refused(tmp_path: Path) -> None:
-    assert "make it first" in refused(tmp_path / "new", DirectoryRefused).problem
+    assert "create it first" in refused(tmp_path / "new", DirectoryRefused).problem
     (tmp_path / "file").write_bytes(b"")
-    assert refused(tmp_path / "file", DirectoryRefused).problem == "it is no directory"
-    assert "it has 'file' in it" in refused(tmp_path, DirectoryRefused).problem
+    assert refused(tmp_path / "file", DirectoryRefused).problem == "it is not a directory"
+    assert "it contains 'file'" in refused(tmp_path, DirectoryRefused).problem
 
 
 def test_what_cannot_be_read_is_said_with_the_cause(tmp_path: Path) -> None:
@@ -301,10 +301,10 @@ def test_what_cannot_be_read_is_said_with_the_cause(tmp_path: Path) -> None:
 HOLDER = """
 import sys, time
 from pathlib import Path
-from actors.tubes._datadir._directory import claim_slot, open_directory
+from actors.tubes._datadir._directory import lock_slot, open_directory
 from lifecycle import LocalFiles
 path = Path(sys.argv[1])
-held = open_directory(LocalFiles(), path) if sys.argv[2] == "all" else claim_slot(LocalFiles(), path, int(sys.argv[2]))
+held = open_directory(LocalFiles(), path) if sys.argv[2] == "all" else lock_slot(LocalFiles(), path, int(sys.argv[2]))
 print("held", flush=True)
 time.sleep(600)
 """
@@ -314,7 +314,7 @@ time.sleep(600)
 @pytest.mark.parametrize("what", ["all", "1"])
 def test_what_another_process_has_is_free_when_it_is_killed(full: Path, what: str) -> None:
     def take() -> object:
-        return open_directory(FILES, full) if what == "all" else claim_slot(FILES, full, 1)
+        return open_directory(FILES, full) if what == "all" else lock_slot(FILES, full, 1)
 
     with subprocess.Popen([sys.executable, "-c", HOLDER, str(full), what], cwd=ROOT, stdout=subprocess.PIPE) as holder:
         try:
@@ -324,7 +324,7 @@ def test_what_another_process_has_is_free_when_it_is_killed(full: Path, what: st
                 take()
             assert caught.value.holder == holder.pid
             assert caught.value.slot == (None if what == "all" else 1)
-            claim_slot(FILES, full, 0).release()  # another slot is free
+            lock_slot(FILES, full, 0).release()  # another slot is free
         finally:
             holder.send_signal(signal.SIGKILL)
     taken: Any = take()
@@ -335,11 +335,11 @@ def test_what_another_process_has_is_free_when_it_is_killed(full: Path, what: st
 def test_a_slot_has_one_owner_in_one_process_too(full: Path) -> None:
     with open_directory(FILES, full) as directory:
         with directory.claim(0):
-            with pytest.raises(DirectoryTaken, match="owner slot 0"):
+            with pytest.raises(DirectoryTaken, match="Slot 0"):
                 directory.claim(0)
             directory.claim(1).release()
         directory.claim(0).release()
-        with pytest.raises(DirectoryTaken, match="the data directory"):
+        with pytest.raises(DirectoryTaken, match="Data directory"):
             open_directory(FILES, full)
     open_directory(FILES, full).close()
 

@@ -12,10 +12,10 @@ import trio
 from actors.testing import FailingFiles, PowerCut, PowerCutFailed
 from actors.tubes._datadir import _ids, _ids_file
 from actors.tubes._datadir._directory import open_directory
-from actors.tubes._datadir._ids import AHEAD, RETRY, IdSequences
+from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, IdSequences
 from actors.tubes._datadir._ids_file import IdsFile
 from actors.tubes._datadir._topology import new_topology
-from actors.tubes._errors import NumbersExhausted
+from actors.tubes._errors import IdsExhausted
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -29,7 +29,7 @@ BLOCK = 256
 """Bytes: a page is written into one block, and that can be torn in the middle of what it says."""
 
 
-async def at_once(fn: Callable[..., Any], /, *args: Any) -> Any:
+async def run_inline(fn: Callable[..., Any], /, *args: Any) -> Any:
     await trio.lowlevel.checkpoint()
     return fn(*args)
 
@@ -42,12 +42,12 @@ def ids(files: FileLayer) -> IdsFile:
 async def test_without_a_directory_ids_are_dense_from_1() -> None:
     numbers = IdSequences()
     assert numbers.has(10**9)
-    assert await numbers.make(10**9)
+    assert await numbers.wait_for_ids(10**9)
     assert [numbers.job() for _ in range(3)] == [1, 2, 3]
     assert [numbers.tube() for _ in range(3)] == [1, 2, 3]
     with trio.move_on_after(0):
-        await numbers.run(at_once)
-    await numbers.close(at_once)
+        await numbers.run(run_inline)
+    await numbers.close(run_inline)
 
 
 @pytest.mark.row("tubes:H1")
@@ -58,13 +58,13 @@ async def test_a_clean_stop_leaves_no_gap(autojump_clock: object) -> None:
         directory = open_directory(cut.layer(), DATA, TOPOLOGY)
         numbers = IdSequences(directory.ids)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(numbers.run, at_once)
+            nursery.start_soon(numbers.run, run_inline)
             for _ in range(count):
-                assert await numbers.make(1)
+                assert await numbers.wait_for_ids(1)
                 assert numbers.job() == expected
                 expected += 1
             nursery.cancel_scope.cancel()
-        await numbers.close(at_once)
+        await numbers.close(run_inline)
         assert not numbers.has(1)
         directory.close()
 
@@ -76,13 +76,13 @@ async def test_ids_never_repeat_after_a_crash_and_leave_out_at_most_a_thousand(a
     for count in (1, 499, 500, 501, 1000, 2345, 1):
         numbers = IdSequences(ids(cut.layer()))
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(numbers.run, at_once)
-            assert await numbers.make(1)
+            nursery.start_soon(numbers.run, run_inline)
+            assert await numbers.wait_for_ids(1)
             first = numbers.job()
-            assert last < first <= last + 1 + AHEAD
+            assert last < first <= last + 1 + ID_BLOCK_SIZE
             last = first
             for _ in range(count - 1):
-                assert await numbers.make(1)
+                assert await numbers.wait_for_ids(1)
                 assert numbers.job() == last + 1
                 last += 1
             nursery.cancel_scope.cancel()
@@ -91,7 +91,7 @@ async def test_ids_never_repeat_after_a_crash_and_leave_out_at_most_a_thousand(a
 
 async def give(cut: PowerCut, numbers: IdSequences, count: int) -> None:
     for _ in range(count):
-        await numbers.make(1)
+        await numbers.wait_for_ids(1)
         cut.acknowledge(numbers.job())
 
 
@@ -103,13 +103,13 @@ def next_id(files: FileLayer) -> int:
 
 def is_new(state: Any, found: int) -> bool:
     last = max(state.acknowledged, default=0)
-    return last < found <= last + 1 + _ids.AHEAD
+    return last < found <= last + 1 + _ids.ID_BLOCK_SIZE
 
 
 @pytest.fixture
 def few(monkeypatch: pytest.MonkeyPatch) -> None:
     """Ten ids are reserved at a time, so that there are fewer moments to look at."""
-    monkeypatch.setattr(_ids, "AHEAD", FEW)
+    monkeypatch.setattr(_ids, "ID_BLOCK_SIZE", FEW)
 
 
 async def live(cut: PowerCut) -> None:
@@ -118,10 +118,10 @@ async def live(cut: PowerCut) -> None:
         directory = open_directory(cut.layer(), DATA, TOPOLOGY)
         numbers = IdSequences(directory.ids)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(numbers.run, at_once)
+            nursery.start_soon(numbers.run, run_inline)
             await give(cut, numbers, count)
             nursery.cancel_scope.cancel()
-        await numbers.close(at_once)
+        await numbers.close(run_inline)
         directory.close()
 
 
@@ -167,17 +167,17 @@ async def test_a_mark_that_is_not_durable_in_time_is_found(
 async def test_an_owner_can_wait_for_more_than_are_reserved(autojump_clock: object) -> None:
     numbers = IdSequences(ids(PowerCut().layer()))
     assert not numbers.has(1)
-    with pytest.raises(NumbersExhausted):
+    with pytest.raises(IdsExhausted):
         numbers.job()
     given: list[int] = []
 
     async def owner(count: int) -> None:
         while not numbers.has(count):
-            assert await numbers.make(count)
+            assert await numbers.wait_for_ids(count)
         given.extend(numbers.job() for _ in range(count))
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(numbers.run, at_once)
+        nursery.start_soon(numbers.run, run_inline)
         async with trio.open_nursery() as owners:
             for count in (700, 700, 5000, 1, 700, 3000):
                 owners.start_soon(owner, count)
@@ -193,16 +193,16 @@ async def test_ids_are_refused_while_the_disk_takes_none_and_go_on_after_that(
     failing = FailingFiles(layer, 1, times=6, only={"write"}, errno=errno.ENOSPC)
     numbers = IdSequences(IdsFile(failing, DATA / "ids", TOPOLOGY))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(numbers.run, at_once)
-        assert not await numbers.make(1)
-        with pytest.raises(NumbersExhausted):
+        nursery.start_soon(numbers.run, run_inline)
+        assert not await numbers.wait_for_ids(1)
+        with pytest.raises(IdsExhausted):
             numbers.job()
-        assert not await numbers.make(1)
-        await trio.sleep(4 * RETRY)
-        assert await numbers.make(1)
+        assert not await numbers.wait_for_ids(1)
+        await trio.sleep(4 * RETRY_INTERVAL)
+        assert await numbers.wait_for_ids(1)
         assert numbers.job() == 1
         nursery.cancel_scope.cancel()
-    assert len([record for record in caplog.records if "no more job ids" in record.message]) == 1
+    assert len([record for record in caplog.records if "Cannot reserve more job ids" in record.message]) == 1
 
 
 @pytest.mark.parametrize("when", ["before", "torn", "after"])
@@ -232,9 +232,9 @@ def test_a_reservation_that_comes_after_the_last_word_is_not_written() -> None:
     with open_directory(layer, DATA, TOPOLOGY) as directory:
         mark = directory.ids
         mark.reserve(1001)
-        mark.settle(4)
+        mark.finalize(4)
         mark.reserve(1004)
         assert mark.end == 4
     mark.reserve(9001)
-    mark.settle(2)
+    mark.finalize(2)
     assert next_id(layer) == 4

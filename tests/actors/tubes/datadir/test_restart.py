@@ -13,7 +13,7 @@ import trio
 
 from actors.tubes import TubeClient
 from actors.tubes._datadir._directory import look
-from actors.tubes._datadir._ids import AHEAD
+from actors.tubes._datadir._ids import ID_BLOCK_SIZE
 from lifecycle import LocalFiles
 from tools.conformance import ROOT
 
@@ -90,7 +90,7 @@ async def test_ids_go_on_after_every_end_also_when_no_job_is_left(place: Path) -
                 assert last < job <= last + 1 + most
                 last, most = job, 0
                 await client.delete(job)
-        most = AHEAD if end == signal.SIGKILL else 0
+        most = ID_BLOCK_SIZE if end == signal.SIGKILL else 0
 
 
 @pytest.mark.row("tubes:C5")

@@ -9,8 +9,7 @@ import tracemalloc
 from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors.tubes._datadir import _topology
 from actors.tubes._datadir._topology import Topology, check_hash, difference, new_topology
@@ -115,7 +114,7 @@ def test_topologies_are_equal_when_their_fingerprints_are() -> None:
     assert len({one.fingerprint, *(other.fingerprint for other in others)}) == 5
     assert all(other != one for other in others)
     assert difference(one, others[0]) is None
-    assert difference(one, others[1]) == ("for partition 17 the slot", 1, 2)
+    assert difference(one, others[1]) == ("partition 17 in slot", 1, 2)
     assert difference(one, others[2]) == ("partitions", 4096, 4000)
     assert difference(one, others[3]) == ("slots", 4, 3)
 
@@ -123,15 +122,15 @@ def test_topologies_are_equal_when_their_fingerprints_are() -> None:
 @pytest.mark.parametrize(
     ("arguments", "problem"),
     [
-        ({"slots": 0}, "it has 0 slots for 4096 partitions, and must have 1 to 4096"),
-        ({"slots": 4097}, "it has 4097 slots for 4096 partitions, and must have 1 to 4096"),
-        ({"partitions": 0}, "it has 0 partitions, and must have 1 to 65536"),
-        ({"partitions": 65537}, "it has 65537 partitions, and must have 1 to 65536"),
-        ({"map": [0] * 3}, "its map has 3 entries for 4096 partitions"),
-        ({"map": [], "partitions": 0}, "its map has 0 entries, and must have 1 to 65536"),
-        ({"map": [0, -1], "partitions": 2}, "its map has the negative slot -1 for partition 1"),
-        ({"map": [0, 1], "partitions": 2}, "its map has slot 1 for partition 1, and the slots are 0 to 0"),
-        ({"map": [0, 0], "partitions": 2, "slots": 2}, "its map has no partition for slot 1"),
+        ({"slots": 0}, "slots must be from 1 to the partition count, 4096 (got 0)"),
+        ({"slots": 4097}, "slots must be from 1 to the partition count, 4096 (got 4097)"),
+        ({"partitions": 0}, "partitions must be from 1 to 65536 (got 0)"),
+        ({"partitions": 65537}, "partitions must be from 1 to 65536 (got 65537)"),
+        ({"map": [0] * 3}, "map has 3 entries for 4096 partitions"),
+        ({"map": [], "partitions": 0}, "map must have 1 to 65536 entries (got 0)"),
+        ({"map": [0, -1], "partitions": 2}, "map assigns partition 1 to negative slot -1"),
+        ({"map": [0, 1], "partitions": 2}, "map assigns partition 1 to slot 1 (expected 0 to 0)"),
+        ({"map": [0, 0], "partitions": 2, "slots": 2}, "map assigns no partition to slot 1"),
     ],
 )
 def test_what_can_be_no_topology_is_refused(arguments: dict[str, Any], problem: str) -> None:
@@ -154,4 +153,4 @@ def test_another_hash_function_is_noticed_before_anything_is_placed(monkeypatch:
     monkeypatch.setattr(_topology, "xxh3_64_intdigest", xxhash.xxh64_intdigest)
     with pytest.raises(HashBroken) as caught:
         new_topology()
-    assert str(caught.value).startswith("the hash of b'default' is cb14bd8a5c561c96 and must be 6c5b964d9473ac1a")
+    assert str(caught.value).startswith("The hash of b'default' is cb14bd8a5c561c96 (expected 6c5b964d9473ac1a)")

@@ -7,14 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors.tubes import DirectoryDamaged, TopologyDamaged, TopologyDiffers, TopologyTooNew, TubesError
 from actors.tubes._datadir._file_header import check_label, label_of
 from actors.tubes._datadir._ids_file import IdsFile, create_ids, read_ids
 from actors.tubes._datadir._topology import Topology, new_topology
-from actors.tubes._datadir._topology_file import LARGEST, decode_topology, encode_topology
+from actors.tubes._datadir._topology_file import MAX_TOPOLOGY_SIZE, decode_topology, encode_topology
 from lifecycle import LocalFiles
 from tools.conformance import ROOT
 
@@ -43,37 +42,40 @@ def changed(**values: Any) -> bytes:
 MISTAKES: dict[str, tuple[bytes, str]] = {
     "empty": (b"", "it is empty"),
     "blank": (b" \n", "it is empty"),
-    "cut": (TEXT[:-3], "it is no whole JSON: Expecting ',' delimiter at offset 251"),
-    "long": (b" " * LARGEST + b"{}", f"it has {LARGEST + 2} bytes, and no topology has more than {LARGEST}"),
-    "trailing data": (TEXT[:-1] + b"{}", "it goes on after its end, with '{}'"),
-    "a sign that is none": (TEXT.replace(b"xxh3", b"xxh\xb3"), "it has the byte 0xb3 at offset 31"),
-    "a list": (b"[1]", "it is [1] and must be an object"),
-    "lists without an end": (b"[" * 100_000, "it is no JSON that could be a topology"),
-    "a key twice": (TEXT.replace(b'"seed": 0', b'"seed": 0, "seed": 0'), "it has the key 'seed' twice"),
-    "an unknown key": (changed(owner=1), "it has the unknown key 'owner'"),
-    "no map": (changed(map="gone"), "it has no 'map'"),
-    "NaN": (changed(slots=float("nan")), "it has NaN, which is no number"),
-    "infinity": (changed(map=[0, float("inf")]), "it has Infinity, which is no number"),
-    "a fraction": (changed(slots=3.0), "its 'slots' is 3.0 and must be a whole number"),
-    "a truth": (changed(seed=False), "its 'seed' is False and must be a whole number"),
-    "no format": (changed(format=0), "its format is 0, which there has never been"),
-    "no cluster": (changed(cluster="main"), "its 'cluster' is 'main' and must be 32 hexadecimal digits"),
-    "a map that is none": (changed(map="0123"), "its 'map' is '0123' and must be a list"),
+    "cut": (TEXT[:-3], "invalid JSON: Expecting ',' delimiter at offset 251"),
+    "long": (
+        b" " * MAX_TOPOLOGY_SIZE + b"{}",
+        f"file size of {MAX_TOPOLOGY_SIZE + 2} bytes exceeds the maximum of {MAX_TOPOLOGY_SIZE}",
+    ),
+    "trailing data": (TEXT[:-1] + b"{}", "unexpected trailing data '{}'"),
+    "a sign that is none": (TEXT.replace(b"xxh3", b"xxh\xb3"), "non-ASCII byte 0xb3 at offset 31"),
+    "a list": (b"[1]", "expected a JSON object (got [1])"),
+    "lists without an end": (b"[" * 100_000, "JSON is nested too deeply or contains an oversized number"),
+    "a key twice": (TEXT.replace(b'"seed": 0', b'"seed": 0, "seed": 0'), "duplicate key 'seed'"),
+    "an unknown key": (changed(owner=1), "unknown key 'owner'"),
+    "no map": (changed(map="gone"), "missing key 'map'"),
+    "NaN": (changed(slots=float("nan")), "invalid number NaN"),
+    "infinity": (changed(map=[0, float("inf")]), "invalid number Infinity"),
+    "a fraction": (changed(slots=3.0), "'slots' must be an integer (got 3.0)"),
+    "a truth": (changed(seed=False), "'seed' must be an integer (got False)"),
+    "no format": (changed(format=0), "unknown format version 0"),
+    "no cluster": (changed(cluster="main"), "'cluster' must be 32 hexadecimal digits (got 'main')"),
+    "a map that is none": (changed(map="0123"), "'map' must be a list (got '0123')"),
     "a slot that is no number": (
         changed(map=[0, 1, "2", 0, 1, 2, 0, 1]),
-        "its map has '2' for partition 2, which is no whole number",
+        "map entry 2 must be an integer (got '2')",
     ),
-    "a short map": (changed(map=[0, 1, 2]), "its map has 3 entries for 8 partitions"),
-    "no partitions": (changed(map=[], partitions=0), "its map has 0 entries, and must have 1 to 65536"),
-    "a negative slot": (changed(map=[0, 1, 2, -1, 1, 2, 0, 1]), "its map has the negative slot -1 for partition 3"),
+    "a short map": (changed(map=[0, 1, 2]), "map has 3 entries for 8 partitions"),
+    "no partitions": (changed(map=[], partitions=0), "map must have 1 to 65536 entries (got 0)"),
+    "a negative slot": (changed(map=[0, 1, 2, -1, 1, 2, 0, 1]), "map assigns partition 3 to negative slot -1"),
     "a slot too many": (
         changed(map=[0, 1, 2, 0, 1, 2, 0, 3]),
-        "its map has slot 3 for partition 7, and the slots are 0 to 2",
+        "map assigns partition 7 to slot 3 (expected 0 to 2)",
     ),
-    "an idle slot": (changed(map=[0, 1] * 4), "its map has no partition for slot 2"),
+    "an idle slot": (changed(map=[0, 1] * 4), "map assigns no partition to slot 2"),
     "a changed map": (
         changed(map=[0, 1, 2, 0, 1, 2, 1, 0]),
-        f"its fingerprint is '{TOPOLOGY.fingerprint.hex()}', and that of its content is "
+        f"stored fingerprint '{TOPOLOGY.fingerprint.hex()}' does not match the computed "
         + Topology(TOPOLOGY.cluster, 3, (0, 1, 2, 0, 1, 2, 1, 0)).fingerprint.hex(),
     ),
 }
@@ -86,7 +88,7 @@ def test_each_mistake_has_its_own_message_with_the_file(name: str) -> None:
     with pytest.raises(TopologyDamaged) as caught:
         decode_topology(FILE, data)
     assert caught.value.problem == problem
-    assert str(caught.value).startswith("'/data/topology.json' is damaged, it")
+    assert str(caught.value).startswith(f"'/data/topology.json' is corrupt: {problem}")
     assert len({problem for _, problem in MISTAKES.values()}) >= len(MISTAKES) - 1  # empty and blank are one
 
 

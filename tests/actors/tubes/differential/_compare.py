@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from ._conversations import OBSERVER, Leave, Rest, Say, Talk, shorten
+from ._conversations import OBSERVER, ClientGroup, Leave, Rest, Say, shorten
 from ._differences import alike
 
 if TYPE_CHECKING:
@@ -41,7 +41,9 @@ async def converse(oracle: Connect, subjects: Sequence[Connect], script: Sequenc
     """
     failure: Exception | None = None
     async with trio.open_nursery() as nursery:
-        conversation = _Conversation([Talk(connect, nursery) for connect in (oracle, *subjects)], script, **options)
+        conversation = _Conversation(
+            [ClientGroup(connect, nursery) for connect in (oracle, *subjects)], script, **options
+        )
         try:
             await conversation.hold()
         except (AssertionError, TooSlow) as error:
@@ -54,7 +56,7 @@ async def converse(oracle: Connect, subjects: Sequence[Connect], script: Sequenc
 class _Conversation:
     def __init__(
         self,
-        talks: Sequence[Talk],
+        talks: Sequence[ClientGroup],
         script: Sequence[Step],
         *,
         figures: bool = True,
@@ -118,7 +120,7 @@ class _Conversation:
 
     async def _take(self, step: Step) -> None:
         if isinstance(step, Rest):
-            self._keep_time()
+            self._run_timers()
             self._beat += BEAT
             await trio.sleep_until(self._beat - 0.1)
             for talk in self._talks:
@@ -162,14 +164,14 @@ class _Conversation:
             if got != expected:
                 self._fail(number, expected, got)
 
-    def _keep_time(self, difference: str | None = None) -> None:
+    def _run_timers(self, difference: str | None = None) -> None:
         if self._is_timed and trio.current_time() > self._beat + SHARE:
             raise TooSlow(difference)
 
     def _fail(self, number: int, expected: object, got: object) -> None:
         heard = "\n".join(map(shorten, self._heard))
         difference = f"after\n{heard}\nthe reference says\n{shorten(expected)}\nand subject {number}\n{shorten(got)}"
-        self._keep_time(difference)
+        self._run_timers(difference)
         raise AssertionError(difference)
 
 

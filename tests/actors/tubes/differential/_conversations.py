@@ -71,7 +71,7 @@ OBSERVER = -1
 # ---------------------------------------------------------------- with one server
 
 
-class Talk:
+class ClientGroup:
     """Several clients of one server, who speak in turn."""
 
     def __init__(self, connect: Connect, nursery: trio.Nursery) -> None:

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import trio
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors.testing import eventually, open_test_system
 from actors.tubes import TubeClient, TubeTimedOut
@@ -79,9 +78,9 @@ async def work(client: TubeClient, number: int) -> None:
 def nobody_is_left(served: Served) -> bool:
     """Whether no connection has left anything behind but jobs."""
     served.check()
-    traffic = served.lobby.traffic
-    counts = (traffic.connections, traffic.producers, traffic.workers, traffic.waiting)
-    return counts == (0, 0, 0, 0) and not any(owner._guests for owner in served.owners.values())
+    counters = served.state.counters
+    counts = (counters.connections, counters.producers, counters.workers, counters.waiting)
+    return counts == (0, 0, 0, 0) and not any(owner._clients for owner in served.owners.values())
 
 
 @pytest.mark.row("tubes:H15")

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from actors.tubes._jobs._job import Job
 
 
-class Numbers:
+class FakeIdSequences:
     """The numbers of jobs and tubes, each from 1 without a gap."""
 
     def __init__(self) -> None:
@@ -37,7 +37,7 @@ class Numbers:
 
 
 @attrs.define(eq=False)
-class Shelf:
+class MemoryJournal:
     """A journal that keeps each job as it was noted last."""
 
     is_full: bool = False
@@ -60,23 +60,23 @@ class Shelf:
         del self.jobs[job.id]
 
 
-class Room:
+class StoreHarness:
     """A store with `default`, its desk, and guests who talk to it as clients do. It is checked after every step."""
 
-    def __init__(self, shelf: Shelf | None = None) -> None:
-        self.numbers = Numbers()
-        self.shelf = shelf
+    def __init__(self, journal: MemoryJournal | None = None) -> None:
+        self.numbers = FakeIdSequences()
+        self.journal = journal
         self.guests: dict[str, ClientState] = {}
         self.open(0.0)
 
     def open(self, now: float) -> None:
         """A new store, with what the journal has."""
-        self.store = TubeStore(self.numbers, self.shelf, now=now)
-        self.store.make(b"default").is_permanent = True
-        self.desk = CommandExecutor(self.store)
+        self.store = TubeStore(self.numbers, self.journal, now=now)
+        self.store.get_or_create(b"default").is_permanent = True
+        self.executor = CommandExecutor(self.store)
         self.guests.clear()
-        if self.shelf is not None:
-            self.store.restore(in_order(self.shelf.jobs.values()))
+        if self.journal is not None:
+            self.store.restore(in_order(self.journal.jobs.values()))
         self.check()
 
     def check(self) -> None:
@@ -98,7 +98,7 @@ class Room:
         data = line + b"\r\n" if body is None else b"%b %d\r\n%b\r\n" % (line, len(body), body)
         (command,) = CommandParser().receive(data)
         guest = self.guests[name]
-        replies = self.desk.answer(guest, [command])
+        replies = self.executor.execute(guest, [command])
         self.check()
         assert len(replies) == (0 if guest.is_waiting else 1)
         return replies[0] if replies else None
@@ -107,8 +107,8 @@ class Room:
         """Do what is due, at the moment at which it is."""
         store = self.store
         end = store.now + seconds
-        while store.agenda.next <= end:
-            store.advance(max(store.now, store.agenda.next))
+        while store.timers.next <= end:
+            store.advance(max(store.now, store.timers.next))
             self.check()
         store.advance(end)
         self.check()

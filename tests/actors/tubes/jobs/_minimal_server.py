@@ -17,22 +17,22 @@ from transport.beanstalk import (
     ListTubesWatched,
     ListTubeUsed,
     Quit,
+    _replies as protocol,
 )
-from transport.beanstalk import _replies as say
 
-from ._kit import Room
+from ._kit import StoreHarness
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
-class DeskServer:
+class MinimalServer:
     """Serves streams in memory, in a nursery of the test."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
-        self._room = Room()
-        self._guests: set[ClientState] = set()
+        self._room = StoreHarness()
+        self._clients: set[ClientState] = set()
 
     async def connect(self) -> trio.StapledStream[trio.abc.SendStream, trio.abc.ReceiveStream]:
         """The client's end of a new connection."""
@@ -42,7 +42,7 @@ class DeskServer:
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
         store, guest, parser = self._room.store, ClientState(stream), CommandParser()
-        self._guests.add(guest)
+        self._clients.add(guest)
         store.use(guest, b"default")
         store.watch(guest, b"default")
         async with stream:
@@ -50,9 +50,9 @@ class DeskServer:
                 replies = b"".join(self._replies(guest, parser.receive(data)))
                 if replies:
                     await stream.send_all(replies)
-        self._guests.discard(guest)
+        self._clients.discard(guest)
         store.leave(guest)
-        check(store, self._guests)
+        check(store, self._clients)
 
     def _replies(self, guest: ClientState, commands: list[Command]) -> Iterator[bytes]:
         store = self._room.store
@@ -61,15 +61,15 @@ class DeskServer:
                 case Quit():
                     raise AssertionError("nobody says that here")
                 case ListTubes():
-                    yield say.listing(store.tubes)
+                    yield protocol.listing(store.tubes)
                 case ListTubeUsed():
                     assert guest.used is not None
-                    yield say.USING % guest.used.name
+                    yield protocol.USING % guest.used.name
                 case ListTubesWatched():
-                    yield say.listing(tube.name for tube in guest.watched)
+                    yield protocol.listing(tube.name for tube in guest.watched)
                 case Ignore(name) if [tube.name for tube in guest.watched] == [name]:
-                    yield say.NOT_IGNORED
+                    yield protocol.NOT_IGNORED
                 case _:
-                    yield from self._room.desk.answer(guest, [command])
+                    yield from self._room.executor.execute(guest, [command])
             assert not guest.is_waiting
-            check(store, self._guests)
+            check(store, self._clients)

@@ -58,7 +58,7 @@ class Tube:
 
 
 @attrs.define(eq=False)
-class Guest:
+class Client:
     used: bytes | None
     watched: list[bytes]
     is_elsewhere: bool = False
@@ -71,7 +71,7 @@ class Model:
     """No room for anything but deletions."""
     jobs: list[Job] = attrs.Factory(list)
     tubes: dict[bytes, Tube] = attrs.Factory(dict)
-    guests: dict[Name, Guest] = attrs.Factory(dict)
+    guests: dict[Name, Client] = attrs.Factory(dict)
     waiting: list[Name] = attrs.Factory(list)
     """The first one first."""
     told: list[Told] = attrs.Factory(list)
@@ -193,17 +193,17 @@ class Model:
 
     def arrive(self, guest: Name) -> None:
         self.tubes.setdefault(b"default", Tube())
-        self.guests[guest] = Guest(b"default", [b"default"])
+        self.guests[guest] = Client(b"default", [b"default"])
 
     def leave(self, guest: Name) -> None:
-        self.withdraw(guest)
+        self.remove_waiter(guest)
         held = [job for job in self.jobs if job.state == "reserved" and job.guest == guest]
         for job in sorted(held, key=lambda job: job.taken):  # the one that it has had longest first
             self.make_ready(job)
         del self.guests[guest]
         self.drop_unwanted()
 
-    def stand(self, guest: Name) -> None:
+    def add_waiter(self, guest: Name) -> None:
         self.guests[guest].is_elsewhere = True
         job = self.best(guest)
         if job is None:
@@ -211,7 +211,7 @@ class Model:
         else:
             self.keep_for(guest, job)
 
-    def withdraw(self, guest: Name) -> None:
+    def remove_waiter(self, guest: Name) -> None:
         self.guests[guest].is_elsewhere = False
         if guest in self.waiting:
             self.waiting.remove(guest)
@@ -223,7 +223,7 @@ class Model:
         job = self.job(place[1])
         if job is not None and job.state == "offered" and job.place == place and job.guest != guest:
             self.take_over(guest, job)
-            self.withdraw(guest)
+            self.remove_waiter(guest)
             return job
         job = self.offer(guest)
         if job is None or job.place != place:
@@ -231,7 +231,7 @@ class Model:
             if job is None or job.place != place:
                 return None
         self.hand(guest, job)
-        self.withdraw(guest)  # what else it was offered is not wanted any more
+        self.remove_waiter(guest)  # what else it was offered is not wanted any more
         return job
 
     def take_away(self, job: Job) -> None:
@@ -239,7 +239,7 @@ class Model:
         loser, was_offered = job.guest, job.state == "offered"
         job.state, job.guest = "reserved", ""
         if was_offered:
-            self.stand(loser)
+            self.add_waiter(loser)
 
     def take_over(self, guest: Name, job: Job) -> bytes:
         self.take_away(job)

@@ -11,7 +11,7 @@ from tests.actors.tubes.differential._compare import converse
 from tests.actors.tubes.differential._conversations import Say, listen_to_all
 from tests.actors.tubes.differential._scripts import scripts, streams
 
-from ._minimal_server import DeskServer
+from ._minimal_server import MinimalServer
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -25,7 +25,7 @@ def program() -> None:
 def test_conversations(script: list[Say]) -> None:
     async def main() -> None:
         async with trio.open_nursery() as nursery:
-            await converse(oracle.connect, [DeskServer(nursery).connect], script, figures=False)
+            await converse(oracle.connect, [MinimalServer(nursery).connect], script, figures=False)
 
     with Beanstalkd() as oracle:
         trio.run(main)
@@ -37,7 +37,7 @@ def test_any_bytes(pieces: tuple[bytes, ...]) -> None:
     async def main() -> None:
         async with trio.open_nursery() as nursery:
             expected = await listen_to_all(oracle.connect, pieces)
-            assert await listen_to_all(DeskServer(nursery).connect, pieces) == expected
+            assert await listen_to_all(MinimalServer(nursery).connect, pieces) == expected
 
     with Beanstalkd() as oracle:
         trio.run(main)

@@ -7,13 +7,12 @@ from random import Random
 from typing import TYPE_CHECKING
 
 import pytest
-from hypothesis import settings
-from hypothesis import strategies as st
+from hypothesis import settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from actors.tubes._jobs._job import ID_BITS, ID_MASK
 
-from ._kit import Room, Shelf
+from ._kit import MemoryJournal, StoreHarness
 from ._model import Model
 
 if TYPE_CHECKING:
@@ -33,8 +32,8 @@ which = st.integers(0, 11)
 class Machine(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
-        self.shelf = Shelf()
-        self.room = Room(self.shelf)
+        self.journal = MemoryJournal()
+        self.harness = StoreHarness(self.journal)
         self.model = Model()
 
     @initialize(jobs=st.lists(st.tuples(tubes, priorities, delays, st.booleans()), min_size=4, max_size=12))
@@ -52,7 +51,7 @@ class Machine(RuleBasedStateMachine):
 
     def everybody_comes(self) -> None:
         for name in GUESTS:
-            self.room.arrive(name)
+            self.harness.arrive(name)
             self.model.arrive(name)
             if name != "dan":
                 self.watch(name, b"b")
@@ -61,24 +60,24 @@ class Machine(RuleBasedStateMachine):
     # ---------------------------------------------------------------- the two side by side
 
     def tick(self) -> None:
-        self.room.pass_time(MOMENT)
-        self.model.pass_time(self.room.store.now)
+        self.harness.pass_time(MOMENT)
+        self.model.pass_time(self.harness.store.now)
         self.compare()
 
     def compare(self) -> None:
         """Who was told what; and, by `check` in the room, that all is where it should be."""
-        told = self.room.told()
+        told = self.harness.told()
         assert told == self.model.told
-        assert self.room.offered() == self.model.offered
+        assert self.harness.offered() == self.model.offered
         self.model.told.clear()
         self.model.offered.clear()
         for guest, _ in told:
             if self.model.guests[guest].is_elsewhere:  # it looks at all owners again
-                self.room.store.withdraw(self.room.guests[guest])
-                self.model.withdraw(guest)
-        assert set(self.room.store.tubes) == set(self.model.tubes)
+                self.harness.store.remove_waiter(self.harness.guests[guest])
+                self.model.remove_waiter(guest)
+        assert set(self.harness.store.tubes) == set(self.model.tubes)
         assert {job.id: job.state for job in self.model.jobs} == {
-            number: job.state for number, job in self.room.store.jobs.items()
+            number: job.state for number, job in self.harness.store.jobs.items()
         }
 
     def do(self, guest: str, line: bytes, expected: Callable[[], bytes | None], body: bytes | None = None) -> None:
@@ -86,7 +85,7 @@ class Machine(RuleBasedStateMachine):
         self.tick()
         if guest in self.model.waiting or self.model.offer(guest):
             return
-        assert self.room.say(guest, line, body) == expected()
+        assert self.harness.say(guest, line, body) == expected()
         self.compare()
 
     def number(self, which: int, *states: str, guest: str = "") -> int:
@@ -183,37 +182,37 @@ class Machine(RuleBasedStateMachine):
     @rule(guest=guests)
     def leave_and_come_back(self, guest: str) -> None:
         self.tick()
-        self.room.leave(guest)
+        self.harness.leave(guest)
         self.model.leave(guest)
         self.compare()
-        self.room.arrive(guest)
+        self.harness.arrive(guest)
         self.model.arrive(guest)
         self.watch(guest, b"a")
 
     @rule(guest=guests)
-    def give_up(self, guest: str) -> None:
+    def abort(self, guest: str) -> None:
         """Its time-out is over, or another owner has served it."""
         self.tick()
         waits = guest in self.model.waiting or self.model.offer(guest) is not None
-        assert self.room.store.withdraw(self.room.guests[guest]) == waits
-        self.model.withdraw(guest)
-        self.room.check()
+        assert self.harness.store.remove_waiter(self.harness.guests[guest]) == waits
+        self.model.remove_waiter(guest)
+        self.harness.check()
         self.compare()
 
     @rule(guest=guests)
-    def stand(self, guest: str) -> None:
-        self.give_up(guest)
+    def add_waiter(self, guest: str) -> None:
+        self.abort(guest)
         if self.model.soonest(guest) - 1 > self.model.now:  # else a session is told at once, and does not wait
-            self.room.store.stand(self.room.guests[guest], 1)
-            self.model.stand(guest)
-            self.room.check()
+            self.harness.store.add_waiter(self.harness.guests[guest], 1)
+            self.model.add_waiter(guest)
+            self.harness.check()
             self.compare()
 
     @rule(guest=guests, wants_offer=st.booleans(), is_late=st.booleans())
     def claim(self, guest: str, wants_offer: bool, is_late: bool) -> None:
         """What was offered, or the best that there is; or something that is gone."""
         self.tick()
-        best = self.room.store.best(self.room.guests[guest])
+        best = self.harness.store.best(self.harness.guests[guest])
         expected = self.model.best(guest)
         assert best == (None if expected is None else expected.priority << ID_BITS | expected.id)
         offer = self.model.offer(guest)
@@ -223,12 +222,12 @@ class Machine(RuleBasedStateMachine):
             return
         if is_late:
             best += 1
-        job = self.room.store.claim(self.room.guests[guest], best)
+        job = self.harness.store.claim(self.harness.guests[guest], best)
         claimed = self.model.claim(guest, (best >> ID_BITS, best & ID_MASK))
         assert (job and job.id) == (claimed and claimed.id)
         if job is not None:
-            self.room.store.withdraw(self.room.guests[guest])
-        self.room.check()
+            self.harness.store.remove_waiter(self.harness.guests[guest])
+        self.harness.check()
         self.compare()
 
     # ---------------------------------------------------------------- time, and the journal
@@ -239,36 +238,36 @@ class Machine(RuleBasedStateMachine):
         dues = [when for when, _, _ in self.model.events() if when <= self.model.now + seconds]
         if len(set(dues)) < len(dues):
             self.nobody_waits()
-        self.room.pass_time(seconds)
-        self.model.pass_time(self.room.store.now)
+        self.harness.pass_time(seconds)
+        self.model.pass_time(self.harness.store.now)
         self.compare()
 
     @rule(seconds=st.sampled_from([1.5, 4, 60]))
     def oversleep(self, seconds: float) -> None:
         """Everything that was due meanwhile is done at once, late."""
         self.nobody_waits()
-        now = self.room.store.now + seconds
-        self.room.store.advance(now)
-        self.room.check()
+        now = self.harness.store.now + seconds
+        self.harness.store.advance(now)
+        self.harness.check()
         self.model.pass_time(now)
         self.compare()
 
     def nobody_waits(self) -> None:
         for guest in list(self.model.waiting):
-            self.give_up(guest)
+            self.abort(guest)
 
     @rule(is_full=st.booleans())
     def fill(self, is_full: bool) -> None:
-        self.shelf.is_full = self.model.is_full = is_full
+        self.journal.is_full = self.model.is_full = is_full
 
     @precondition(lambda self: self.model.jobs)
     @rule()
     def restart(self) -> None:
         """What the journal has is what there is; nobody is there any more."""
-        self.model.restart(self.room.store.now + MOMENT)
-        self.room.open(self.model.now)
+        self.model.restart(self.harness.store.now + MOMENT)
+        self.harness.open(self.model.now)
         for job in self.model.jobs:
-            kept = self.room.store.jobs[job.id]
+            kept = self.harness.store.jobs[job.id]
             assert (job.priority, job.delay, job.ttr, job.body) == (kept.priority, kept.delay, kept.ttr, kept.body)
             assert (job.buries, job.releases, job.kicks, job.created) == (
                 kept.buries, kept.releases, kept.kicks, kept.created,

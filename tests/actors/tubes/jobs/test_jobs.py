@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from ._kit import Room, Shelf
+from ._kit import MemoryJournal, StoreHarness
 
 INSERTED = [b"INSERTED %d\r\n" % number for number in range(20)]
 
 
 @pytest.fixture
-def room() -> Room:
+def harness() -> StoreHarness:
     """A producer and two workers, all on `default`."""
-    room = Room()
-    room.arrive("producer", "worker", "other")
-    return room
+    harness = StoreHarness()
+    harness.arrive("producer", "worker", "other")
+    return harness
 
 
 def reserved(number: int, body: bytes = b"") -> bytes:
@@ -25,17 +25,17 @@ def found(number: int, body: bytes = b"") -> bytes:
     return b"FOUND %d %d\r\n%b\r\n" % (number, len(body), body)
 
 
-def put(room: Room, *jobs: bytes) -> None:
+def put(harness: StoreHarness, *jobs: bytes) -> None:
     """Jobs, each given by the numbers before its size."""
     for numbers in jobs:
-        reply = room.say("producer", b"put " + numbers, b"")
+        reply = harness.say("producer", b"put " + numbers, b"")
         assert reply is not None
         assert reply.startswith(b"INSERTED")
 
 
-def figure(room: Room, what: bytes, key: str) -> str:
+def figure(harness: StoreHarness, what: bytes, key: str) -> str:
     """One line of `stats-job` or `stats-tube`."""
-    reply = room.say("producer", b"stats-" + what)
+    reply = harness.say("producer", b"stats-" + what)
     assert reply is not None
     lines = dict(line.split(": ", 1) for line in reply.decode().split("\n") if ": " in line)
     return lines[key]
@@ -44,290 +44,290 @@ def figure(room: Room, what: bytes, key: str) -> str:
 # ---------------------------------------------------------------- the order
 
 
-def test_the_next_job_has_the_least_priority_then_the_least_id_over_all_watched_tubes(room: Room) -> None:
+def test_the_next_job_has_the_least_priority_then_the_least_id_over_all_watched_tubes(harness: StoreHarness) -> None:
     order = [(b"a", 5), (b"b", 1), (b"default", 5), (b"a", 1), (b"unseen", 0), (b"b", 0), (b"default", 2**32 - 1)]
     for tube, priority in order:
-        room.say("producer", b"use " + tube)
-        put(room, b"%d 0 9" % priority)
-    room.say("worker", b"watch a")
-    room.say("worker", b"watch b")
-    replies = [room.say("worker", b"reserve-with-timeout 0") for _ in range(7)]
+        harness.say("producer", b"use " + tube)
+        put(harness, b"%d 0 9" % priority)
+    harness.say("worker", b"watch a")
+    harness.say("worker", b"watch b")
+    replies = [harness.say("worker", b"reserve-with-timeout 0") for _ in range(7)]
     assert replies == [*map(reserved, (6, 2, 4, 1, 3, 7)), b"TIMED_OUT\r\n"]
 
 
-def test_a_job_that_comes_back_takes_its_old_place(room: Room) -> None:
-    put(room, b"1 0 3", b"1 0 3", b"1 0 3", b"1 1 3")
-    room.say("worker", b"reserve")
-    room.say("worker", b"release 1 1 0")
-    assert room.say("producer", b"peek-ready") == found(1)
-    room.say("worker", b"reserve")
-    room.say("worker", b"bury 1 1")
-    assert room.say("producer", b"peek-ready") == found(2)
-    room.say("producer", b"kick 1")
-    assert room.say("producer", b"peek-ready") == found(1)
-    room.say("worker", b"reserve")
-    room.pass_time(3)
-    assert room.say("producer", b"peek-ready") == found(1)
-    put(room, b"1 0 3")
-    order = [room.say("worker", b"reserve-with-timeout 0") for _ in range(5)]
+def test_a_job_that_comes_back_takes_its_old_place(harness: StoreHarness) -> None:
+    put(harness, b"1 0 3", b"1 0 3", b"1 0 3", b"1 1 3")
+    harness.say("worker", b"reserve")
+    harness.say("worker", b"release 1 1 0")
+    assert harness.say("producer", b"peek-ready") == found(1)
+    harness.say("worker", b"reserve")
+    harness.say("worker", b"bury 1 1")
+    assert harness.say("producer", b"peek-ready") == found(2)
+    harness.say("producer", b"kick 1")
+    assert harness.say("producer", b"peek-ready") == found(1)
+    harness.say("worker", b"reserve")
+    harness.pass_time(3)
+    assert harness.say("producer", b"peek-ready") == found(1)
+    put(harness, b"1 0 3")
+    order = [harness.say("worker", b"reserve-with-timeout 0") for _ in range(5)]
     assert order == list(map(reserved, (1, 2, 3, 4, 5)))  # 4 was delayed, and overtakes 5
 
 
-def test_delayed_jobs_are_ready_one_by_one_and_priority_counts_from_then(room: Room) -> None:
-    assert room.say("worker", b"reserve") is None
-    put(room, b"20 1 9")
-    room.pass_time(0.25)
-    put(room, b"10 1 9")
-    room.pass_time(2)
-    assert room.told() == [("worker", 1)]  # who waits takes the first that is ready
-    put(room, b"20 1 9")
-    room.pass_time(0.25)
-    put(room, b"10 1 9")
-    room.pass_time(2)
-    assert [room.say("other", b"reserve") for _ in range(3)] == [reserved(2), reserved(4), reserved(3)]
+def test_delayed_jobs_are_ready_one_by_one_and_priority_counts_from_then(harness: StoreHarness) -> None:
+    assert harness.say("worker", b"reserve") is None
+    put(harness, b"20 1 9")
+    harness.pass_time(0.25)
+    put(harness, b"10 1 9")
+    harness.pass_time(2)
+    assert harness.told() == [("worker", 1)]  # who waits takes the first that is ready
+    put(harness, b"20 1 9")
+    harness.pass_time(0.25)
+    put(harness, b"10 1 9")
+    harness.pass_time(2)
+    assert [harness.say("other", b"reserve") for _ in range(3)] == [reserved(2), reserved(4), reserved(3)]
 
 
-def test_those_who_wait_are_served_in_their_order(room: Room) -> None:
-    assert room.say("worker", b"reserve") is None
-    assert room.say("other", b"reserve-with-timeout 100") is None
-    put(room, b"9 0 9", b"0 0 9")
-    assert room.told() == [("worker", 1), ("other", 2)]
+def test_those_who_wait_are_served_in_their_order(harness: StoreHarness) -> None:
+    assert harness.say("worker", b"reserve") is None
+    assert harness.say("other", b"reserve-with-timeout 100") is None
+    put(harness, b"9 0 9", b"0 0 9")
+    assert harness.told() == [("worker", 1), ("other", 2)]
 
 
-def test_who_waits_at_several_tubes_is_served_once(room: Room) -> None:
-    room.say("worker", b"watch a")
-    assert room.say("worker", b"reserve") is None
-    assert figure(room, b"tube a", "current-waiting") == figure(room, b"tube default", "current-waiting") == "1"
-    put(room, b"0 0 9", b"0 0 9")
-    assert room.told() == [("worker", 1)]
-    assert figure(room, b"tube a", "current-waiting") == figure(room, b"tube default", "current-waiting") == "0"
-    assert figure(room, b"job 2", "state") == "ready"
+def test_who_waits_at_several_tubes_is_served_once(harness: StoreHarness) -> None:
+    harness.say("worker", b"watch a")
+    assert harness.say("worker", b"reserve") is None
+    assert figure(harness, b"tube a", "current-waiting") == figure(harness, b"tube default", "current-waiting") == "1"
+    put(harness, b"0 0 9", b"0 0 9")
+    assert harness.told() == [("worker", 1)]
+    assert figure(harness, b"tube a", "current-waiting") == figure(harness, b"tube default", "current-waiting") == "0"
+    assert figure(harness, b"job 2", "state") == "ready"
 
 
 # ---------------------------------------------------------------- the time of a worker
 
 
-def test_a_job_is_taken_back_when_its_time_is_over(room: Room) -> None:
-    put(room, b"7 0 2")
-    room.say("worker", b"reserve")
-    assert room.say("other", b"reserve") is None
-    room.pass_time(1.99)
-    assert room.told() == []
-    room.pass_time(0.02)
-    assert room.told() == [("other", 1)]
-    assert (figure(room, b"job 1", "timeouts"), figure(room, b"job 1", "pri")) == ("1", "7")
+def test_a_job_is_taken_back_when_its_time_is_over(harness: StoreHarness) -> None:
+    put(harness, b"7 0 2")
+    harness.say("worker", b"reserve")
+    assert harness.say("other", b"reserve") is None
+    harness.pass_time(1.99)
+    assert harness.told() == []
+    harness.pass_time(0.02)
+    assert harness.told() == [("other", 1)]
+    assert (figure(harness, b"job 1", "timeouts"), figure(harness, b"job 1", "pri")) == ("1", "7")
     for line in (b"touch 1", b"release 1 0 0", b"bury 1 0", b"delete 1"):
-        assert room.say("worker", line) == b"NOT_FOUND\r\n"
+        assert harness.say("worker", line) == b"NOT_FOUND\r\n"
 
 
-def test_who_is_late_may_still_delete_a_job_that_nobody_took(room: Room) -> None:
-    put(room, b"0 0 1")
-    room.say("worker", b"reserve")
-    room.pass_time(5)
-    assert room.say("worker", b"touch 1") == b"NOT_FOUND\r\n"
-    assert room.say("worker", b"delete 1") == b"DELETED\r\n"
+def test_who_is_late_may_still_delete_a_job_that_nobody_took(harness: StoreHarness) -> None:
+    put(harness, b"0 0 1")
+    harness.say("worker", b"reserve")
+    harness.pass_time(5)
+    assert harness.say("worker", b"touch 1") == b"NOT_FOUND\r\n"
+    assert harness.say("worker", b"delete 1") == b"DELETED\r\n"
 
 
-def test_deadline_soon_comes_a_second_before_the_end_to_who_waits(room: Room) -> None:
-    put(room, b"0 0 3")
-    room.say("worker", b"reserve")
-    assert room.say("worker", b"reserve") is None
-    room.pass_time(1.9)
-    assert room.told() == []
-    room.pass_time(0.1)
-    assert room.told() == [("worker", None)]
+def test_deadline_soon_comes_a_second_before_the_end_to_who_waits(harness: StoreHarness) -> None:
+    put(harness, b"0 0 3")
+    harness.say("worker", b"reserve")
+    assert harness.say("worker", b"reserve") is None
+    harness.pass_time(1.9)
+    assert harness.told() == []
+    harness.pass_time(0.1)
+    assert harness.told() == [("worker", None)]
     # Not limited in number, and before TIMED_OUT.
-    assert [room.say("worker", b"reserve-with-timeout 0") for _ in range(3)] == [b"DEADLINE_SOON\r\n"] * 3
-    assert room.say("other", b"reserve-with-timeout 0") == b"TIMED_OUT\r\n"
+    assert [harness.say("worker", b"reserve-with-timeout 0") for _ in range(3)] == [b"DEADLINE_SOON\r\n"] * 3
+    assert harness.say("other", b"reserve-with-timeout 0") == b"TIMED_OUT\r\n"
     # Touching ends it.
-    assert room.say("worker", b"touch 1") == b"TOUCHED\r\n"
-    assert room.say("worker", b"reserve-with-timeout 0") == b"TIMED_OUT\r\n"
+    assert harness.say("worker", b"touch 1") == b"TOUCHED\r\n"
+    assert harness.say("worker", b"reserve-with-timeout 0") == b"TIMED_OUT\r\n"
 
 
-def test_who_waits_after_a_touch_is_warned_a_second_before_the_new_end(room: Room) -> None:
-    put(room, b"0 0 4")
-    room.say("worker", b"reserve")
-    room.pass_time(2)
-    room.say("worker", b"touch 1")
-    assert room.say("worker", b"reserve") is None
-    room.pass_time(2.9)  # the end that it had before is over
-    assert room.told() == []
-    room.pass_time(0.1)
-    assert room.told() == [("worker", None)]
+def test_who_waits_after_a_touch_is_warned_a_second_before_the_new_end(harness: StoreHarness) -> None:
+    put(harness, b"0 0 4")
+    harness.say("worker", b"reserve")
+    harness.pass_time(2)
+    harness.say("worker", b"touch 1")
+    assert harness.say("worker", b"reserve") is None
+    harness.pass_time(2.9)  # the end that it had before is over
+    assert harness.told() == []
+    harness.pass_time(0.1)
+    assert harness.told() == [("worker", None)]
 
 
-def test_a_ready_job_comes_before_deadline_soon(room: Room) -> None:
-    put(room, b"0 0 2", b"0 0 2")
-    room.say("worker", b"reserve")
-    room.pass_time(1.3)
-    assert room.say("worker", b"reserve") == reserved(2)
+def test_a_ready_job_comes_before_deadline_soon(harness: StoreHarness) -> None:
+    put(harness, b"0 0 2", b"0 0 2")
+    harness.say("worker", b"reserve")
+    harness.pass_time(1.3)
+    assert harness.say("worker", b"reserve") == reserved(2)
 
 
-def test_with_one_second_the_deadline_is_always_soon(room: Room) -> None:
-    put(room, b"0 0 0")  # 0 means 1
-    assert figure(room, b"job 1", "ttr") == "1"
-    room.say("worker", b"reserve")
-    assert room.say("worker", b"reserve") == b"DEADLINE_SOON\r\n"
-    room.pass_time(1)
-    assert room.say("worker", b"reserve") == reserved(1)
-    assert figure(room, b"job 1", "timeouts") == "1"
+def test_with_one_second_the_deadline_is_always_soon(harness: StoreHarness) -> None:
+    put(harness, b"0 0 0")  # 0 means 1
+    assert figure(harness, b"job 1", "ttr") == "1"
+    harness.say("worker", b"reserve")
+    assert harness.say("worker", b"reserve") == b"DEADLINE_SOON\r\n"
+    harness.pass_time(1)
+    assert harness.say("worker", b"reserve") == reserved(1)
+    assert figure(harness, b"job 1", "timeouts") == "1"
 
 
-def test_a_deadline_soon_disregards_that_a_tube_is_paused(room: Room) -> None:
-    put(room, b"0 0 2", b"0 0 2")
-    room.say("worker", b"reserve")
-    room.say("producer", b"pause-tube default 100")
-    room.pass_time(1.5)
-    assert room.say("worker", b"reserve") == b"DEADLINE_SOON\r\n"
+def test_a_deadline_soon_disregards_that_a_tube_is_paused(harness: StoreHarness) -> None:
+    put(harness, b"0 0 2", b"0 0 2")
+    harness.say("worker", b"reserve")
+    harness.say("producer", b"pause-tube default 100")
+    harness.pass_time(1.5)
+    assert harness.say("worker", b"reserve") == b"DEADLINE_SOON\r\n"
 
 
 # ---------------------------------------------------------------- who may do what
 
 
-def test_only_the_holder_releases_buries_and_touches(room: Room) -> None:
-    put(room, b"0 0 9")
+def test_only_the_holder_releases_buries_and_touches(harness: StoreHarness) -> None:
+    put(harness, b"0 0 9")
     for name in ("worker", "other"):
         for line in (b"touch 1", b"release 1 0 0", b"bury 1 0"):
-            assert room.say(name, line) == b"NOT_FOUND\r\n"
-        room.say("worker", b"reserve-job 1")
-    assert room.say("other", b"delete 1") == b"NOT_FOUND\r\n"
-    assert room.say("other", b"reserve-job 1") == room.say("worker", b"reserve-job 1") == b"NOT_FOUND\r\n"
-    assert room.say("other", b"peek 1") == found(1)
-    assert room.say("worker", b"delete 1") == b"DELETED\r\n"
+            assert harness.say(name, line) == b"NOT_FOUND\r\n"
+        harness.say("worker", b"reserve-job 1")
+    assert harness.say("other", b"delete 1") == b"NOT_FOUND\r\n"
+    assert harness.say("other", b"reserve-job 1") == harness.say("worker", b"reserve-job 1") == b"NOT_FOUND\r\n"
+    assert harness.say("other", b"peek 1") == found(1)
+    assert harness.say("worker", b"delete 1") == b"DELETED\r\n"
 
 
-def test_anyone_deletes_what_nobody_holds_in_any_tube(room: Room) -> None:
-    room.say("producer", b"use elsewhere")
-    put(room, b"0 0 9", b"0 9 9", b"0 0 9")
-    room.say("worker", b"reserve-job 3")
-    room.say("worker", b"bury 3 0")
-    assert [room.say("other", b"delete %d" % number) for number in (1, 2, 3, 3)] == [
+def test_anyone_deletes_what_nobody_holds_in_any_tube(harness: StoreHarness) -> None:
+    harness.say("producer", b"use elsewhere")
+    put(harness, b"0 0 9", b"0 9 9", b"0 0 9")
+    harness.say("worker", b"reserve-job 3")
+    harness.say("worker", b"bury 3 0")
+    assert [harness.say("other", b"delete %d" % number) for number in (1, 2, 3, 3)] == [
         b"DELETED\r\n", b"DELETED\r\n", b"DELETED\r\n", b"NOT_FOUND\r\n",
     ]  # fmt: skip
 
 
-def test_a_job_reserved_by_its_id_is_ready_when_it_comes_back(room: Room) -> None:
-    room.say("producer", b"use elsewhere")
-    put(room, b"3 50 2", b"4 0 2")
-    room.say("producer", b"pause-tube elsewhere 100")
-    room.say("worker", b"reserve-job 2")
-    room.say("worker", b"bury 2 6")
-    assert [room.say("worker", b"reserve-job %d" % number) for number in (1, 2)] == [reserved(1), reserved(2)]
-    room.pass_time(2)
-    assert [figure(room, b"job %d" % number, "state") for number in (1, 2)] == ["ready", "ready"]
-    assert [figure(room, b"job 1", key) for key in ("pri", "delay", "reserves")] == ["3", "50", "1"]
-    assert [figure(room, b"job 2", key) for key in ("pri", "buries", "kicks")] == ["6", "1", "0"]
+def test_a_job_reserved_by_its_id_is_ready_when_it_comes_back(harness: StoreHarness) -> None:
+    harness.say("producer", b"use elsewhere")
+    put(harness, b"3 50 2", b"4 0 2")
+    harness.say("producer", b"pause-tube elsewhere 100")
+    harness.say("worker", b"reserve-job 2")
+    harness.say("worker", b"bury 2 6")
+    assert [harness.say("worker", b"reserve-job %d" % number) for number in (1, 2)] == [reserved(1), reserved(2)]
+    harness.pass_time(2)
+    assert [figure(harness, b"job %d" % number, "state") for number in (1, 2)] == ["ready", "ready"]
+    assert [figure(harness, b"job 1", key) for key in ("pri", "delay", "reserves")] == ["3", "50", "1"]
+    assert [figure(harness, b"job 2", key) for key in ("pri", "buries", "kicks")] == ["6", "1", "0"]
 
 
-def test_a_client_that_leaves_gives_its_jobs_back_at_once_and_uncounted(room: Room) -> None:
-    put(room, b"0 0 3600", b"0 0 3600")
-    room.say("worker", b"reserve")
-    room.leave("worker")
-    assert room.say("producer", b"peek-ready") == found(1)
-    assert [figure(room, b"job 1", key) for key in ("reserves", "timeouts", "releases")] == ["1", "0", "0"]
+def test_a_client_that_leaves_gives_its_jobs_back_at_once_and_uncounted(harness: StoreHarness) -> None:
+    put(harness, b"0 0 3600", b"0 0 3600")
+    harness.say("worker", b"reserve")
+    harness.leave("worker")
+    assert harness.say("producer", b"peek-ready") == found(1)
+    assert [figure(harness, b"job 1", key) for key in ("reserves", "timeouts", "releases")] == ["1", "0", "0"]
 
 
-def test_who_waits_gets_what_the_one_who_left_had_longest(room: Room) -> None:
+def test_who_waits_gets_what_the_one_who_left_had_longest(harness: StoreHarness) -> None:
     """One job after the other is ready, as in the reference server; its priority does not count then."""
     for priority in (5, 0):
-        put(room, b"%d 0 9" % priority)
-        room.say("worker", b"reserve")
-    assert room.say("other", b"reserve") is None
-    room.leave("worker")
-    assert room.told() == [("other", 1)]
+        put(harness, b"%d 0 9" % priority)
+        harness.say("worker", b"reserve")
+    assert harness.say("other", b"reserve") is None
+    harness.leave("worker")
+    assert harness.told() == [("other", 1)]
 
 
-def test_a_client_that_leaves_while_it_waits_is_given_nothing(room: Room) -> None:
-    assert room.say("worker", b"reserve") is None
-    room.leave("worker")
-    put(room, b"0 0 9")
-    assert room.told() == []
-    assert figure(room, b"job 1", "reserves") == "0"
+def test_a_client_that_leaves_while_it_waits_is_given_nothing(harness: StoreHarness) -> None:
+    assert harness.say("worker", b"reserve") is None
+    harness.leave("worker")
+    put(harness, b"0 0 9")
+    assert harness.told() == []
+    assert figure(harness, b"job 1", "reserves") == "0"
 
 
 # ---------------------------------------------------------------- buried and delayed
 
 
-def test_kick_takes_buried_jobs_in_the_order_of_their_burial_and_else_delayed_ones(room: Room) -> None:
-    put(room, b"0 0 9", b"0 0 9", b"0 0 9", b"0 20 9", b"0 10 9")
+def test_kick_takes_buried_jobs_in_the_order_of_their_burial_and_else_delayed_ones(harness: StoreHarness) -> None:
+    put(harness, b"0 0 9", b"0 0 9", b"0 0 9", b"0 20 9", b"0 10 9")
     for number in (3, 1, 2):
-        room.say("worker", b"reserve-job %d" % number)
-        room.say("worker", b"bury %d %d" % (number, 10 - number))
-    assert room.say("producer", b"peek-buried") == found(3)
-    assert room.say("producer", b"peek-delayed") == found(5)
-    assert room.say("producer", b"kick 2") == b"KICKED 2\r\n"
-    assert room.say("producer", b"peek-buried") == found(2)
-    assert room.say("producer", b"peek-ready") == found(3)  # by the priority that the burial gave it
-    assert room.say("producer", b"kick 5") == b"KICKED 1\r\n"
-    assert room.say("producer", b"kick 1") == b"KICKED 1\r\n"
-    assert room.say("producer", b"peek-delayed") == found(4)
-    assert (figure(room, b"job 5", "kicks"), figure(room, b"job 5", "delay")) == ("1", "10")
-    assert room.say("other", b"kick-job 4") == b"KICKED\r\n"
-    assert room.say("other", b"kick-job 4") == room.say("other", b"kick-job 99") == b"NOT_FOUND\r\n"
-    assert room.say("producer", b"kick 9") == b"KICKED 0\r\n"
+        harness.say("worker", b"reserve-job %d" % number)
+        harness.say("worker", b"bury %d %d" % (number, 10 - number))
+    assert harness.say("producer", b"peek-buried") == found(3)
+    assert harness.say("producer", b"peek-delayed") == found(5)
+    assert harness.say("producer", b"kick 2") == b"KICKED 2\r\n"
+    assert harness.say("producer", b"peek-buried") == found(2)
+    assert harness.say("producer", b"peek-ready") == found(3)  # by the priority that the burial gave it
+    assert harness.say("producer", b"kick 5") == b"KICKED 1\r\n"
+    assert harness.say("producer", b"kick 1") == b"KICKED 1\r\n"
+    assert harness.say("producer", b"peek-delayed") == found(4)
+    assert (figure(harness, b"job 5", "kicks"), figure(harness, b"job 5", "delay")) == ("1", "10")
+    assert harness.say("other", b"kick-job 4") == b"KICKED\r\n"
+    assert harness.say("other", b"kick-job 4") == harness.say("other", b"kick-job 99") == b"NOT_FOUND\r\n"
+    assert harness.say("producer", b"kick 9") == b"KICKED 0\r\n"
 
 
 def test_a_full_disk_refuses_and_changes_nothing() -> None:
-    shelf = Shelf()
-    room = Room(shelf)
-    room.arrive("producer", "worker")
-    put(room, b"0 0 9", b"0 0 9", b"0 5 9")
-    room.say("worker", b"reserve")
-    shelf.is_full = True
-    before = room.say("worker", b"stats-job 1")
+    journal = MemoryJournal()
+    harness = StoreHarness(journal)
+    harness.arrive("producer", "worker")
+    put(harness, b"0 0 9", b"0 0 9", b"0 5 9")
+    harness.say("worker", b"reserve")
+    journal.is_full = True
+    before = harness.say("worker", b"stats-job 1")
     for line in (b"release 1 5 0", b"release 1 5 5", b"bury 1 5", b"kick 1", b"kick-job 3", b"reserve-job 3"):
-        assert room.say("worker", line) == b"OUT_OF_MEMORY\r\n"
-    assert room.say("producer", b"put 0 0 1", b"") == b"OUT_OF_MEMORY\r\n"
-    assert room.say("worker", b"stats-job 1") == before
-    assert room.say("worker", b"delete 1") == b"DELETED\r\n"
-    assert room.say("worker", b"reserve-job 2").startswith(b"RESERVED 2 ")  # after a crash it is ready anyway
-    shelf.is_full = False
-    assert room.say("producer", b"put 0 0 1", b"") == INSERTED[4]
+        assert harness.say("worker", line) == b"OUT_OF_MEMORY\r\n"
+    assert harness.say("producer", b"put 0 0 1", b"") == b"OUT_OF_MEMORY\r\n"
+    assert harness.say("worker", b"stats-job 1") == before
+    assert harness.say("worker", b"delete 1") == b"DELETED\r\n"
+    assert harness.say("worker", b"reserve-job 2").startswith(b"RESERVED 2 ")  # after a crash it is ready anyway
+    journal.is_full = False
+    assert harness.say("producer", b"put 0 0 1", b"") == INSERTED[4]
 
 
 def test_buried_jobs_keep_their_order_over_any_number_of_starts() -> None:
-    room = Room(Shelf())
-    room.arrive("producer", "worker")
-    put(room, *[b"0 0 9"] * 6)
+    harness = StoreHarness(MemoryJournal())
+    harness.arrive("producer", "worker")
+    put(harness, *[b"0 0 9"] * 6)
 
     def bury(*numbers: int) -> None:
         for number in numbers:
-            room.say("worker", b"reserve-job %d" % number)
-            room.say("worker", b"bury %d 0" % number)
+            harness.say("worker", b"reserve-job %d" % number)
+            harness.say("worker", b"bury %d 0" % number)
 
     bury(6, 5, 4, 3)
-    room.say("producer", b"kick 2")
+    harness.say("producer", b"kick 2")
     for more in (2, 1):
-        room.open(room.store.now + 1)
-        room.arrive("producer", "worker")
+        harness.open(harness.store.now + 1)
+        harness.arrive("producer", "worker")
         bury(more)
-    room.open(room.store.now + 1)
-    assert list(room.store.tubes[b"default"].buried) == [4, 3, 2, 1]
+    harness.open(harness.store.now + 1)
+    assert list(harness.store.tubes[b"default"].buried) == [4, 3, 2, 1]
 
 
 # ---------------------------------------------------------------- at several owners
 
 
-def test_an_offer_is_no_reservation_until_it_is_claimed(room: Room) -> None:
-    worker, store = room.guests["worker"], room.store
-    store.stand(worker, 1)
-    assert room.say("other", b"reserve") is None
-    put(room, b"5 0 9")
-    assert (room.offered(), room.told()) == (["worker"], [])
-    assert [figure(room, b"job 1", key) for key in ("state", "reserves", "time-left")] == ["ready", "0", "0"]
-    assert figure(room, b"tube default", "current-jobs-ready") == "1"
-    assert store.withdraw(worker)  # another owner was quicker
-    assert room.told() == [("other", 1)]
+def test_an_offer_is_no_reservation_until_it_is_claimed(harness: StoreHarness) -> None:
+    worker, store = harness.guests["worker"], harness.store
+    store.add_waiter(worker, 1)
+    assert harness.say("other", b"reserve") is None
+    put(harness, b"5 0 9")
+    assert (harness.offered(), harness.told()) == (["worker"], [])
+    assert [figure(harness, b"job 1", key) for key in ("state", "reserves", "time-left")] == ["ready", "0", "0"]
+    assert figure(harness, b"tube default", "current-jobs-ready") == "1"
+    assert store.remove_waiter(worker)  # another owner was quicker
+    assert harness.told() == [("other", 1)]
 
 
-def test_who_was_offered_a_job_that_is_gone_goes_on_waiting(room: Room) -> None:
-    worker, store = room.guests["worker"], room.store
-    store.stand(worker, 1)
-    put(room, b"5 0 9")
-    room.say("other", b"delete 1")
+def test_who_was_offered_a_job_that_is_gone_goes_on_waiting(harness: StoreHarness) -> None:
+    worker, store = harness.guests["worker"], harness.store
+    store.add_waiter(worker, 1)
+    put(harness, b"5 0 9")
+    harness.say("other", b"delete 1")
     assert worker.is_waiting
-    put(room, b"5 0 9")
+    put(harness, b"5 0 9")
     assert worker.offer is store.jobs[2]
-    room.say("other", b"reserve-job 2")
+    harness.say("other", b"reserve-job 2")
     assert worker.is_waiting
     assert store.claim(worker, store.jobs[2].priority << 64 | 2) is None

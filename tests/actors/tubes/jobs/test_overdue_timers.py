@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from ._kit import Room
+from ._kit import StoreHarness
 
 GUESTS = ("ann", "bob", "cyd")
 TUBES = (b"default", b"a", b"b")
@@ -16,54 +16,54 @@ TUBES = (b"default", b"a", b"b")
 @pytest.mark.parametrize("seed", range(8))
 def test_everything_is_in_its_place_however_late_it_was_put_there(seed: int) -> None:
     random = Random(seed)
-    room = Room()
-    room.arrive(*GUESTS)
+    harness = StoreHarness()
+    harness.arrive(*GUESTS)
     served: Counter[str] = Counter()
     for _ in range(400):
-        name, number = random.choice(GUESTS), random.randrange(1, room.numbers.jobs + 2)
-        guest, store = room.guests[name], room.store
+        name, number = random.choice(GUESTS), random.randrange(1, harness.numbers.jobs + 2)
+        guest, store = harness.guests[name], harness.store
         held = random.choice([number, *guest.reserved])
         if guest.is_waiting or guest.offer is not None:
             if random.random() < 0.2:
-                store.withdraw(guest)
-                room.check()
+                store.remove_waiter(guest)
+                harness.check()
         else:
             match random.randrange(12):
                 case 0 | 1:
-                    room.say(name, b"put %d %d %d" % tuple(random.randrange(4) for _ in range(3)), b"")
+                    harness.say(name, b"put %d %d %d" % tuple(random.randrange(4) for _ in range(3)), b"")
                 case 2:
                     for other in list(store.jobs)[::2]:  # few are left, so that some have to wait
-                        room.say(name, b"delete %d" % other)
+                        harness.say(name, b"delete %d" % other)
                 case 3 | 4:
-                    room.say(name, b"reserve")
+                    harness.say(name, b"reserve")
                 case 5:
-                    store.stand(guest, 1)
-                    room.check()
+                    store.add_waiter(guest, 1)
+                    harness.check()
                 case 6:
                     verbs = [b"watch ", b"watch ", b"use ", b"ignore "] if len(guest.watched) > 1 else [b"watch "]
-                    room.say(name, random.choice(verbs) + random.choice(TUBES))
+                    harness.say(name, random.choice(verbs) + random.choice(TUBES))
                 case 7:
-                    room.say(name, b"release %d %d %d" % (held, random.randrange(4), random.randrange(3)))
+                    harness.say(name, b"release %d %d %d" % (held, random.randrange(4), random.randrange(3)))
                 case 8:
-                    room.say(name, random.choice([b"touch %d", b"bury %d 1", b"delete %d"]) % held)
+                    harness.say(name, random.choice([b"touch %d", b"bury %d 1", b"delete %d"]) % held)
                 case 9:
-                    room.say(name, b"kick 2")
+                    harness.say(name, b"kick 2")
                 case 10:
-                    room.say(name, b"pause-tube %b %d" % (random.choice(TUBES), random.randrange(4)))
+                    harness.say(name, b"pause-tube %b %d" % (random.choice(TUBES), random.randrange(4)))
                 case _:
-                    room.leave(name)
-                    room.arrive(name)
+                    harness.leave(name)
+                    harness.arrive(name)
         if random.random() < 0.3:
-            room.store.advance(room.store.now + random.choice([0.5, 1, 3, 10]))
-            room.check()
-        for told, job in room.told():
+            harness.store.advance(harness.store.now + random.choice([0.5, 1, 3, 10]))
+            harness.check()
+        for told, job in harness.told():
             served["deadline" if job is None else "job"] += 1
-            room.store.withdraw(room.guests[told])
-        served["offer"] += len(room.offered())
+            harness.store.remove_waiter(harness.guests[told])
+        served["offer"] += len(harness.offered())
     assert min(served["job"], served["offer"]) > 0, served
     # Time brings back all that is neither buried nor reserved anew.
     for name in GUESTS:
-        room.leave(name)
-    room.store.advance(room.store.now + 100)
-    room.check()
-    assert {job.state for job in room.store.jobs.values()} <= {"ready", "buried"}
+        harness.leave(name)
+    harness.store.advance(harness.store.now + 100)
+    harness.check()
+    assert {job.state for job in harness.store.jobs.values()} <= {"ready", "buried"}

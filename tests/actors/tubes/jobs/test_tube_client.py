@@ -22,7 +22,7 @@ from actors.tubes import (
 )
 from tests.actors.tubes._oracle import Beanstalkd, beanstalkd
 
-from ._minimal_server import DeskServer
+from ._minimal_server import MinimalServer
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -133,7 +133,7 @@ async def test_more_at_once_than_any_buffer_holds(beanstalkd: Beanstalkd) -> Non
 
 
 async def test_a_stream_in_memory_and_raw_bytes(autojump_clock: trio.testing.MockClock) -> None:
-    async with trio.open_nursery() as nursery, TubeClient(await DeskServer(nursery).connect()) as client:
+    async with trio.open_nursery() as nursery, TubeClient(await MinimalServer(nursery).connect()) as client:
         assert await client.put(b"x") == 1
         assert await client.exchange(b"pe", 0) == []
         assert await client.exchange(b"ek 1\r\nnosuch\r\n", 2) == [b"FOUND 1 1\r\nx\r\n", b"UNKNOWN_COMMAND\r\n"]

@@ -8,8 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors.testing import PowerCut
 from actors.tubes import TubeClient
@@ -119,7 +118,7 @@ async def test_a_torn_end_costs_one_job_and_the_next_file_is_read(tmp_path: Path
     found = read_beanstalkd(FILES, tmp_path)
     assert sorted(job.body for job in found.jobs.values()) == [b"four", b"one", b"two"]
     (damage,) = found.damage
-    assert (damage.file, damage.problem) == (first, "the body is cut off")
+    assert (damage.file, damage.problem) == (first, "truncated job body")
     assert 0 < damage.offset < end
 
 
@@ -143,13 +142,13 @@ def write(path: Path, number: int, *records: bytes, version: int = 7) -> None:
 @pytest.mark.parametrize(
     ("bad", "problem"),
     [
-        (struct.pack("<i", 201) + bytes(100), "a name cannot have 201 bytes"),
-        (struct.pack("<i", -5) + bytes(100), "a name cannot have -5 bytes"),
-        (record(0), "a job cannot have the id 0 and the state 1"),
-        (record(3, state=9), "a job cannot have the id 3 and the state 9"),
+        (struct.pack("<i", 201) + bytes(100), "invalid tube name length 201"),
+        (struct.pack("<i", -5) + bytes(100), "invalid tube name length -5"),
+        (record(0), "invalid job ID 0 or state 1"),
+        (record(3, state=9), "invalid job ID 3 or state 9"),
         (record(3, name=b"a b"), "b'a b' is no name of a tube"),
-        (record(3, b"long" * 500)[:1000], "the body is cut off"),
-        (record(3)[:-1] + b"\t", "the body does not end as it should"),
+        (record(3, b"long" * 500)[:1000], "truncated job body"),
+        (record(3)[:-1] + b"\t", "job body does not end with CRLF"),
     ],
 )
 def test_what_makes_no_sense_is_named_and_the_rest_is_read(tmp_path: Path, bad: bytes, problem: str) -> None:
@@ -174,11 +173,11 @@ def test_a_job_that_is_written_again_is_buried_once(tmp_path: Path) -> None:
 def test_another_format_is_refused(tmp_path: Path) -> None:
     write(tmp_path, 1, record(1))
     write(tmp_path, 2, record(2), version=5)
-    with pytest.raises(ImportRefused, match="format 5, and only 7"):
+    with pytest.raises(ImportRefused, match="format 5; expected 7"):
         read_beanstalkd(FILES, tmp_path)
     (tmp_path / "binlog.2").write_bytes(b"")  # killed while it was made
     assert list(read_beanstalkd(FILES, tmp_path).jobs) == [1]
-    with pytest.raises(ImportRefused, match=r"no file binlog\.N"):
+    with pytest.raises(ImportRefused, match=r"no beanstalkd binlog\.N"):
         read_beanstalkd(FILES, tmp_path.parent)
 
 

@@ -110,7 +110,7 @@ def test_jobs_go_from_a_real_server_through_a_damaged_directory_into_a_new_one(
     assert tubes(capsys, "check", second)[0] == 0
     status, _, errors = tubes(capsys, "import", file, "-b", second)
     assert status == 2
-    assert "take an empty one" in errors
+    assert "use an empty directory" in errors
 
 
 def test_what_cannot_be_used_is_said_without_a_traceback(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:

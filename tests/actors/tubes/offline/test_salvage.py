@@ -95,18 +95,18 @@ JOB = b'{"id":4,"tube":"a","priority":1,"delay":0,"ttr":1,"created":1.5,"body":"
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
-        (b"", "its first line is not that of an export"),
-        (b"jobs\n", "its first line is not that of an export"),
-        (HEAD.replace(b'tubes":1', b'tubes":2'), "it has format 2, and this version reads up to 1"),
-        (HEAD, "it has 0 jobs, and says 1"),
-        (HEAD + JOB[:-1], "line 2 is no job"),
-        (HEAD + JOB.replace(b'"id":4', b'"id":0'), "line 2 is no job"),
-        (HEAD + JOB.replace(b'"a"', b'"-a"'), "line 2 has '-a', which is no name of a tube"),
-        (HEAD + JOB.replace(b'"a"', '"ä"'.encode()), "line 2 has 'ä', which is no name of a tube"),
-        (HEAD + JOB.replace(b"aGk=", b"a?"), "line 2 is no job"),
-        (HEAD + JOB.replace(b'"ttr":1', b'"ttr":0'), "line 2 is no job"),
-        (HEAD + JOB + b"\n\n" + JOB, "line 4 has the id 4, which another job has too"),
-        (HEAD + JOB.replace(b'"id":4', b'"id":%d' % (2**64 - 1)), "after which there is no other"),
+        (b"", "line 1 is not a valid export header"),
+        (b"jobs\n", "line 1 is not a valid export header"),
+        (HEAD.replace(b'tubes":1', b'tubes":2'), "the export has format 2, but this version reads up to 1"),
+        (HEAD, "found 0 jobs, but the header declares 1"),
+        (HEAD + JOB[:-1], "line 2 is not a valid job"),
+        (HEAD + JOB.replace(b'"id":4', b'"id":0'), "line 2 is not a valid job"),
+        (HEAD + JOB.replace(b'"a"', b'"-a"'), "line 2 has invalid tube name '-a'"),
+        (HEAD + JOB.replace(b'"a"', '"ä"'.encode()), "line 2 has invalid tube name 'ä'"),
+        (HEAD + JOB.replace(b"aGk=", b"a?"), "line 2 is not a valid job"),
+        (HEAD + JOB.replace(b'"ttr":1', b'"ttr":0'), "line 2 is not a valid job"),
+        (HEAD + JOB + b"\n\n" + JOB, "line 4 has duplicate job ID 4"),
+        (HEAD + JOB.replace(b'"id":4', b'"id":%d' % (2**64 - 1)), "out-of-range job ID"),
     ],
 )
 def test_a_file_that_is_no_whole_export_is_refused(data: bytes, problem: str) -> None:
@@ -144,7 +144,7 @@ def test_a_directory_of_an_import_that_did_not_end_is_refused(tmp_path: Path) ->
             assert len(found_in(path)) == (20 if is_whole else 0)
         except DirectoryDamaged as error:
             refused += 1
-            assert "as after an import that did not end" in str(error)
+            assert "possibly after an interrupted import" in str(error)
     assert refused > 2
 
 
@@ -197,7 +197,7 @@ def test_the_salt_is_found_without_the_header(imported: Path) -> None:
     damaged(log, dict.fromkeys(range(HEADER_SIZE), 0xFF))
     found = survey(FILES, imported)
     assert found.slots[1].jobs == before.slots[1].jobs
-    assert found.slots[1].damage[0].problem == "its header cannot be read"
+    assert found.slots[1].damage[0].problem == "corrupt file header"
     assert found.problem is not None
     assert str(log) in found.problem
 

@@ -34,7 +34,7 @@ class Served:
         """The living owner of each slot."""
         self.starts: list[int] = []
         """The slots whose owners have started, in order."""
-        self.lobby: ServerState
+        self.state: ServerState
         self.away = 0.0
         """Seconds that an owner is away after a crash."""
 
@@ -61,13 +61,13 @@ class Served:
         number = 0
         while True:
             name = f"t{number}"
-            if self.lobby.slot_of(name.encode()) == slot % self.slots:
+            if self.state.slot_of(name.encode()) == slot % self.slots:
                 yield name
             number += 1
 
     def apart(self, count: int) -> list[str]:
         """Names of tubes, each at another slot as far as there are slots, and none at that of `default` if possible."""
-        home = self.lobby.slot_of(b"default")
+        home = self.state.slot_of(b"default")
         taken: set[str] = set()
         found: list[str] = []
         for number in range(count):
@@ -84,11 +84,11 @@ class Served:
         for number, owner in self.owners.items():
             store = owner._store
             store.advance(trio.current_time())
-            check(store, owner._guests.values())
+            check(store, owner._clients.values())
             owner._settle()
             ids += store.jobs
             for name in store.tubes:
-                assert self.lobby.slot_of(name) == number, f"{name!r} is at owner {number}, and not its own"
+                assert self.state.slot_of(name) == number, f"{name!r} is at owner {number}, and not its own"
         assert len(ids) == len(set(ids)), "a job is at two owners"
 
     def jobs(self) -> dict[int, str]:
@@ -106,10 +106,10 @@ class Served:
     def check_idle(self) -> None:
         """Nobody is connected, and nothing is left of those who were."""
         self.check()
-        traffic = self.lobby.traffic
-        assert (traffic.connections, traffic.producers, traffic.workers, traffic.waiting) == (0, 0, 0, 0)
-        assert self.lobby.room.value == self.lobby.settings.max_connections
-        assert not any(owner._guests for owner in self.owners.values())
+        counters = self.state.counters
+        assert (counters.connections, counters.producers, counters.workers, counters.waiting) == (0, 0, 0, 0)
+        assert self.state.connection_permits.value == self.state.settings.max_connections
+        assert not any(owner._clients for owner in self.owners.values())
         assert set(self.jobs().values()) <= {"ready", "delayed", "buried"}
 
 
@@ -144,9 +144,9 @@ async def serving(
     session = Session if sessions is None else sessions.wrap(Session)
 
     class SeenFrontend(Frontend):
-        def __init__(self, lobby: ServerState, listeners: Any) -> None:
-            super().__init__(lobby, listeners, session)
-            served.lobby = lobby
+        def __init__(self, state: ServerState, listeners: Any) -> None:
+            super().__init__(state, listeners, session)
+            served.state = state
 
     served.ref = await system.spawn(
         lambda: TubeServer(

@@ -13,7 +13,7 @@ from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_task
 
 from actors.testing import eventually, simulated
 from actors.tubes import Connect, GetAddresses, TubeClient, TubeDisconnected, TubeJob, TubeJobTooBig, TubeNotFound
-from actors.tubes._frontend._connection import HangupMonitor, SocketWire
+from actors.tubes._frontend._connection import HangupMonitor, SocketConnection
 
 from ._servers import outcome, serving, waiting
 
@@ -141,7 +141,7 @@ async def _end_while_jobs_come(
     await wait_all_tasks_blocked()
     served.check()
     assert served.jobs() == dict.fromkeys(ids, "ready")
-    assert served.lobby.traffic.waiting == 0
+    assert served.state.counters.waiting == 0
     for number in ids:
         await producers[0].delete(number)
 
@@ -213,15 +213,15 @@ async def test_a_client_that_does_not_read_holds_up_nobody_else(served: Served) 
         await other.put(body, ttr=10)
     await slow.exchange(b"reserve-job 1\r\n" + 2000 * b"peek 2\r\n", 0)
     await wait_all_tasks_blocked()
-    assert served.lobby.traffic.commands != {}
-    counted = sum(served.lobby.traffic.commands.values())
+    assert served.state.counters.commands != {}
+    counted = sum(served.state.counters.commands.values())
     for _ in range(20):
         assert (await other.reserve()).id == 2
         await other.release(2)
     assert (await other.stats_job(1))["state"] == "reserved"
     await trio.sleep(11)  # its time for the job runs though it has not read that it has it
     assert (await other.stats_job(1))["timeouts"] == 1
-    assert sum(served.lobby.traffic.commands.values()) < counted + 50
+    assert sum(served.state.counters.commands.values()) < counted + 50
 
     replies = await slow.exchange(b"list-tube-used\r\n", 2002)
     assert replies[0] == b"RESERVED 1 60000\r\n" + body + b"\r\n"
@@ -284,7 +284,7 @@ async def test_a_connection_can_end_after_nobody_listens_for_hang_ups_any_more()
     """When a server ends, its parts do so in any order."""
     ours, theirs = socket.socketpair()
     hangups = HangupMonitor()
-    wire = SocketWire(theirs, hangups)
+    wire = SocketConnection(theirs, hangups)
     told: list[bool] = []
     with ours:
         async with trio.open_nursery() as nursery:
@@ -298,7 +298,7 @@ async def test_a_connection_can_end_after_nobody_listens_for_hang_ups_any_more()
     assert wire.has_hung_up
 
 
-class Exhausted(socket.socket):
+class ExhaustedListener(socket.socket):
     """A listener for which there is no descriptor left, three times."""
 
     failures = 0
@@ -313,7 +313,7 @@ class Exhausted(socket.socket):
 @pytest.mark.row("tubes:H15")
 @pytest.mark.actor_system(real_clock=True)
 async def test_without_a_descriptor_clients_are_accepted_later(actor_system: System, slots: int) -> None:
-    with Exhausted(socket.AF_INET) as listener:
+    with ExhaustedListener(socket.AF_INET) as listener:
         listener.bind(("127.0.0.1", 0))
         listener.listen()
         async with serving(actor_system, slots, listeners=(listener,)) as served:

@@ -11,7 +11,7 @@ from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_task
 
 from actors.testing import FaultPlan, eventually, simulated
 from actors.tubes import Connect, TubeDisconnected, TubeJob, TubeNotFound, TubeTimedOut
-from actors.tubes._owner._messages import Claim, FindBest, Stand, StopUsing, Withdraw, Work
+from actors.tubes._owner._messages import AddWaiter, ClaimJob, Execute, FindBest, RemoveWaiter, StopUsing
 from transport.beanstalk import Put, Use, Watch
 
 from ._servers import outcome, serving, waiting
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from ._servers import Served
 
 
-class Break(Exception):
+class InjectedCrash(Exception):
     """What a test lets an actor fail with."""
 
 
@@ -36,7 +36,7 @@ async def crash_owner(served: Served, slot: int, away: float = 0.0) -> None:
     served.away = away
 
     async def fail() -> None:
-        raise Break
+        raise InjectedCrash
 
     owner.context.start_soon(fail)
     await eventually(lambda: slot not in served.owners or len(served.starts) > count)
@@ -46,7 +46,7 @@ async def crash_owner(served: Served, slot: int, away: float = 0.0) -> None:
 
 def home_of(served: Served, tube: str) -> int:
     """The slot of a tube."""
-    return served.lobby.slot_of(tube.encode())
+    return served.state.slot_of(tube.encode())
 
 
 # ---------------------------------------------------------------- an owner crashes
@@ -222,7 +222,7 @@ async def test_slow_owners_make_slow_answers_and_no_wrong_ones(system: System, s
 @pytest.mark.row("tubes:A7")
 @pytest.mark.row("tubes:H11")
 async def test_with_a_frontend_everything_of_its_clients_goes_at_once(actor_system: System, slots: int) -> None:
-    plan = FaultPlan(0, crash=1, only=(Doomed,))
+    plan = FaultPlan(0, crash=1, only=(CrashingConnect,))
     async with serving(actor_system, slots, frontends=plan, max_connections=20) as served:
         tubes = served.apart(3)
         clients = [await served.connect() for _ in range(6)]
@@ -236,7 +236,7 @@ async def test_with_a_frontend_everything_of_its_clients_goes_at_once(actor_syst
         assert set(served.jobs().values()) == {"reserved"}
 
         _, theirs = memory_stream_pair()
-        assert isinstance(await outcome(served.ref.ask(Doomed(theirs))), type), "its client is told"
+        assert isinstance(await outcome(served.ref.ask(CrashingConnect(theirs))), type), "its client is told"
         await wait_all_tasks_blocked()
         assert served.jobs() == dict.fromkeys(range(1, 7), "ready")
         served.check_idle()
@@ -249,7 +249,7 @@ async def test_with_a_frontend_everything_of_its_clients_goes_at_once(actor_syst
         assert (await client.reserve_job(3)).id == 3
 
 
-class Doomed(Connect):
+class CrashingConnect(Connect):
     """A connection with which the frontend crashes."""
 
 
@@ -271,14 +271,14 @@ async def test_what_a_dead_session_has_asked_for_revives_nothing(served: Served)
     await wait_all_tasks_blocked()
     before = served.references(), served.jobs()
 
-    owner: Ref[Any] = served.lobby.owners[slot]
+    owner: Ref[Any] = served.state.owners[slot]
     wish = [Use(name), Watch(b"new"), Put(0, 0, 9, b"")]
     late = [
         message
         for life in (0, generation)
         for message in (
-            Work(known, life, wish), StopUsing(known, life), FindBest(known, life, True), Claim(known, life, 1),
-            Stand(known, life, 1), Withdraw(known, life),
+            Execute(known, life, wish), StopUsing(known, life), FindBest(known, life, True), ClaimJob(known, life, 1),
+            AddWaiter(known, life, 1), RemoveWaiter(known, life),
         )
     ]  # fmt: skip
     for message in late:
@@ -296,9 +296,9 @@ async def test_introducing_oneself_twice_counts_once(served: Served) -> None:
     await client.watch(tube)
     slot = home_of(served, tube)
     owner = served.owners[slot]
-    session = next(iter(owner._guests))
+    session = next(iter(owner._clients))
     for _ in range(3):
-        await served.lobby.owners[slot].ask(Work(session, 0, [Watch(tube.encode()), Use(tube.encode())]))  # type: ignore[arg-type]
+        await served.state.owners[slot].ask(Execute(session, 0, [Watch(tube.encode()), Use(tube.encode())]))  # type: ignore[arg-type]
     assert served.references()[tube] == (1, 1)
     await client.aclose()
     await wait_all_tasks_blocked()
@@ -348,7 +348,7 @@ def test_no_job_is_lost_and_no_reference_is_left_whatever_crashes(slots: int, wh
     @simulated(seed=seed)
     async def run(system: System) -> None:
         async with serving(system, slots, **{what: plan}) as served:
-            story = Story(served, seed)
+            story = ClientHistory(served, seed)
             async with trio.open_nursery() as nursery:
                 for number in range(8):
                     nursery.start_soon(story.client, number)
@@ -364,7 +364,7 @@ def test_no_job_is_lost_and_no_reference_is_left_whatever_crashes(slots: int, wh
     run()
 
 
-class Story:
+class ClientHistory:
     """What clients have done, as far as they know."""
 
     def __init__(self, served: Served, seed: int) -> None:

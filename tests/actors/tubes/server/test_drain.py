@@ -93,15 +93,15 @@ async def test_nobody_has_put_a_job_after_anybody_has_seen_that_it_drains(
         assert served.jobs().keys() == {answer for answer in answers if isinstance(answer, int)}
 
 
-class Doomed(Connect):
+class CrashingConnect(Connect):
     """A connection with which the frontend crashes."""
 
 
 @pytest.mark.row("tubes:H12")
 async def test_a_frontend_that_starts_later_drains_too(actor_system: System, slots: int) -> None:
-    async with serving(actor_system, slots, frontends=FaultPlan(0, crash=1, only=(Doomed,))) as served:
+    async with serving(actor_system, slots, frontends=FaultPlan(0, crash=1, only=(CrashingConnect,))) as served:
         client = await served.connect()
         await served.drain()
-        await outcome(served.ref.ask(Doomed(trio.testing.memory_stream_pair()[0])))
+        await outcome(served.ref.ask(CrashingConnect(trio.testing.memory_stream_pair()[0])))
         assert await outcome(client.put(b"")) is TubeDisconnected
         assert await outcome((await served.connect()).put(b"")) is TubeDraining

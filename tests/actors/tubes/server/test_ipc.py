@@ -19,41 +19,41 @@ import trio
 from actors import ActorCrashed
 from actors.testing import eventually
 from actors.tubes._datadir._topology import new_topology
-from actors.tubes._errors import NumbersExhausted
+from actors.tubes._errors import IdsExhausted
 from actors.tubes._multiprocess._ipc_codec import (
     HEAD,
-    pack_answer,
     pack_event,
     pack_message,
-    unpack_answer,
+    pack_reply,
     unpack_event,
-    unpack_figures,
     unpack_message,
+    unpack_reply,
+    unpack_stats,
 )
 from actors.tubes._multiprocess._ipc_connection import IpcConnection
 from actors.tubes._multiprocess._owner_proxy import OwnerProxy
 from actors.tubes._multiprocess._shared_memory import (
     END,
-    EVERY,
     FAILING,
     NEEDED,
     NEXT,
+    UNLIMITED,
+    SharedConnectionCounters,
     SharedCounters,
     SharedIdSequences,
-    SharedTraffic,
 )
 from actors.tubes._owner._messages import (
-    Answer,
-    Claim,
+    AddWaiter,
+    ClaimJob,
+    Execute,
     FindBest,
-    GetFigures,
+    GetStats,
     Offered,
+    OwnerReply,
+    OwnerStats,
+    RemoveWaiter,
     Served,
-    Stand,
     StopUsing,
-    TubeFigures,
-    Withdraw,
-    Work,
 )
 from tools.conformance import ROOT
 from transport.beanstalk import Delete, Peek, Put, RefusedPut, Reserve, ReserveWithTimeout, StatsTube, Use
@@ -66,9 +66,11 @@ FAR = (2**32 - 1) << 64 | (2**64 - 1)
 @pytest.mark.parametrize(
     "message",
     [
-        Work(SESSION, 3, [Put(1, 2, 3, b"\0\xff"), Use(b"a"), Reserve(), ReserveWithTimeout(5), RefusedPut(b"x")], 0.5),
-        Work(SESSION, 0, (), 0.0), StopUsing(SESSION, 1), FindBest(SESSION, 1, True), FindBest(SESSION, 1, False),
-        Claim(SESSION, 2**62, FAR), Claim(SESSION, 1, 0), Stand(SESSION, 1, 7), Withdraw(SESSION, 1), GetFigures(),
+        Execute(SESSION, 3, [Put(1, 2, 3, b"\0\xff"), Use(b"a"), Reserve(), ReserveWithTimeout(5),
+                             RefusedPut(b"x")], 0.5),
+        Execute(SESSION, 0, (), 0.0), StopUsing(SESSION, 1), FindBest(SESSION, 1, True), FindBest(SESSION, 1, False),
+        ClaimJob(SESSION, 2**62, FAR), ClaimJob(SESSION, 1, 0), AddWaiter(SESSION, 1, 7), RemoveWaiter(SESSION, 1),
+        GetStats(),
     ],
 )  # fmt: skip
 def test_what_is_asked_is_the_same_on_the_other_side(message: Any) -> None:
@@ -87,24 +89,24 @@ def test_what_is_asked_is_the_same_on_the_other_side(message: Any) -> None:
 @pytest.mark.parametrize(
     "answer",
     [
-        Answer(1, [b"FOUND 1\r\n", b""]),
-        Answer(2**60, [], True, FAR, True, True, "dismissed"),
-        Answer(1, [], place=0),
+        OwnerReply(1, [b"FOUND 1\r\n", b""]),
+        OwnerReply(2**60, [], True, FAR, True, True, "dismissed"),
+        OwnerReply(1, [], job_rank=0),
     ],
 )
-def test_what_is_answered_is_the_same_on_the_other_side(answer: Answer) -> None:
-    assert unpack_answer(pack_answer(answer, holds=answer.holds)) == answer
+def test_what_is_answered_is_the_same_on_the_other_side(answer: OwnerReply) -> None:
+    assert unpack_reply(pack_reply(answer, holds=answer.holds)) == answer
 
 
 def test_so_are_figures() -> None:
-    figures = TubeFigures(((1, b"default"), (2, b"a")), ready=5, written=2**40)
-    assert unpack_figures(pack_answer(figures, holds=False)) == figures
+    figures = OwnerStats(((1, b"default"), (2, b"a")), ready=5, written=2**40)
+    assert unpack_stats(pack_reply(figures, holds=False)) == figures
 
 
 @pytest.fixture
 def board(tmp_path: Path) -> Iterator[SharedCounters]:
     board = SharedCounters(tmp_path, 2, create=True)
-    board.numbers[NEXT], board.numbers[END] = 1, EVERY
+    board.numbers[NEXT], board.numbers[END] = 1, UNLIMITED
     yield board
     board.close()
 
@@ -131,10 +133,10 @@ def test_ids_that_no_job_has_come_for_are_given_back(board: SharedCounters) -> N
     one, other = SharedIdSequences(board), SharedIdSequences(board)
     assert one.has(5)
     assert (one.job(), other.job()) == (1, 6)
-    one.give_back()
+    one.return_unused()
     assert [one.job(), one.job(), other.job()] == [2, 3, 7]
     assert other.has(3)
-    other.give_back()
+    other.return_unused()
     assert [one.job(), one.job(), one.job(), other.job()] == [4, 5, 8, 9]
 
 
@@ -142,33 +144,33 @@ async def test_more_ids_are_asked_for_and_waited_for(board: SharedCounters) -> N
     numbers, shared = SharedIdSequences(board), board.numbers
     shared[END] = 3
     assert [numbers.job(), numbers.job()] == [1, 2]
-    with pytest.raises(NumbersExhausted):
+    with pytest.raises(IdsExhausted):
         numbers.job()
     results: list[bool] = []
 
     async def make() -> None:
-        results.append(await numbers.make(5))
+        results.append(await numbers.wait_for_ids(5))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(make)
         await eventually(lambda: shared[NEEDED] == 5)
-        await trio.lowlevel.wait_readable(board.bell)  # the main process is woken
+        await trio.lowlevel.wait_readable(board.wakeup_fd)  # the main process is woken
         shared[END] = 8
     shared[FAILING] = 1
-    assert [*results, await numbers.make(50), numbers.job()] == [True, False, 3]
+    assert [*results, await numbers.wait_for_ids(50), numbers.job()] == [True, False, 3]
 
 
 def test_what_happens_at_all_frontends_is_added_up_and_outlives_them(board: SharedCounters) -> None:
-    one, two = SharedTraffic(board.frontend(0)), SharedTraffic(board.frontend(1))
+    one, two = SharedConnectionCounters(board.frontend(0)), SharedConnectionCounters(board.frontend(1))
     one.count([Put(0, 0, 0, b""), RefusedPut(b""), Delete(1)])
     two.count([Put(0, 0, 0, b"")])
     one.connections += 3
     two.connections += 2
     one.total_connections += 3
-    again = SharedTraffic(board.frontend(0))
+    again = SharedConnectionCounters(board.frontend(0))
     again.begin()
-    total = board.all_traffic()
-    assert dict(total.figures())["cmd-put"] == 3
+    total = board.total_counters()
+    assert dict(total.stats())["cmd-put"] == 3
     assert (total.connections, total.total_connections) == (2, 3)
 
 
@@ -225,7 +227,7 @@ async def owner_port(place: Path) -> AsyncGenerator[tuple[OwnerProxy, Callable[[
             return socket.socket(fileno=(await listener.accept())[0].detach())
 
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(port.keep)
+            nursery.start_soon(port.run)
             with trio.fail_after(10):
                 yield port, accept
             nursery.cancel_scope.cancel()
@@ -249,16 +251,16 @@ async def owner(connection: socket.socket, answer: bytes | None) -> None:
 
 async def test_who_asks_an_owner_waits_for_the_first_that_answers(tmp_path: Path) -> None:
     """The one before it has ended without a word."""
-    figures = TubeFigures(((1, b"default"),))
+    figures = OwnerStats(((1, b"default"),))
     async with owner_port(tmp_path) as (port, accept), trio.open_nursery() as nursery:
         found: list[Any] = []
 
         async def ask() -> None:
-            found.append(await port.ask(GetFigures()))
+            found.append(await port.ask(GetStats()))
 
         nursery.start_soon(ask)
         (await accept()).close()
-        nursery.start_soon(owner, await accept(), pack_answer(figures, holds=False))
+        nursery.start_soon(owner, await accept(), pack_reply(figures, holds=False))
         await eventually(lambda: found == [figures])
         nursery.cancel_scope.cancel()
 
@@ -276,24 +278,24 @@ HERE: Any = Session()
 @pytest.mark.parametrize(
     ("question", "is_repeated"),
     [
-        (Work(HERE, 1, [Peek(1), StatsTube(b"default")]), True),
-        (Work(HERE, 1, [Peek(1), Delete(1)]), False),
-        (Work(HERE, 1, [Put(0, 0, 1, b"")]), False),
+        (Execute(HERE, 1, [Peek(1), StatsTube(b"default")]), True),
+        (Execute(HERE, 1, [Peek(1), Delete(1)]), False),
+        (Execute(HERE, 1, [Put(0, 0, 1, b"")]), False),
         (StopUsing(HERE, 1), True),
-        (Claim(HERE, 1, 5), False),
-        (Withdraw(HERE, 1), False),  # the one that is gone may have served it
+        (ClaimJob(HERE, 1, 5), False),
+        (RemoveWaiter(HERE, 1), False),  # the one that is gone may have served it
     ],
 )
 async def test_only_what_changes_nothing_is_asked_of_the_next_owner(
     tmp_path: Path, question: Any, is_repeated: bool
 ) -> None:
     """The first one ends with the question in hand."""
-    answer = Answer(1, [b"OK\r\n"])
+    answer = OwnerReply(1, [b"OK\r\n"])
     async with owner_port(tmp_path) as (port, accept), trio.open_nursery() as nursery:
 
         async def owners() -> None:
             await owner(await accept(), None)
-            await owner(await accept(), pack_answer(answer, holds=False))
+            await owner(await accept(), pack_reply(answer, holds=False))
 
         nursery.start_soon(owners)
         if is_repeated:

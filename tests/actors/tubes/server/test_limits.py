@@ -174,4 +174,4 @@ async def test_closed_connections_are_not_retained(served):
             await worker.reserve()
     await trio.sleep(1)
     gc.collect()
-    assert sum(type(found) is Session and found._lobby is served.lobby for found in gc.get_objects()) == 1
+    assert sum(type(found) is Session and found._server is served.state for found in gc.get_objects()) == 1

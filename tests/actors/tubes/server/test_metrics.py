@@ -12,7 +12,7 @@ from actors import ActorError
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeClient, TubeMetrics, TubeServer, TubeSettingsInvalid, _metrics
 from lifecycle._metrics._label_limit import REST
-from tests._prometheus import Numbers, numbers_of
+from tests._prometheus import FakeIdSequences, numbers_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from actors import Ref, System
 
 
-def parsed(metrics: TubeMetrics) -> Numbers:
+def parsed(metrics: TubeMetrics) -> FakeIdSequences:
     text = metrics.page()[2]
     assert text == generate_latest(metrics)  # type: ignore[arg-type]  # it only calls `collect`
     return numbers_of(text, "tenure_tubes_", server=metrics._server)
@@ -86,7 +86,7 @@ async def test_one_that_does_not_speak_the_protocol_is_down() -> None:
 
 async def test_what_cannot_work_is_refused() -> None:
     for server in ("", "localhost", "localhost:", ":1", "localhost:x"):
-        with pytest.raises(TubeSettingsInvalid, match="a server is"):
+        with pytest.raises(TubeSettingsInvalid, match="server must be"):
             TubeMetrics(server)
     with pytest.raises(TubeSettingsInvalid, match="every"):
         await TubeMetrics("[::1]:1").run(0)

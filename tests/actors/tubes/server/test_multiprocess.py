@@ -25,7 +25,7 @@ from actors.tubes import (
     TubeRefused,
     TubeTimedOut,
 )
-from actors.tubes._datadir._directory import claim_slot, look
+from actors.tubes._datadir._directory import lock_slot, look
 from actors.tubes._multiprocess._ipc_connection import IpcConnection
 from lifecycle import LocalFiles
 
@@ -41,7 +41,7 @@ SLOTS = 2
 
 
 @attrs.frozen
-class Family:
+class ProcessGroup:
     """A server in several processes."""
 
     program: Program
@@ -89,11 +89,11 @@ class Family:
 
 
 @asynccontextmanager
-async def family(directory: Path, frontends: int = 1, *options: str) -> AsyncIterator[Family]:
+async def family(directory: Path, frontends: int = 1, *options: str) -> AsyncIterator[ProcessGroup]:
     async with running("--slots", SLOTS, "--processes", frontends, "-b", directory, "-f0", *options) as program:
         async with await program.connect() as client:
             await client.stats()
-        server = Family(program, directory)
+        server = ProcessGroup(program, directory)
         try:
             yield server
         finally:
@@ -157,7 +157,7 @@ async def test_a_killed_owner_comes_back_with_its_jobs_and_the_others_go_on(dire
         await other.watch(one)
         assert (await other.reserve(0)).body == b"held"
         with pytest.raises(DirectoryTaken) as taken:
-            claim_slot(LocalFiles(), server.directory, 0)
+            lock_slot(LocalFiles(), server.directory, 0)
         assert taken.value.holder == server.pid("owner-0")
         await other.delete(job)
         assert await outcome(other.delete(job)) is TubeNotFound
@@ -278,7 +278,7 @@ async def test_owners_that_need_many_ids_at_the_same_time_get_them_without_a_gap
 @pytest.mark.row("tubes:C5")
 async def test_a_process_with_another_topology_is_not_let_in(directory: Path) -> None:
     async with family(directory) as server:
-        folder = meeting_place(server.pid("owner-0"))
+        folder = ipc_directory(server.pid("owner-0"))
         topology = look(LocalFiles(), server.directory)
         assert topology is not None
         for fingerprint, is_right in ((b"another", False), (topology.fingerprint, True)):
@@ -296,7 +296,7 @@ async def test_a_process_with_another_topology_is_not_let_in(directory: Path) ->
             assert told == [fingerprint] * is_right
 
 
-def meeting_place(owner: int) -> Path:
+def ipc_directory(owner: int) -> Path:
     """The folder in which that process listens."""
     sockets = {os.readlink(link) for link in Path(f"/proc/{owner}/fd").iterdir()}
     lines = [line.split() for line in Path("/proc/net/unix").read_text().splitlines()]

@@ -10,7 +10,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors.tubes import TubeDeadlineSoon, TubeJob, TubeNotFound, TubeTimedOut
-from actors.tubes._frontend._connection import StreamWire
+from actors.tubes._frontend._connection import StreamConnection
 
 from ._servers import outcome, waiting
 
@@ -393,7 +393,7 @@ async def test_the_time_of_who_has_waited_for_the_start_runs_from_when_it_came(
     served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """greenstalk's own tests measure it: they ask a tenth of a second after they have started the server."""
-    monkeypatch.setattr(StreamWire, "waited", lambda wire: 5.0)
+    monkeypatch.setattr(StreamConnection, "waited", lambda wire: 5.0)
     early, producer, worker = await served.connect(), await served.connect(), await served.connect()
     began = trio.current_time()
 

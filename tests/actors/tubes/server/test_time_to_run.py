@@ -10,14 +10,14 @@ import trio
 
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeClient, TubeServer, TubeTimedOut
-from actors.tubes._frontend._connection import StreamWire
+from actors.tubes._frontend._connection import StreamConnection
 from actors.tubes._wal._log import SlotLog
 
 from ._servers import outcome, serving, waiting
 
 
 async def test_a_slow_start_does_not_shorten_the_time_to_run(served, monkeypatch):
-    monkeypatch.setattr(StreamWire, "waited", lambda _: 100.0)
+    monkeypatch.setattr(StreamConnection, "waited", lambda _: 100.0)
     first, second = await served.connect(), await served.connect()
     job = await second.put(b"", ttr=10)
     await first.reserve()

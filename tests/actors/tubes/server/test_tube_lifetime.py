@@ -73,7 +73,7 @@ async def test_a_reserved_job_keeps_its_tube_when_everybody_has_left_it(served: 
 @pytest.mark.row("tubes:A5")
 async def test_a_tube_that_is_made_again_is_new_and_where_it_was(served: Served) -> None:
     tube = served.apart(1)[0]
-    slot = served.lobby.slot_of(tube.encode())
+    slot = served.state.slot_of(tube.encode())
     for _ in range(2):
         client = await served.connect()
         await client.use(tube)
@@ -125,7 +125,7 @@ async def test_each_tube_is_at_its_own_owner_and_nowhere_else(served: Served) ->
     assert listed == ["default", *names]
     found = {slot: sorted(name.decode() for name in owner._store.tubes) for slot, owner in served.owners.items()}
     assert found == {
-        slot: sorted(name for name in listed if served.lobby.slot_of(name.encode()) == slot) for slot in served.owners
+        slot: sorted(name for name in listed if served.state.slot_of(name.encode()) == slot) for slot in served.owners
     }
     assert len(found) == served.slots
 
@@ -141,7 +141,7 @@ async def test_default_is_one_tube_however_many_come_and_go(served: Served) -> N
     figures = await clients[0].stats_tube("default")
     assert (figures["current-using"], figures["current-watching"]) == (50, 50)
     assert await clients[0].list_tubes() == ["default"]
-    home = served.lobby.slot_of(b"default")
+    home = served.state.slot_of(b"default")
     assert [slot for slot, owner in served.owners.items() if b"default" in owner._store.tubes] == [home]
 
     first = clients.pop(0)

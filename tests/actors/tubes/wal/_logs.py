@@ -29,7 +29,7 @@ Kept = tuple[Any, ...]
 """What must be found again of a job."""
 
 
-async def at_once(fn: Callable[..., Any], *args: Any) -> Any:
+async def run_inline(fn: Callable[..., Any], *args: Any) -> Any:
     """Runs blocking work in place, so that a test knows the order of everything."""
     await trio.lowlevel.checkpoint()
     return fn(*args)
@@ -55,7 +55,7 @@ def open_at(
     return open_log(files, directory, LABEL, settings, now=now, wall=WALL + now, **options)
 
 
-class Witness:
+class RecordingJournal:
     """Passes everything on to the log, and remembers what it must hold after each change."""
 
     def __init__(self, log: SlotLog, jobs: Iterable[SavedJob], cut: PowerCut | None = None) -> None:
@@ -108,16 +108,16 @@ class Witness:
         return found in self.history[least : last + 1]
 
 
-class Play:
+class LogHarness:
     """A store and its log."""
 
     def __init__(self, log: SlotLog, saved: list[SavedJob], cut: PowerCut | None = None) -> None:
         self.log = log
-        self.witness = Witness(log, saved, cut)
+        self.recorder = RecordingJournal(log, saved, cut)
         numbers = IdSequences()
         for _ in range(log.highest):
             numbers.job()
-        self.store = TubeStore(numbers, self.witness, now=trio.current_time())
+        self.store = TubeStore(numbers, self.recorder, now=trio.current_time())
         self.store.restore(saved)
         self.guest = ClientState("worker")
         for name in (b"a", b"b"):
@@ -129,8 +129,8 @@ class Play:
 
     async def offer(self, body: bytes, *, tube: bytes = b"a", priority: int = 0, delay: int = 0) -> Job | None:
         """Put a job as an owner does: when room is made for it. None if there is none."""
-        await self.log.make_room(len(body) + len(tube))
-        return self.store.put(self.store.make(tube), priority, delay, 60, body)
+        await self.log.wait_for_space(len(body) + len(tube))
+        return self.store.put(self.store.get_or_create(tube), priority, delay, 60, body)
 
     async def put(self, body: bytes, *, tube: bytes = b"a", priority: int = 0, delay: int = 0) -> Job:
         """The same, where there must be room."""
@@ -155,15 +155,15 @@ async def playing(
     directory: Path = DIRECTORY,
     *,
     cut: PowerCut | None = None,
-    run_blocking: RunBlocking = at_once,
-) -> AsyncIterator[Play]:
+    run_blocking: RunBlocking = run_inline,
+) -> AsyncIterator[LogHarness]:
     """A log that runs, closed at the end."""
     log, saved = open_at(files, settings, directory, now=trio.current_time())
-    play = Play(log, saved, cut)
+    harness = LogHarness(log, saved, cut)
     if settings.sync == "always":
-        log.tell = lambda: play.witness.promise(log.durable)
+        log.on_commit = lambda: harness.recorder.promise(log.durable)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(log.run, run_blocking, play.jobs)
-        yield play
+        nursery.start_soon(log.run, run_blocking, harness.jobs)
+        yield harness
         await log.close()
-        play.witness.promise(log.position)
+        harness.recorder.promise(log.position)

@@ -33,7 +33,7 @@ async def main(directory: Path, policy: str) -> None:
     store = TubeStore(numbers, log, now=trio.current_time())
     store.restore(saved)
     progress = trio.lowlevel.ParkingLot()
-    log.tell = progress.unpark_all
+    log.on_commit = progress.unpark_all
 
     async def durable() -> None:
         position = log.position
@@ -45,8 +45,8 @@ async def main(directory: Path, policy: str) -> None:
         store.watch(guest, b"a")
         while True:
             for _ in range(3):
-                assert await log.make_room(size + 1)
-                job = store.put(store.make(b"a"), 0, 0, 60, bytes(size))
+                assert await log.wait_for_space(size + 1)
+                job = store.put(store.get_or_create(b"a"), 0, 0, 60, bytes(size))
                 assert job is not None
                 await durable()
                 say("put", job.id)

@@ -16,7 +16,7 @@ from actors.tubes._wal._records import JOB_SIZE
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles
 
-from ._logs import DIRECTORY, all_kept, at_once, open_at, playing
+from ._logs import DIRECTORY, all_kept, open_at, playing, run_inline
 from ._small_disk import SmallDisk
 
 
@@ -30,14 +30,14 @@ async def test_a_loop_of_releases_does_not_fill_the_disk(autojump_clock: trio.ab
     store, guest = TubeStore(IdSequences(), log), ClientState("worker")
     store.watch(guest, b"a")
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(log.run, at_once, store.jobs)
+        nursery.start_soon(log.run, run_inline, store.jobs)
         for _ in range(1000):
-            assert await log.make_room(101)
-            store.put(store.make(b"a"), 5, 0, 60, b"x" * 100)
+            assert await log.wait_for_space(101)
+            store.put(store.get_or_create(b"a"), 5, 0, 60, b"x" * 100)
         for turn in range(200):
             store.advance(2.0 * turn)
             while (job := store.reserve(guest)) is not None:
-                assert await log.make_room(0)
+                assert await log.wait_for_space(0)
                 assert store.release(guest, job.id, 5, 1)
             await trio.sleep(0.1)
             most = max(most, disk.used)
@@ -45,7 +45,7 @@ async def test_a_loop_of_releases_does_not_fill_the_disk(autojump_clock: trio.ab
     live = 1000 * (JOB_SIZE + 101)
     assert log.position == 201_000
     assert most < 4 * live + 2 * settings.file_size
-    assert log.figures.moved < 200_000
+    assert log.stats.moved < 200_000
     log, saved = open_at(disk.layer(), settings)
     log._close_files()
     assert all_kept(saved) == all_kept(map(save, store.jobs.values()))
@@ -54,22 +54,22 @@ async def test_a_loop_of_releases_does_not_fill_the_disk(autojump_clock: trio.ab
 @pytest.mark.row("tubes:H13")
 async def test_one_old_job_does_not_keep_all_files(tmp_path: Path) -> None:
     settings = LogSettings("never", 65_536)
-    async with playing(LocalFiles(), settings, tmp_path) as play:
-        old = await play.put(b"old")
-        store, guest = play.store, play.guest
+    async with playing(LocalFiles(), settings, tmp_path) as harness:
+        old = await harness.put(b"old")
+        store, guest = harness.store, harness.guest
         assert store.reserve(guest) is old
         store.bury(guest, old.id, 3)
         for _ in range(2000):
-            job = await play.put(b"y" * 1000)
+            job = await harness.put(b"y" * 1000)
             store.delete(guest, job.id)
-            await play.settled()
+            await harness.settled()
         assert old.file > 20
-        assert play.log.figures.oldest > 20
-        assert 1 <= play.log.figures.moved < 100
+        assert harness.log.stats.oldest > 20
+        assert 1 <= harness.log.stats.moved < 100
     assert len(LocalFiles().names(tmp_path)) <= 3
     log, saved = open_at(LocalFiles(), settings, tmp_path)
     log._close_files()
-    assert all_kept(saved) == play.witness.history[-1]
+    assert all_kept(saved) == harness.recorder.history[-1]
     assert [(job.state, job.file) for job in saved] == [("buried", old.file)]
     assert log.highest == 2001  # no id is given twice, though those jobs have left no trace
 
@@ -80,13 +80,13 @@ async def test_the_order_of_burial_outlives_moves_and_restarts(autojump_clock: t
     settings = LogSettings("always", 4096)
     order: list[int] = []
     for life in range(6):
-        async with playing(layer, settings) as play:
-            store, guest = play.store, play.guest
+        async with playing(layer, settings) as harness:
+            store, guest = harness.store, harness.guest
             store.watch(guest, b"b")
-            store.make(b"b").is_permanent = True
-            assert list(store.make(b"b").buried) == order
+            store.get_or_create(b"b").is_permanent = True
+            assert list(store.get_or_create(b"b").buried) == order
             for _ in range(4):
-                await play.put(b"b%d" % life, tube=b"b")
+                await harness.put(b"b%d" % life, tube=b"b")
             for job in sorted(
                 (store.reserve(guest) for _ in range(4)), key=lambda job: job.id if job else 0, reverse=True
             ):
@@ -97,7 +97,7 @@ async def test_the_order_of_burial_outlives_moves_and_restarts(autojump_clock: t
                 store.delete(guest, number)
                 order.remove(number)
             for _ in range(60):  # everything else is moved
-                other = await play.put(b"filling " * 10, tube=b"c")
+                other = await harness.put(b"filling " * 10, tube=b"c")
                 store.delete(guest, other.id)
-                await play.settled()
-            assert play.log.figures.moved
+                await harness.settled()
+            assert harness.log.stats.moved

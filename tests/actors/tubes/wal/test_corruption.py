@@ -16,7 +16,7 @@ from actors.tubes._wal._records import END_SIZE, FLOOR_SIZE, HEADER_SIZE, LogHea
 from actors.tubes._wal._settings import LogLabel, LogSettings
 from lifecycle import LocalFiles
 
-from ._logs import LABEL, Play, all_kept, open_at, playing
+from ._logs import LABEL, LogHarness, all_kept, open_at, playing
 
 SETTINGS = LogSettings("always", 4096)
 FILES = LocalFiles()
@@ -32,15 +32,15 @@ def found(directory: Path, **options: Any) -> list[SavedJob]:
     return saved
 
 
-async def write(directory: Path, jobs: int = 75, *, close: bool = True) -> Play:
+async def write(directory: Path, jobs: int = 75, *, close: bool = True) -> LogHarness:
     """A log of several files. Without a close it is left as a killed process leaves it."""
-    async with playing(FILES, SETTINGS, directory) as play:
+    async with playing(FILES, SETTINGS, directory) as harness:
         for number in range(jobs):
-            await play.put(b"%d " % number * 40)
-            await play.settled()
+            await harness.put(b"%d " % number * 40)
+            await harness.settled()
         if not close:
-            await play.log.give_up()
-    return play
+            await harness.log.abort()
+    return harness
 
 
 def log_files(directory: Path) -> list[Path]:
@@ -58,10 +58,10 @@ def refused(directory: Path, error: type[Exception], **options: Any) -> Any:
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("close", [True, False])
 async def test_any_byte_that_is_flipped_is_found(tmp_path: Path, close: bool) -> None:
-    play = await write(tmp_path, close=close)
+    harness = await write(tmp_path, close=close)
     dice = Random(1)
-    used = {log.number: log.used for log in play.log.used}
-    last = play.log.used[-1]
+    used = {log.number: log.used for log in harness.log.used}
+    last = harness.log.used[-1]
     for path in log_files(tmp_path):
         number = int(path.suffix[1:])
         good = path.read_bytes()
@@ -76,7 +76,7 @@ async def test_any_byte_that_is_flipped_is_found(tmp_path: Path, close: bool) ->
             assert error.file == path
             assert error.offset <= place
         path.write_bytes(good)
-    assert all_kept(found(tmp_path)) == play.witness.history[-1]
+    assert all_kept(found(tmp_path)) == harness.recorder.history[-1]
 
 
 @pytest.mark.row("tubes:H13")
@@ -92,17 +92,17 @@ async def test_zeros_in_place_of_records_are_damage(tmp_path: Path) -> None:
 
 @pytest.mark.row("tubes:H13")
 async def test_a_torn_end_is_cut_and_reported(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    play = await write(tmp_path, close=False)
-    last = play.log.used[-1]
+    harness = await write(tmp_path, close=False)
+    last = harness.log.used[-1]
     path = tmp_path / f"log.{last.number}"
     good = path.read_bytes()
-    group = len(play.witness.history)
+    group = len(harness.recorder.history)
     for cut in range(1, 180, 7):  # into the last record, and away with all of it
         torn = good[: last.used - cut] + bytes(len(good) - last.used + cut)
         path.write_bytes(torn)
         caplog.clear()
         saved = found(tmp_path)
-        lost = play.witness.history[group - 2]
+        lost = harness.recorder.history[group - 2]
         assert all_kept(saved) == lost
         assert path.read_bytes() != torn
         assert caplog.record_tuples[0][:2] == ("tenure.tubes", logging.WARNING)
@@ -113,14 +113,14 @@ async def test_a_torn_end_is_cut_and_reported(tmp_path: Path, caplog: pytest.Log
     # And it goes on from there.
     async with playing(FILES, SETTINGS, tmp_path) as after:
         await after.put(b"new")
-    assert all_kept(found(tmp_path)) == after.witness.history[-1]
+    assert all_kept(found(tmp_path)) == after.recorder.history[-1]
 
 
 @pytest.mark.row("tubes:H13")
 async def test_a_missing_file_is_noticed(tmp_path: Path) -> None:
-    play = await write(tmp_path)
+    harness = await write(tmp_path)
     files = log_files(tmp_path)
-    used = [tmp_path / f"log.{log.number}" for log in play.log.used]
+    used = [tmp_path / f"log.{log.number}" for log in harness.log.used]
     assert len(used) > 4
     for path in used:
         data = path.read_bytes()
@@ -128,7 +128,7 @@ async def test_a_missing_file_is_noticed(tmp_path: Path) -> None:
         error = refused(tmp_path, LogFileMissing if path != files[-1] else LogDamaged)
         assert error.file == path
         path.write_bytes(data)
-    assert all_kept(found(tmp_path)) == play.witness.history[-1]
+    assert all_kept(found(tmp_path)) == harness.recorder.history[-1]
 
 
 @pytest.mark.row("tubes:T7")
@@ -167,9 +167,9 @@ async def test_a_newer_format_is_refused_with_both_numbers(tmp_path: Path, monke
 
 @pytest.mark.row("tubes:T7")
 async def test_a_job_whose_tube_belongs_elsewhere_is_refused(tmp_path: Path) -> None:
-    async with playing(FILES, SETTINGS, tmp_path) as play:
-        await play.put(b"here")
-        await play.put(b"there", tube=b"moved")
+    async with playing(FILES, SETTINGS, tmp_path) as harness:
+        await harness.put(b"here")
+        await harness.put(b"there", tube=b"moved")
     assert len(found(tmp_path, owns=lambda name: name in (b"a", b"moved"))) == 2
     error = refused(tmp_path, LogForeign, owns=lambda name: name == b"a")
     assert "tube moved at byte" in str(error)
@@ -179,11 +179,11 @@ async def test_a_job_whose_tube_belongs_elsewhere_is_refused(tmp_path: Path) -> 
 
 async def test_an_unknown_kind_of_record_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("actors.tubes._wal._buffer.DELETE", 99)
-    async with playing(FILES, SETTINGS, tmp_path) as play:
-        job = await play.put(b"here")
-        play.store.delete(play.guest, job.id)
-        await play.settled()
-        await play.log.give_up()
+    async with playing(FILES, SETTINGS, tmp_path) as harness:
+        job = await harness.put(b"here")
+        harness.store.delete(harness.guest, job.id)
+        await harness.settled()
+        await harness.log.abort()
     assert "99" in refused(tmp_path, LogDamaged).problem
 
 
@@ -192,8 +192,8 @@ async def test_an_unknown_kind_of_record_is_refused(tmp_path: Path, monkeypatch:
 async def test_a_file_that_was_being_made_is_nothing(tmp_path: Path, data: bytes) -> None:
     """A process was killed just then, with no log before it, or with one."""
     (tmp_path / "log.1").write_bytes(data)
-    async with playing(FILES, SETTINGS, tmp_path) as play:
-        await play.put(b"first")
+    async with playing(FILES, SETTINGS, tmp_path) as harness:
+        await harness.put(b"first")
     (tmp_path / f"log.{int(log_files(tmp_path)[-1].suffix[1:]) + 1}").write_bytes(data)
     assert [job.body for job in found(tmp_path)] == [b"first"]
     assert [job.body for job in found(tmp_path)] == [b"first"]
@@ -217,13 +217,13 @@ async def test_no_body_can_be_taken_for_the_log(tmp_path: Path) -> None:
     """A client puts a copy of the log into a job; then the record of that job is torn."""
     await write(tmp_path, 3, close=False)
     copy = (tmp_path / "log.1").read_bytes()[HEADER_SIZE:900]
-    async with playing(FILES, SETTINGS, tmp_path) as play:
-        await play.put(copy)
-        await play.settled()
-        used = play.log.used[-1].used
-        await play.log.give_up()
+    async with playing(FILES, SETTINGS, tmp_path) as harness:
+        await harness.put(copy)
+        await harness.settled()
+        used = harness.log.used[-1].used
+        await harness.log.abort()
     path = tmp_path / "log.1"
     data = bytearray(path.read_bytes())
     data[used - END_SIZE - len(copy) - 60] ^= 1
     path.write_bytes(data)
-    assert all_kept(found(tmp_path)) == play.witness.history[-2]
+    assert all_kept(found(tmp_path)) == harness.recorder.history[-2]

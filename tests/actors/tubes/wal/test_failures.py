@@ -12,20 +12,20 @@ from actors.testing import FailingFiles, PowerCut
 from actors.tubes import LogFailed
 from actors.tubes._wal._settings import LogSettings
 
-from ._logs import Play, at_once, open_at, playing
+from ._logs import LogHarness, open_at, playing, run_inline
 from .test_power_cut import recover, work
 
 SETTINGS = LogSettings("always", 4096)
 
 
-async def play_until_failure(cut: PowerCut, layer: FailingFiles, plays: list[Play]) -> bool:
+async def play_until_failure(cut: PowerCut, layer: FailingFiles, plays: list[LogHarness]) -> bool:
     """Work; true if the log has failed."""
     cause: BaseException | None = None
     try:
-        async with playing(layer, SETTINGS, cut=cut) as play:
-            plays.append(play)
+        async with playing(layer, SETTINGS, cut=cut) as harness:
+            plays.append(harness)
             with trio.move_on_after(60):  # nobody is told anything more when the log has failed
-                await work(play, 40)
+                await work(harness, 40)
     except* LogFailed as failed:
         group: BaseException = failed
         while isinstance(group, BaseExceptionGroup):
@@ -46,7 +46,7 @@ async def test_a_call_that_fails(
         number += 1
         cut = PowerCut()
         layer = FailingFiles(cut.layer(), number, errno=code, when=when)
-        plays: list[Play] = []
+        plays: list[LogHarness] = []
         failed += await play_until_failure(cut, layer, plays)
         if len(layer.calls) < number:
             break
@@ -55,11 +55,11 @@ async def test_a_call_that_fails(
         if not plays:  # it could not even be opened
             assert not found
             continue
-        witness = plays[0].witness
-        assert found in witness.history[witness.promised :]
+        recorder = plays[0].recorder
+        assert found in recorder.history[recorder.promised :]
         # The next owner acts on what it has found: a power cut must not take it back any more.
-        witness.promise(max(place for place, jobs in enumerate(witness.history) if jobs == found))
-        cut.check(recover, witness.rule, limit=40, seed=number)
+        recorder.promise(max(place for place, jobs in enumerate(recorder.history) if jobs == found))
+        cut.check(recover, recorder.rule, limit=40, seed=number)
     assert number > 40
     assert failed > 20
 
@@ -68,25 +68,25 @@ async def test_a_call_that_fails(
 async def test_a_log_that_has_failed_promises_nothing_more(autojump_clock: trio.abc.Clock) -> None:
     layer = FailingFiles(PowerCut().layer(), 3, errno=errno.EIO, only={"write"}, times=None)
     log, saved = open_at(layer, LogSettings("never", 4096))
-    play = Play(log, saved)
+    harness = LogHarness(log, saved)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(play_on, play)
+        nursery.start_soon(play_on, harness)
         with pytest.raises(LogFailed) as caught:
-            await log.run(at_once, play.jobs)
+            await log.run(run_inline, harness.jobs)
         nursery.cancel_scope.cancel()
     assert "/data" in str(caught.value)
     assert isinstance(caught.value.__cause__, OSError)
     assert log.durable == 1 < log.position
-    assert not await log.make_room(100_000)
+    assert not await log.wait_for_space(100_000)
     with pytest.raises(LogFailed):
         await log.close()
     await log.close()
-    await log.give_up()
+    await log.abort()
 
 
-async def play_on(play: Play) -> None:
+async def play_on(harness: LogHarness) -> None:
     """One job is written, the next one is not."""
-    await play.put(b"good")
-    await play.settled()
-    await play.put(b"bad")
+    await harness.put(b"good")
+    await harness.settled()
+    await harness.put(b"bad")
     await trio.sleep_forever()

@@ -29,16 +29,16 @@ JOBS = [
 
 async def write(directory: Path) -> None:
     """All kinds of records, in two files."""
-    async with playing(LocalFiles(), LogSettings("always", 4096), directory) as play:
-        store, guest, log = play.store, play.guest, play.log
-        store.put(store.make(b"a"), 2**32 - 1, 0, 1, bytes(range(256)) * 8)
-        await play.settled()
+    async with playing(LocalFiles(), LogSettings("always", 4096), directory) as harness:
+        store, guest, log = harness.store, harness.guest, harness.log
+        store.put(store.get_or_create(b"a"), 2**32 - 1, 0, 1, bytes(range(256)) * 8)
+        await harness.settled()
         await trio.sleep(2)
         store.advance(trio.current_time())
         for body in (b"deleted", b"", b"moved on\r\n", b"buried", b"buried first"):
-            await play.put(body, priority=5)
+            await harness.put(body, priority=5)
         store.delete(guest, 2)
-        await play.settled()
+        await harness.settled()
         await trio.sleep(3)
         store.advance(trio.current_time())
         for number in (6, 5, 3):
@@ -46,12 +46,12 @@ async def write(directory: Path) -> None:
         store.bury(guest, 6, 9)
         store.bury(guest, 5, 8)
         store.release(guest, 3, 7, 3600)
-        await play.settled()
+        await harness.settled()
         for _ in range(33):
-            await play.put(b"gone")
+            await harness.put(b"gone")
             store.delete(guest, log.highest)
-            await play.settled()
-        await play.put(b"far off", tube=b"-_$()/;.+", delay=2**32 - 1)
+            await harness.settled()
+        await harness.put(b"far off", tube=b"-_$()/;.+", delay=2**32 - 1)
 
 
 async def test_a_log_of_format_1_is_read(tmp_path: Path) -> None:

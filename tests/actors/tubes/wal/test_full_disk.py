@@ -11,28 +11,28 @@ import trio
 from actors.testing import PowerCut
 from actors.tubes._wal._settings import LogSettings
 
-from ._logs import DIRECTORY, Play, all_kept, open_at, playing
+from ._logs import DIRECTORY, LogHarness, all_kept, open_at, playing
 from ._small_disk import SmallDisk
 
 SETTINGS = LogSettings("always", 8192)
 
 
-async def fill(play: Play, size: int) -> int:
+async def fill(harness: LogHarness, size: int) -> int:
     """Put jobs until one is refused, and return how many there were room for."""
     number = 0
-    while await play.log.make_room(size + 1) or play.log.admits(size + 1):
-        job = play.store.put(play.store.make(b"a"), 5, 0, 60, b"x" * size)
+    while await harness.log.wait_for_space(size + 1) or harness.log.admits(size + 1):
+        job = harness.store.put(harness.store.get_or_create(b"a"), 5, 0, 60, b"x" * size)
         assert job is not None
         number += 1
         if number % 7 == 0:
             await trio.lowlevel.checkpoint()
-    assert play.store.put(play.store.make(b"a"), 5, 0, 60, b"x" * size) is None
+    assert harness.store.put(harness.store.get_or_create(b"a"), 5, 0, 60, b"x" * size) is None
     return number
 
 
-def check(disk: SmallDisk, play: Play) -> None:
+def check(disk: SmallDisk, harness: LogHarness) -> None:
     log, saved = open_at(disk.layer(), SETTINGS)
-    assert all_kept(saved) == play.witness.history[-1]
+    assert all_kept(saved) == harness.recorder.history[-1]
     log._close_files()
 
 
@@ -40,32 +40,32 @@ def check(disk: SmallDisk, play: Play) -> None:
 @pytest.mark.parametrize("size", [0, 100, 1000, 3000, 7000, 30_000])
 async def test_a_full_disk(size: int, autojump_clock: trio.abc.Clock) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 200_000)
-    async with playing(disk.layer(), SETTINGS) as play:
-        first = await fill(play, size)
+    async with playing(disk.layer(), SETTINGS) as harness:
+        first = await fill(harness, size)
         assert first * (size + 300) > 50_000  # most of it was of use
         assert disk.refusals
         # Whoever has a job can still do with it what he likes, once each.
-        for job in [play.store.reserve(play.guest) for _ in range(first)]:
+        for job in [harness.store.reserve(harness.guest) for _ in range(first)]:
             assert job is not None
-            assert play.store.bury(play.guest, job.id, 7)
-        await play.settled()
+            assert harness.store.bury(harness.guest, job.id, 7)
+        await harness.settled()
         # And each can be deleted.
-        for number in list(play.jobs):
-            assert play.store.delete(play.guest, number)
-            await play.settled()
+        for number in list(harness.jobs):
+            assert harness.store.delete(harness.guest, number)
+            await harness.settled()
         await trio.sleep(2)
         assert disk.used <= 3 * max(SETTINGS.file_size, size + 1000)
-        again = await fill(play, size)
+        again = await fill(harness, size)
         assert abs(again - first) <= max(3, first // 10)
-    check(disk, play)
+    check(disk, harness)
 
 
 @pytest.mark.row("tubes:H13")
 async def test_what_cannot_be_written_is_not_done(autojump_clock: trio.abc.Clock) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 60_000)
-    async with playing(disk.layer(), SETTINGS) as play:
-        store, guest = play.store, play.guest
-        await fill(play, 100)
+    async with playing(disk.layer(), SETTINGS) as harness:
+        store, guest = harness.store, harness.guest
+        await fill(harness, 100)
         done, number = 0, 0
         while True:  # far more changes than there is room for
             job = store.reserve(guest)
@@ -76,13 +76,13 @@ async def test_what_cannot_be_written_is_not_done(autojump_clock: trio.abc.Clock
             assert store.kick_job(number) is not False
             done += 1
             if done % 5 == 0:
-                await play.settled()
+                await harness.settled()
             assert done < 10_000
         assert number in guest.reserved  # it is still his
         assert store.release(guest, number, 1, 5) is None
         assert store.touch(guest, number)
         assert store.delete(guest, number)
-    check(disk, play)
+    check(disk, harness)
 
 
 @pytest.mark.row("tubes:H13")
@@ -92,15 +92,15 @@ async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.C
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 80_000)
     refused = accepted = 0
     for _ in range(4):
-        async with playing(disk.layer(), SETTINGS) as play:
-            store, guest = play.store, play.guest
+        async with playing(disk.layer(), SETTINGS) as harness:
+            store, guest = harness.store, harness.guest
             for _ in range(3000):
                 held = next(iter(guest.reserved), None)
                 choice = dice.random()
                 if choice < 0.5:
                     size = dice.choice((10, 100, 1500))
-                    await play.log.make_room(size + 1)
-                    job = store.put(store.make(b"a"), 1, 0, 60, bytes(size))
+                    await harness.log.wait_for_space(size + 1)
+                    job = store.put(store.get_or_create(b"a"), 1, 0, 60, bytes(size))
                     refused += job is None
                     accepted += job is not None
                 elif choice < 0.7:
@@ -112,8 +112,8 @@ async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.C
                 elif store.jobs:
                     store.delete(guest, dice.choice(list(store.jobs)))
                 if dice.random() < 0.2:
-                    await play.settled()
-        check(disk, play)
+                    await harness.settled()
+        check(disk, harness)
     assert refused > 100
     assert accepted > 500
 
@@ -121,23 +121,23 @@ async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.C
 async def test_what_is_deleted_makes_room_at_once(autojump_clock: trio.abc.Clock) -> None:
     """The files that hold it hold other jobs too, which must move first."""
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 200_000)
-    async with playing(disk.layer(), SETTINGS) as play:
-        first = await fill(play, 500)
-        for number in list(play.jobs)[::2]:
-            play.store.delete(play.guest, number)
-        await play.settled()
-        again = await fill(play, 500)
+    async with playing(disk.layer(), SETTINGS) as harness:
+        first = await fill(harness, 500)
+        for number in list(harness.jobs)[::2]:
+            harness.store.delete(harness.guest, number)
+        await harness.settled()
+        again = await fill(harness, 500)
         assert again > first // 4
-        assert play.log.figures.moved
-    check(disk, play)
+        assert harness.log.stats.moved
+    check(disk, harness)
 
 
 async def test_a_log_begins_on_a_full_disk_and_waits_for_room(tmp_path: Path, autojump_clock: trio.abc.Clock) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 100)
-    async with playing(disk.layer(), SETTINGS) as play:
-        assert not await play.log.make_room(10)
-        assert not play.log.admits(10)
+    async with playing(disk.layer(), SETTINGS) as harness:
+        assert not await harness.log.wait_for_space(10)
+        assert not harness.log.admits(10)
         disk.capacity = 100_000
         await trio.sleep(1.5)
-        await play.put(b"now")
-    check(disk, play)
+        await harness.put(b"now")
+    check(disk, harness)

@@ -13,7 +13,7 @@ from actors.tubes._wal._settings import LogSettings
 from lifecycle import FileLayer
 from tests.lifecycle._layers import without
 
-from ._logs import Kept, Play, all_kept, open_at, playing
+from ._logs import Kept, LogHarness, all_kept, open_at, playing
 
 SETTINGS = {
     "always": LogSettings("always", 4096),
@@ -29,17 +29,17 @@ def recover(layer: FileLayer) -> frozenset[Kept]:
     return all_kept(saved)
 
 
-async def work(play: Play, steps: int, seed: int = 0) -> None:
+async def work(harness: LogHarness, steps: int, seed: int = 0) -> None:
     """Random changes of few jobs, so that files come and go."""
     dice = Random(seed)
-    store, guest = play.store, play.guest
+    store, guest = harness.store, harness.guest
     for _ in range(steps):
         held = list(guest.reserved)
         match dice.randrange(7):
             case 0 | 1:
-                await play.offer(dice.randbytes(dice.randrange(300)), tube=dice.choice((b"a", b"b")))
+                await harness.offer(dice.randbytes(dice.randrange(300)), tube=dice.choice((b"a", b"b")))
             case 2:
-                await play.offer(b"later", delay=dice.randrange(10_000, 20_000))
+                await harness.offer(b"later", delay=dice.randrange(10_000, 20_000))
             case 3 if held:
                 store.release(guest, held[0], dice.randrange(9), dice.choice((0, 10_000)))
             case 4 if held:
@@ -49,34 +49,34 @@ async def work(play: Play, steps: int, seed: int = 0) -> None:
             case _:
                 store.reserve(guest)
         if dice.random() < 0.5:
-            await play.settled()
+            await harness.settled()
 
 
 async def run(
     cut: PowerCut, policy: str, layer: FileLayer | None = None, steps: int = 120, *, close: bool = True
-) -> Play:
+) -> LogHarness:
     settings = SETTINGS[policy]
-    async with playing(cut.layer() if layer is None else layer, settings, cut=cut) as play:
+    async with playing(cut.layer() if layer is None else layer, settings, cut=cut) as harness:
         if policy != "seconds":
-            await work(play, steps)
+            await work(harness, steps)
         else:
             for number in range(6):
-                await work(play, steps // 6, number)
-                await play.settled()
-                noted = play.log.position
+                await work(harness, steps // 6, number)
+                await harness.settled()
+                noted = harness.log.position
                 await trio.sleep(0.6)  # nothing happens, and it must be on the disk all the same
-                play.witness.promise(noted)
-    return play
+                harness.recorder.promise(noted)
+    return harness
 
 
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("policy", SETTINGS)
 async def test_a_power_cut_takes_nothing_that_was_promised(policy: str, autojump_clock: trio.abc.Clock) -> None:
     cut = PowerCut()
-    play = await run(cut, policy)
-    assert recover(cut.layer()) == play.witness.history[-1]
-    assert play.log.figures.oldest > 1  # files have gone
-    report = cut.check(recover, play.witness.rule, limit=1200, again=1)
+    harness = await run(cut, policy)
+    assert recover(cut.layer()) == harness.recorder.history[-1]
+    assert harness.log.stats.oldest > 1  # files have gone
+    report = cut.check(recover, harness.recorder.rule, limit=1200, again=1)
     assert report.states > 800
 
 
@@ -84,22 +84,22 @@ async def test_a_power_cut_takes_nothing_that_was_promised(policy: str, autojump
 async def test_what_was_written_outlives_the_process_without_any_sync(autojump_clock: trio.abc.Clock) -> None:
     for policy in SETTINGS:
         cut = PowerCut()
-        async with playing(cut.layer(), SETTINGS[policy]) as play:
-            await work(play, 150)
-            await play.settled()
-            expected = play.witness.history[-1]
+        async with playing(cut.layer(), SETTINGS[policy]) as harness:
+            await work(harness, 150)
+            await harness.settled()
+            expected = harness.recorder.history[-1]
             cut.kill()
             assert recover(cut.layer()) == expected
-            await play.log.give_up()
+            await harness.log.abort()
 
 
 # -- planted mistakes
 
 
-async def found_out(cut: PowerCut, play: Play) -> None:
-    assert recover(cut.layer()) == play.witness.history[-1]  # without a power cut all is well
+async def found_out(cut: PowerCut, harness: LogHarness) -> None:
+    assert recover(cut.layer()) == harness.recorder.history[-1]  # without a power cut all is well
     with pytest.raises(PowerCutFailed):
-        cut.check(recover, play.witness.rule, limit=2000)
+        cut.check(recover, harness.recorder.rule, limit=2000)
 
 
 @pytest.mark.parametrize("policy", SETTINGS)
@@ -113,10 +113,10 @@ async def test_a_log_that_forgets_to_sync_is_found_out(
 
 async def test_a_log_that_tells_before_the_sync_is_found_out(autojump_clock: trio.abc.Clock) -> None:
     cut = PowerCut()
-    async with playing(cut.layer(), SETTINGS["never"], cut=cut) as play:
-        play.log.tell = lambda: play.witness.promise(play.log.durable)
-        await work(play, 60)
-    await found_out(cut, play)
+    async with playing(cut.layer(), SETTINGS["never"], cut=cut) as harness:
+        harness.log.on_commit = lambda: harness.recorder.promise(harness.log.durable)
+        await work(harness, 60)
+    await found_out(cut, harness)
 
 
 async def test_a_log_that_syncs_only_with_the_next_write_is_found_out(
@@ -125,7 +125,7 @@ async def test_a_log_that_syncs_only_with_the_next_write_is_found_out(
     async def do_nothing(*args: object) -> None:
         pass
 
-    monkeypatch.setattr(SlotLog, "_sync_in_time", do_nothing)
+    monkeypatch.setattr(SlotLog, "_sync_periodically", do_nothing)
     cut = PowerCut()
     await found_out(cut, await run(cut, "seconds"))
 
@@ -138,15 +138,15 @@ async def test_a_log_that_removes_old_files_too_early_is_found_out(
     make_durable = SlotLog._make_durable
 
     async def later(log: SlotLog, wanted: int) -> bool:
-        return bool(log._upkeep.doomed and not log._is_closing) or await make_durable(log, wanted)
+        return bool(log._segments.obsolete and not log._is_closing) or await make_durable(log, wanted)
 
     monkeypatch.setattr(SlotLog, "_make_durable", later)
     cut = PowerCut()
-    async with playing(cut.layer(), SETTINGS[policy], cut=cut) as play:
+    async with playing(cut.layer(), SETTINGS[policy], cut=cut) as harness:
         for number in range(12):
-            await play.put(b"precious", delay=10_000)
-            await play.settled()
+            await harness.put(b"precious", delay=10_000)
+            await harness.settled()
             await trio.sleep(0.6)
-            play.witness.promise(play.log.position)  # by a sync that has nothing to do with the removal
-            await work(play, 40, number)
-    await found_out(cut, play)
+            harness.recorder.promise(harness.log.position)  # by a sync that has nothing to do with the removal
+            await work(harness, 40, number)
+    await found_out(cut, harness)

@@ -5,14 +5,13 @@ from __future__ import annotations
 import pytest
 import trio
 import trio.testing
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from actors.testing import PowerCut
 from actors.tubes._jobs._saved_job import in_order, save
 from actors.tubes._wal._settings import LogSettings
 
-from ._logs import Play, all_kept, open_at, playing
+from ._logs import LogHarness, all_kept, open_at, playing
 
 STEPS = st.lists(
     st.tuples(
@@ -24,15 +23,15 @@ STEPS = st.lists(
 )
 
 
-async def step(play: Play, action: str, number: int, data: bytes) -> None:
-    store, guest = play.store, play.guest
+async def step(harness: LogHarness, action: str, number: int, data: bytes) -> None:
+    store, guest = harness.store, harness.guest
     held = sorted(guest.reserved)
     one = sorted(store.jobs)[number % len(store.jobs)] if store.jobs else 0
     mine = held[number % len(held)] if held else 0
     match action:
         case "put":
             delay = number if number % 3 == 0 else 0
-            await play.offer(data * (1 + number % 17), tube=b"ab"[number % 2 :][:1], priority=number, delay=delay)
+            await harness.offer(data * (1 + number % 17), tube=b"ab"[number % 2 :][:1], priority=number, delay=delay)
         case "reserve":
             store.reserve(guest)
         case "take":
@@ -44,12 +43,12 @@ async def step(play: Play, action: str, number: int, data: bytes) -> None:
         case "delete" if one:
             store.delete(guest, one)
         case "kick":
-            store.kick(store.make(b"ab"[number % 2 :][:1]), number % 4)
+            store.kick(store.get_or_create(b"ab"[number % 2 :][:1]), number % 4)
         case "wait":
             await trio.sleep(number % 7)
             store.advance(trio.current_time())
         case _:
-            await play.settled()
+            await harness.settled()
 
 
 @pytest.mark.row("tubes:H13")
@@ -67,20 +66,22 @@ def test_what_is_in_the_store_is_in_the_log(
     async def main() -> None:
         cut = PowerCut()
         for steps, is_closed in lives:
-            async with playing(cut.layer(), options) as play:
+            async with playing(cut.layer(), options) as harness:
                 for one in steps:
-                    await step(play, *one)
-                    assert play.log.live == sum(71 + len(job.tube.name) + len(job.body) for job in play.jobs.values())
-                await play.settled()
+                    await step(harness, *one)
+                    assert harness.log.live == sum(
+                        71 + len(job.tube.name) + len(job.body) for job in harness.jobs.values()
+                    )
+                await harness.settled()
                 if not is_closed:
-                    await play.log.give_up()
+                    await harness.log.abort()
                     cut.kill()
             log, saved = open_at(cut.layer(), options, now=trio.current_time())
             log._close_files()
-            assert all_kept(saved) == play.witness.history[-1]
+            assert all_kept(saved) == harness.recorder.history[-1]
             assert [job.id for job in saved if job.state == "buried"] == [
-                job.id for job in in_order(map(save, play.jobs.values())) if job.state == "buried"
+                job.id for job in in_order(map(save, harness.jobs.values())) if job.state == "buried"
             ]
-            assert log.highest == play.log.highest
+            assert log.highest == harness.log.highest
 
     trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))

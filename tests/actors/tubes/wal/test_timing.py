@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors.testing import PowerCut
-from actors.tubes._wal._blocking import run_to_its_end
+from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LaneClosed, LaneFull, LaneQueueTimedOut, LaneTaskTimedOut
@@ -22,11 +22,11 @@ SETTINGS = LogSettings("always", 4096)
 @pytest.mark.row("tubes:H13")
 async def test_a_delay_goes_on_while_the_server_is_down(autojump_clock: trio.abc.Clock) -> None:
     cut = PowerCut()
-    async with playing(cut.layer(), SETTINGS) as play:
+    async with playing(cut.layer(), SETTINGS) as harness:
         await trio.sleep(100)
-        play.store.advance(100.0)
-        await play.put(b"short", delay=3)
-        await play.put(b"long", delay=60)
+        harness.store.advance(100.0)
+        await harness.put(b"short", delay=3)
+        await harness.put(b"long", delay=60)
     # The next process begins 3.2 seconds later, with a clock of its own.
     log, saved = open_log(cut.layer(), DIRECTORY, LABEL, SETTINGS, now=5000.0, wall=WALL + 103.2)
     assert [(job.body, round(job.due, 3), round(job.created, 3)) for job in saved] == [
@@ -53,7 +53,7 @@ async def test_work_is_waited_for_whatever_the_lane_says(autojump_clock: trio.ab
 
     async with trio.open_nursery() as nursery:
         with trio.move_on_after(5):  # not even a cancellation lets it go
-            assert await run_to_its_end(impatient, lambda: "result") == "result"
+            assert await run_to_completion(impatient, lambda: "result") == "result"
             assert trio.current_time() >= 300
     assert not refusals
 
@@ -63,7 +63,7 @@ async def test_work_that_never_began_is_refused() -> None:
         raise LaneClosed("storage_io", "work", "owner")
 
     with pytest.raises(LaneClosed):
-        await run_to_its_end(closed, lambda: None)
+        await run_to_completion(closed, lambda: None)
 
 
 async def test_work_that_fails_late_fails() -> None:
@@ -75,4 +75,4 @@ async def test_work_that_fails_late_fails() -> None:
         raise LaneTaskTimedOut("storage_io", "work", 30.0, False)
 
     with pytest.raises(OSError, match="broken"):
-        await run_to_its_end(impatient, fail)
+        await run_to_completion(impatient, fail)
