@@ -1,4 +1,4 @@
-"""What is true of a store of tubes between any two calls, whatever has been done with it."""
+"""Invariants that hold for a job store between any two calls."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def check(store: TubeStore, guests: Collection[ClientState]) -> None:
-    """All of it, after `store.advance`. `guests` are those who have come and not left. Fails with what is wrong."""
+    """Assert all invariants after `store.advance`. `guests` are the connected clients."""
     by_tube: dict[Tube, list[Job]] = {tube: [] for tube in store.tubes.values()}
     for number, job in store.jobs.items():
         assert number == job.id
@@ -37,7 +37,7 @@ def check(store: TubeStore, guests: Collection[ClientState]) -> None:
 
 
 def _check_jobs(store: TubeStore, tube: Tube, jobs: Sequence[Job]) -> None:
-    """Each job is where its state says and nowhere else, and is counted once."""
+    """Check that each job is in exactly the queue for its state, and is counted once."""
     states: dict[str, list[Job]] = {state: [] for state in ("ready", "offered", "reserved", "delayed", "buried")}
     for job in jobs:
         states[job.state].append(job)
@@ -60,7 +60,7 @@ def _check_jobs(store: TubeStore, tube: Tube, jobs: Sequence[Job]) -> None:
 
 
 def _check_references(tube: Tube, guests: Collection[ClientState]) -> None:
-    """Both ways, and to nobody who has left."""
+    """Check that clients and tubes refer to each other, and that no tube refers to a disconnected client."""
     assert tube.users == {guest for guest in guests if guest.used is tube}
     assert tube.watchers == {guest for guest in guests if tube in guest.watched}
     assert set(tube.waiting) == {guest for guest in tube.watchers if guest.is_waiting}
@@ -106,7 +106,7 @@ def _check_hands(store: TubeStore, guests: Collection[ClientState]) -> None:
 
 
 def _check_timers(store: TubeStore, guests: Collection[ClientState]) -> None:
-    """Nothing will be done too late."""
+    """Check that every deadline has a timer that fires in time."""
     timers = store.timers
     entries = {(when, thing) for when, _, thing in timers._entries}
     needs: list[tuple[float, Tube | ClientState]] = []

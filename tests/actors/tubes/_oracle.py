@@ -1,4 +1,4 @@
-"""The reference server: Debian's beanstalkd, 1.12. How another one is compared with it is in `differential`."""
+"""The reference server, Debian's beanstalkd 1.12. See `differential` for the comparisons."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ READY = 30.0  # seconds; the bound of each wait
 
 
 def require_beanstalkd() -> Path:
-    """The program; skips the test where there is none, and fails it with CI=true."""
+    """Return the executable. If it is missing, skip the test, or fail it when CI=true."""
     found = shutil.which("beanstalkd")
     if found is None:
         reason = "beanstalkd was not found on PATH: run `make servers`"
@@ -36,7 +36,7 @@ def require_beanstalkd() -> Path:
 
 
 class Beanstalkd:
-    """One server on loopback, or on a socket file, for the length of a `with` block. `flags` are its own."""
+    """A context manager that runs beanstalkd with `flags`, on loopback or a Unix socket."""
 
     def __init__(self, *flags: str, socket_file: Path | None = None) -> None:
         self.program = require_beanstalkd()
@@ -54,16 +54,16 @@ class Beanstalkd:
 
     @property
     def process_id(self) -> int:
-        """The process of the server itself."""
+        """The server's process ID."""
         assert self._process is not None
         return self._process.pid
 
     async def connect(self) -> trio.SocketStream:
-        """A connection to it."""
+        """Open a connection."""
         return await trio.open_tcp_stream("127.0.0.1", self.port)
 
     def __enter__(self) -> Self:
-        """Start it, and wait until it listens. Finds another port if somebody was faster."""
+        """Start the server and wait until it listens. Retries on another port after a conflict."""
         end = time.monotonic() + READY
         while time.monotonic() < end:
             self.port = free_port()
@@ -87,7 +87,7 @@ class Beanstalkd:
 
 
 def _listens(process_id: int) -> bool:
-    """Whether a process has a listening socket: a connection to try it would be counted."""
+    """Return whether a process is listening, without a trial connection, which `stats` would count."""
     own = set[str]()
     with contextlib.suppress(OSError):
         for entry in os.scandir(f"/proc/{process_id}/fd"):
@@ -107,7 +107,7 @@ def _listens(process_id: int) -> bool:
 
 @pytest.fixture
 def beanstalkd() -> Iterator[Beanstalkd]:
-    """A reference server of the test's own."""
+    """Run a private beanstalkd for one test."""
     with Beanstalkd() as server:
         yield server
 
@@ -116,7 +116,7 @@ def beanstalkd() -> Iterator[Beanstalkd]:
 
 
 def split_replies(stream: bytes) -> list[bytes]:
-    """The replies in all that a server has sent, each with its body."""
+    """Split a server's output into replies, each with its body."""
     replies: list[bytes] = []
     while stream:
         line = stream.partition(b"\r\n")[0]
@@ -129,5 +129,5 @@ def split_replies(stream: bytes) -> list[bytes]:
 
 
 def inserted(replies: Iterable[bytes]) -> list[int]:
-    """The ids of new jobs, in their order."""
+    """Return the IDs from `INSERTED` replies, in order."""
     return sorted(int(reply.split()[1]) for reply in replies if reply.startswith(b"INSERTED"))

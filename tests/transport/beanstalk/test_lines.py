@@ -1,4 +1,4 @@
-"""Command lines: which are commands, and which mistake the others are."""
+"""Parsing of valid command lines, and the error replies for invalid ones."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ NAME_BYTES = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/;
 
 
 def read(line: bytes) -> Command:
-    """The one command that a line is; it is followed by another, which must be untouched."""
+    """Parse one line, and check that the command after it is unaffected."""
     command, after = CommandParser().receive(line + b"\r\nlist-tubes\r\n")
     assert after == ListTubes()
     return command
@@ -86,7 +86,7 @@ def read(line: bytes) -> Command:
         (b"quit", Quit()),
     ],
 )
-def test_a_command(line: bytes, command: Command) -> None:
+def test_valid_command(line: bytes, command: Command) -> None:
     assert read(line) == command
     # Commands are known by their case.
     assert read(line.swapcase()) == UNKNOWN
@@ -119,8 +119,8 @@ def test_a_verb_alone_is_unknown_and_with_a_space_badly_formed(verb: bytes) -> N
         b"peek-delayedx", b"peek-buried ", b"peek-buriedx",
     ],
 )  # fmt: skip
-def test_what_follows_a_known_beginning_is_badly_formed(line: bytes) -> None:
-    """Clients tell by this whether a server has a command: `reserve-job` is unknown to old ones only."""
+def test_known_prefix_with_trailing_text_is_bad_format(line: bytes) -> None:
+    """Clients use this reply for feature detection: only old servers do not know `reserve-job`."""
     assert read(line) == BAD
 
 
@@ -131,7 +131,7 @@ def test_what_follows_a_known_beginning_is_badly_formed(line: bytes) -> None:
         b"lisT-tubes", b"\tstats", b"\xff", b"\nstats",
     ],
 )  # fmt: skip
-def test_a_line_that_begins_like_no_command_is_unknown(line: bytes) -> None:
+def test_unknown_command(line: bytes) -> None:
     assert read(line) == UNKNOWN
 
 
@@ -140,7 +140,7 @@ def test_quit_may_be_followed_by_words() -> None:
 
 
 @pytest.mark.parametrize("line", [b"stats\0", b"\0", b"nosuch\0", b"use a\0b", b"delete 1\0", b"quit \0"])
-def test_a_nul_is_a_mistake_anywhere_in_a_line(line: bytes) -> None:
+def test_nul_byte_is_bad_format(line: bytes) -> None:
     assert read(line) == BAD
 
 
@@ -175,7 +175,7 @@ def test_a_number_in_its_range(line: bytes, make: type[Delete], most: int) -> No
 
 
 @pytest.mark.parametrize(("line", "make", "most"), NUMBERS, ids=IDS)
-def test_spaces_and_zeros_may_stand_before_a_number(line: bytes, make: type[Delete], most: int) -> None:
+def test_leading_spaces_and_zeros_are_accepted(line: bytes, make: type[Delete], most: int) -> None:
     for text in (b"007", b"   7", b"  007", b"0" * 100 + b"7"):
         assert read(line % text) == make(7)
 
@@ -184,7 +184,7 @@ def test_spaces_and_zeros_may_stand_before_a_number(line: bytes, make: type[Dele
     "text", [b"", b"-1", b"+1", b"0x1", b"1.0", b"1x", b"x", b"\t1", b"1\t", b"\xb2", b"1_0", b"1\n"]
 )
 @pytest.mark.parametrize(("line", "make", "most"), NUMBERS, ids=IDS)
-def test_what_is_no_number(line: bytes, make: type[Delete], most: int, text: bytes) -> None:
+def test_invalid_number(line: bytes, make: type[Delete], most: int, text: bytes) -> None:
     assert read(line % text) == BAD
 
 
@@ -233,7 +233,7 @@ def test_every_byte_that_a_name_may_have() -> None:
     assert {bytes([byte]) for byte in range(256) if is_tube_name(b"%c" % byte)} == allowed - {b"-"}
 
 
-def test_one_space_stands_before_a_name() -> None:
+def test_name_follows_exactly_one_space() -> None:
     assert read(b"use  foo") == BAD
     assert read(b"use foo ") == BAD
     assert read(b"pause-tube   default   0") == PauseTube(b"default", 0)
@@ -241,15 +241,15 @@ def test_one_space_stands_before_a_name() -> None:
 
 
 @pytest.mark.parametrize("line", [b"pause-tube", b"pause-tube ", b"pause-tube x", b"pause-tube x ", b"pause-tube 0"])
-def test_pause_tube_wants_both(line: bytes) -> None:
+def test_pause_tube_requires_name_and_delay(line: bytes) -> None:
     assert read(line) in (BAD, UNKNOWN)
 
 
 # ---------------------------------------------------------------- put: what comes first
 
 
-def test_a_job_that_is_too_big_comes_before_what_follows_its_size() -> None:
-    """Its body is thrown away then; behind any other malformed line it is taken for commands."""
+def test_job_too_big_takes_precedence_over_trailing_text() -> None:
+    """The body is discarded in this case. After any other malformed line, it is parsed as commands."""
     parser = CommandParser(max_job_size=3)
     for line in (b"put 0 0 1 4 junk", b"put 0 0 1 4junk", b"put 0 0 1 4 "):
         assert parser.receive(line + b"\r\nabcd\r\nstats\r\n") == [RefusedPut(b"JOB_TOO_BIG\r\n"), Stats()]

@@ -1,12 +1,11 @@
-"""What a client sends, in pieces of any size: lines, bodies, and staying in step whatever comes."""
+"""Incremental parsing of lines and bodies, and recovery from invalid input."""
 
 from __future__ import annotations
 
 import tracemalloc
 
 import pytest
-from hypothesis import example, given
-from hypothesis import strategies as st
+from hypothesis import example, given, strategies as st
 
 from transport.beanstalk import (
     LONGEST_LINE,
@@ -29,7 +28,7 @@ EXPECTED_CRLF = RefusedPut(b"EXPECTED_CRLF\r\n")
 
 
 def parse(stream: bytes, *sizes: int, max_job_size: int = MAX_JOB_SIZE) -> list[Command]:
-    """What a stream says that comes in pieces of these sizes, the rest in one."""
+    """Parse a stream in chunks of the given sizes, followed by the remainder."""
     parser = CommandParser(max_job_size)
     commands: list[Command] = []
     for size in sizes:
@@ -45,7 +44,7 @@ def one_by_one(stream: bytes, max_job_size: int = MAX_JOB_SIZE) -> list[Command]
 # ---------------------------------------------------------------- lines
 
 
-def test_a_line_ends_with_both_bytes() -> None:
+def test_line_requires_crlf() -> None:
     assert parse(b"list-tube-used\nlist-tube-used\r\n") == [BAD]
     assert parse(b"list-\rtube-used\r\nlist-tube-used\r\n") == [UNKNOWN, ListTubeUsed()]
     assert parse(b"stats\r") == []
@@ -53,8 +52,8 @@ def test_a_line_ends_with_both_bytes() -> None:
 
 
 @pytest.mark.parametrize("size", range(200, 471))
-def test_a_line_that_is_too_long_is_one_mistake(size: int) -> None:
-    """Wherever its end falls, and wherever it is cut: the next command is whole."""
+def test_overlong_line_gives_one_error(size: int) -> None:
+    """The next command parses correctly for any line length and chunk boundary."""
     for letter in (b"x", b"\r"):
         stream = letter * size + b"\r\nlist-tube-used\r\n"
         expected = [UNKNOWN if size <= LONGEST_LINE - 2 else BAD, ListTubeUsed()]
@@ -68,7 +67,7 @@ def test_a_line_that_is_much_too_long(size: int) -> None:
     assert parse(b"x" * size + b"\r\nstats\r\n", *[4096] * (size // 4096)) == [BAD, Stats()]
 
 
-def test_the_longest_line_that_means_something() -> None:
+def test_longest_valid_line() -> None:
     name = b"x" * 200
     line = b"pause-tube %b 4294967295\r\n" % name
     assert len(line) == LONGEST_LINE
@@ -82,7 +81,7 @@ def test_the_longest_line_that_means_something() -> None:
 @pytest.mark.parametrize(
     "body", [b"", b"\0\xff\r\n", b"\r\n", b"\r", b"\n", b"quit\r\nput 0 0 1 1\r\n", bytes(range(256)) * 255]
 )
-def test_a_body_is_whatever_it_is(body: bytes) -> None:
+def test_body_may_contain_any_bytes(body: bytes) -> None:
     stream = b"put 1 2 3 %d\r\n%b\r\nstats\r\n" % (len(body), body)
     expected = [Put(1, 2, 3, body), Stats()]
     assert parse(stream) == expected
@@ -96,7 +95,7 @@ def test_the_size_of_a_job_is_limited_to_the_byte() -> None:
     assert parse(b"put 0 0 1 0\r\n\r\nput 0 0 1 1\r\nx\r\n", max_job_size=0) == [Put(0, 0, 1, b""), TOO_BIG]
 
 
-def test_a_job_that_is_too_big_is_swallowed_to_its_last_byte_and_answered_then() -> None:
+def test_oversized_body_is_discarded_before_the_reply() -> None:
     parser = CommandParser(max_job_size=3)
     assert parser.receive(b"put 0 0 1 4\r\n") == []
     assert not parser.is_reading_job
@@ -136,7 +135,7 @@ def test_exactly_the_announced_bytes_are_the_body(stream: bytes, expected: list[
     assert parse(stream) == one_by_one(stream) == expected
 
 
-def test_the_body_behind_a_malformed_put_is_taken_for_commands() -> None:
+def test_body_after_a_malformed_put_is_parsed_as_commands() -> None:
     assert parse(b"put -1 0 60 7\r\ntestjob\r\nstats\r\n") == [BAD, UNKNOWN, Stats()]
 
 
@@ -150,8 +149,8 @@ def test_whether_a_job_is_being_read() -> None:
     assert not parser.is_reading_job
 
 
-def test_bytes_of_any_kind_are_taken() -> None:
-    """Streams may give a bytearray, and use it again."""
+def test_bytes_like_input_is_accepted() -> None:
+    """Streams may pass a bytearray and then reuse it."""
     data = bytearray(b"put 0 0 1 3\r\nabc\r\ndelete 1\r\nput 0 0 1 3\r\nab")
     parser = CommandParser()
     put, delete = parser.receive(data)
@@ -165,11 +164,11 @@ def test_bytes_of_any_kind_are_taken() -> None:
 # ---------------------------------------------------------------- any bytes, in any pieces
 
 MOST = 20
-"""The largest job here, so that many are too large."""
+"""A small job size limit, so that many jobs exceed it."""
 
 
 def slowly(stream: bytes) -> list[Command]:
-    """What a whole stream says, read by the rules and in the plainest way: one line, or one body, at a time."""
+    """Parse a complete stream with a simple reference implementation."""
     commands: list[Command] = []
     while b"\r\n" in stream:
         line, _, stream = stream.partition(b"\r\n")
@@ -209,7 +208,7 @@ streams = st.lists(pieces, max_size=12).map(b"".join)
 @given(stream=streams, sizes=st.lists(st.integers(1, 40), max_size=60))
 @example(stream=b"x" * 223 + b"\r\nstats\r\n", sizes=[224])
 @example(stream=b"x" * 447 + b"\r\nstats\r\n", sizes=[224, 224])
-def test_any_bytes_in_any_pieces_are_the_same_commands(stream: bytes, sizes: list[int]) -> None:
+def test_parsing_is_independent_of_chunk_boundaries(stream: bytes, sizes: list[int]) -> None:
     parser = CommandParser(MOST)
     commands: list[Command] = []
     rest = stream

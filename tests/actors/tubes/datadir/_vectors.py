@@ -1,4 +1,4 @@
-"""Names, the hash of each, and its partition of 4096."""
+"""Test vectors: tube names with their hashes and partitions (of 4096)."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ LETTERS = VECTORS[-1][0]
 
 
 def names(number: int) -> list[bytes]:
-    """Random legal names, the same for everybody."""
+    """Generate reproducible random tube names."""
     dice = random.Random(6)
     table = bytes(LETTERS[byte % len(LETTERS)] for byte in range(256))
     return [b"t" + dice.randbytes(dice.randrange(200)).translate(table) for _ in range(number)]

@@ -1,4 +1,4 @@
-"""A data directory: made ready once, refused when anything of it is not as it was, and for one server at a time."""
+"""Data directory initialization, validation and locking."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def full(tmp_path: Path) -> Path:
 
 
 def everything(path: Path) -> dict[str, object]:
-    """All that is in a directory, byte for byte."""
+    """Return a byte-exact snapshot of a directory."""
     found: dict[str, object] = {}
     for place in path.rglob("*"):
         status = place.lstat()
@@ -68,7 +68,7 @@ def refused(path: Path, error: type[TubesError], wanted: int | Topology | None =
 
 
 @pytest.mark.row("tubes:C7")
-def test_an_empty_directory_takes_the_topology_that_is_given_and_keeps_it(tmp_path: Path) -> None:
+def test_empty_directory_stores_the_given_topology(tmp_path: Path) -> None:
     (tmp_path / "lost+found").mkdir()
     wanted = new_topology(2, partitions=8, map=[0, 0, 0, 1, 1, 1, 0, 0])
     with open_directory(FILES, tmp_path, wanted) as first:
@@ -94,7 +94,7 @@ def test_two_directories_are_two_clusters(tmp_path: Path) -> None:
     assert len(found) == 2
 
 
-def test_a_directory_can_be_named_by_a_link(full: Path, tmp_path: Path) -> None:
+def test_directory_can_be_a_symlink(full: Path, tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(full)
     with open_directory(FILES, tmp_path / "link", 2) as directory:
         assert directory.path == full
@@ -146,12 +146,12 @@ def other_hash(path: Path) -> None:
 
 
 def new_over_old(path: Path) -> None:
-    """The topology of a new server, with all that is right about it."""
+    """Replace the topology with a valid one from another server."""
     (path / "topology.json").write_bytes(encode_topology(new_topology(2)))
 
 
 def edited_map(path: Path) -> None:
-    """Somebody has moved a partition, and knows how to make a fingerprint."""
+    """Reassign a partition and recompute the fingerprint."""
     text = (path / "topology.json").read_text()
     cluster = text.partition('"cluster": "')[2][:32]
     (path / "topology.json").write_bytes(encode_topology(Topology(cluster, 2, (1, *new_topology(2).map[1:]))))
@@ -256,7 +256,7 @@ def directory_for_topology(path: Path) -> None:
         (directory_for_topology, DirectoryDamaged, "topology.json"),
     ],
 )
-def test_a_directory_that_is_not_as_it_was_is_refused_and_stays_as_it_is(
+def test_corrupt_directory_is_refused_and_unchanged(
     full: Path, harm: Callable[[Path], None], error: type[TubesError], place: str
 ) -> None:
     copy = full.parent / "copy"
@@ -272,7 +272,7 @@ def test_a_directory_that_is_not_as_it_was_is_refused_and_stays_as_it_is(
         assert (directory.slot(1) / "log.1").read_bytes() == b"jobs"
 
 
-def test_the_directory_of_a_real_beanstalkd_is_not_taken_for_an_empty_one(tmp_path: Path, full: Path) -> None:
+def test_beanstalkd_directory_is_refused(tmp_path: Path, full: Path) -> None:
     old = tmp_path / "old"
     old.mkdir()
     for path in (old, full):
@@ -282,14 +282,14 @@ def test_the_directory_of_a_real_beanstalkd_is_not_taken_for_an_empty_one(tmp_pa
         assert f"`tenure tubes import {path} -b NEW`" in str(error)
 
 
-def test_what_is_no_data_directory_is_refused(tmp_path: Path) -> None:
+def test_invalid_directory_path_is_refused(tmp_path: Path) -> None:
     assert "create it first" in refused(tmp_path / "new", DirectoryRefused).problem
     (tmp_path / "file").write_bytes(b"")
     assert refused(tmp_path / "file", DirectoryRefused).problem == "it is not a directory"
     assert "it contains 'file'" in refused(tmp_path, DirectoryRefused).problem
 
 
-def test_what_cannot_be_read_is_said_with_the_cause(tmp_path: Path) -> None:
+def test_read_error_includes_its_cause(tmp_path: Path) -> None:
     with pytest.raises(DirectoryFailed) as caught:
         open_directory(FailingFiles(at=1, only={"names"}), tmp_path)
     assert isinstance(caught.value.__cause__, OSError)
@@ -312,7 +312,7 @@ time.sleep(600)
 
 @pytest.mark.row("tubes:S2")
 @pytest.mark.parametrize("what", ["all", "1"])
-def test_what_another_process_has_is_free_when_it_is_killed(full: Path, what: str) -> None:
+def test_locks_are_released_when_their_process_is_killed(full: Path, what: str) -> None:
     def take() -> object:
         return open_directory(FILES, full) if what == "all" else lock_slot(FILES, full, 1)
 
@@ -332,7 +332,7 @@ def test_what_another_process_has_is_free_when_it_is_killed(full: Path, what: st
 
 
 @pytest.mark.row("tubes:S2")
-def test_a_slot_has_one_owner_in_one_process_too(full: Path) -> None:
+def test_slot_lock_is_exclusive_within_a_process(full: Path) -> None:
     with open_directory(FILES, full) as directory:
         with directory.claim(0):
             with pytest.raises(DirectoryTaken, match="Slot 0"):
@@ -348,19 +348,19 @@ def test_a_slot_has_one_owner_in_one_process_too(full: Path) -> None:
 
 
 def start(files: FileLayer, wanted: int | Topology = 2) -> bytes:
-    """A server starts, and puts something into its log."""
+    """Simulate a server that starts and writes to its log."""
     with open_directory(files, DATA, wanted) as directory:
         fill(files, directory)
         return directory.topology.fingerprint
 
 
 def start_small(files: FileLayer) -> bytes:
-    """The same with few partitions, which are faster to read, in a cluster of its own."""
+    """Like `start`, with a new cluster ID and few partitions for speed."""
     return start(files, new_topology(2, partitions=8))
 
 
 def keeps_its_cluster(state: CutState, found: object) -> bool:
-    """Before anything was served another cluster may begin, and none after that."""
+    """Check that the cluster ID can change only before the directory is first used."""
     return not state.acknowledged or found in state.acknowledged
 
 
@@ -375,7 +375,7 @@ def fill(files: FileLayer, directory: DataDirectory) -> None:
 
 
 @pytest.mark.row("tubes:C6")
-def test_a_power_cut_at_any_moment_of_the_first_start_leaves_what_can_be_started() -> None:
+def test_initialization_tolerates_power_loss() -> None:
     cut = PowerCut(block=4096)
     cut.acknowledge(start_small(cut.layer()))
     report = cut.check(start_small, keeps_its_cluster)
@@ -384,7 +384,7 @@ def test_a_power_cut_at_any_moment_of_the_first_start_leaves_what_can_be_started
 
 
 @pytest.mark.row("tubes:C6")
-def test_so_does_a_power_cut_in_the_start_after_a_power_cut() -> None:
+def test_initialization_tolerates_repeated_power_loss() -> None:
     wanted = new_topology(2, partitions=8)
     cut = PowerCut(block=4096)
     start(cut.layer(), wanted)
@@ -392,7 +392,7 @@ def test_so_does_a_power_cut_in_the_start_after_a_power_cut() -> None:
 
 
 @pytest.mark.row("tubes:C6")
-def test_what_a_killed_start_has_left_outlives_a_power_cut_once_it_is_used() -> None:
+def test_reopening_makes_an_interrupted_initialization_durable() -> None:
     class Killed(Exception):
         pass
 
@@ -414,7 +414,7 @@ def test_what_a_killed_start_has_left_outlives_a_power_cut_once_it_is_used() -> 
 
 @pytest.mark.row("tubes:C6")
 @pytest.mark.parametrize("mistake", ["sync", "sync_directory"])
-def test_a_first_start_that_does_not_sync_is_found(mistake: str) -> None:
+def test_missing_fsync_in_initialization_is_detected(mistake: str) -> None:
     cut = PowerCut()
     layer = cut.layer()
 
@@ -434,7 +434,7 @@ def test_a_first_start_that_does_not_sync_is_found(mistake: str) -> None:
 
 
 @pytest.mark.parametrize("when", ["before", "torn", "after"])
-def test_a_first_start_that_fails_anywhere_can_be_repeated(tmp_path: Path, when: Any) -> None:
+def test_failed_initialization_can_be_retried(tmp_path: Path, when: Any) -> None:
     number = 0
     while True:
         number += 1

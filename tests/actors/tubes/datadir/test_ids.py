@@ -1,4 +1,4 @@
-"""Job ids are dense, grow over the whole server, and are never given twice: not after a crash, nor a power cut."""
+"""Job IDs are consecutive across the server and never reused, even after a crash or power loss."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ DATA = Path("/data")
 TOPOLOGY = new_topology(1, partitions=1)
 FEW = 10
 BLOCK = 256
-"""Bytes: a page is written into one block, and that can be torn in the middle of what it says."""
+"""A block size in bytes that lets a torn write split a page's content."""
 
 
 async def run_inline(fn: Callable[..., Any], /, *args: Any) -> Any:
@@ -96,7 +96,7 @@ async def give(cut: PowerCut, numbers: IdSequences, count: int) -> None:
 
 
 def next_id(files: FileLayer) -> int:
-    """What a server that starts now would give first."""
+    """Return the first ID that a restarted server would issue."""
     with open_directory(files, DATA, TOPOLOGY) as directory:
         return directory.ids.end
 
@@ -108,12 +108,12 @@ def is_new(state: Any, found: int) -> bool:
 
 @pytest.fixture
 def few(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Ten ids are reserved at a time, so that there are fewer moments to look at."""
+    """Reserve only ten IDs per block, to reduce the number of crash points."""
     monkeypatch.setattr(_ids, "ID_BLOCK_SIZE", FEW)
 
 
 async def live(cut: PowerCut) -> None:
-    """Two servers, one after the other."""
+    """Run two servers in sequence."""
     for count in (17, 9):
         directory = open_directory(cut.layer(), DATA, TOPOLOGY)
         numbers = IdSequences(directory.ids)
@@ -133,7 +133,7 @@ async def test_ids_never_repeat_after_a_power_cut_at_any_moment(few: None) -> No
 
 
 @pytest.mark.parametrize("mistake", ["no sync", "one page", "early"])
-async def test_a_mark_that_is_not_durable_in_time_is_found(
+async def test_unsafe_high_water_mark_write_is_detected(
     monkeypatch: pytest.MonkeyPatch, few: None, mistake: str
 ) -> None:
     cut = PowerCut(block=BLOCK)
@@ -185,7 +185,7 @@ async def test_an_owner_can_wait_for_more_than_are_reserved(autojump_clock: obje
     assert given == list(range(1, 10102))
 
 
-async def test_ids_are_refused_while_the_disk_takes_none_and_go_on_after_that(
+async def test_id_allocation_resumes_after_a_disk_failure(
     autojump_clock: object, caplog: pytest.LogCaptureFixture
 ) -> None:
     layer = PowerCut().layer()
@@ -207,8 +207,8 @@ async def test_ids_are_refused_while_the_disk_takes_none_and_go_on_after_that(
 
 @pytest.mark.parametrize("when", ["before", "torn", "after"])
 @pytest.mark.parametrize("operation", ["write", "sync"])
-async def test_after_a_failure_the_mark_is_kept_in_another_file(operation: Any, when: Any) -> None:
-    """What an `fsync` that has failed once says later proves nothing."""
+async def test_ids_file_is_replaced_after_a_write_failure(operation: Any, when: Any) -> None:
+    """After one fsync fails, a later successful one on that file proves nothing."""
     cut = PowerCut(block=4096)
     open_directory(cut.layer(), DATA, TOPOLOGY).close()
     before = cut.layer().status(DATA / "ids")
@@ -226,8 +226,8 @@ async def test_after_a_failure_the_mark_is_kept_in_another_file(operation: Any, 
     cut.check(next_id, is_new, limit=500)
 
 
-def test_a_reservation_that_comes_after_the_last_word_is_not_written() -> None:
-    """The thread of a lane goes on when nobody waits for it any more."""
+def test_reserve_after_finalize_is_ignored() -> None:
+    """A lane's thread keeps running after its caller is cancelled."""
     layer = PowerCut().layer()
     with open_directory(layer, DATA, TOPOLOGY) as directory:
         mark = directory.ids

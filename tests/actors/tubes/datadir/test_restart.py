@@ -1,4 +1,4 @@
-"""A whole server on a data directory, as a process that is ended, killed, and started again."""
+"""Stopping, killing and restarting a server process with a data directory."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def command(path: Path, *flags: str) -> list[str]:
 
 @asynccontextmanager
 async def serving(path: Path, end: signal.Signals = signal.SIGKILL) -> AsyncIterator[TubeClient]:
-    """A client of a new server, which gets a signal in the end."""
+    """Start a server, yield a client, then signal the server."""
     process = await trio.lowlevel.open_process(command(path), cwd=ROOT)
     try:
         with trio.fail_after(60):
@@ -79,7 +79,7 @@ async def test_another_process_has_every_tube_in_the_same_slot(place: Path) -> N
 
 
 @pytest.mark.row("tubes:H1")
-async def test_ids_go_on_after_every_end_also_when_no_job_is_left(place: Path) -> None:
+async def test_ids_continue_after_restart_even_without_jobs(place: Path) -> None:
     last = 0
     most = 0  # ids that may be left out
     for end in (signal.SIGTERM, signal.SIGTERM, signal.SIGKILL, signal.SIGKILL, signal.SIGTERM, signal.SIGTERM):
@@ -95,7 +95,7 @@ async def test_ids_go_on_after_every_end_also_when_no_job_is_left(place: Path) -
 
 @pytest.mark.row("tubes:C5")
 @pytest.mark.row("tubes:C6")
-async def test_a_server_that_must_not_start_does_not_listen(place: Path) -> None:
+async def test_server_with_an_invalid_directory_does_not_listen(place: Path) -> None:
     async with serving(place) as client:
         await client.put(b"x")
     (place / "socket").unlink()

@@ -1,4 +1,4 @@
-"""Which slot has a name: the same everywhere and always, for any name, and without keeping anything."""
+"""The mapping of tube names to slots is deterministic and stateless."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_a_name_is_in_the_partition_that_its_hash_gives(name: bytes, digest: int
 
 
 @pytest.mark.row("tubes:C1")
-def test_the_map_decides_and_nothing_else() -> None:
+def test_slot_follows_the_partition_map() -> None:
     places = [0] * 4096
     places[686] = 2
     places[0] = 1
@@ -67,7 +67,7 @@ def test_processes_of_any_locale_agree_on_every_name() -> None:
 
 @pytest.mark.row("tubes:G")
 @pytest.mark.row("tubes:N1")
-def test_names_that_were_looked_up_leave_nothing_behind() -> None:
+def test_slot_lookup_retains_no_memory() -> None:
     topology = new_topology(4)
     several = names(20_000)
     tracemalloc.start()
@@ -133,7 +133,7 @@ def test_topologies_are_equal_when_their_fingerprints_are() -> None:
         ({"map": [0, 0], "partitions": 2, "slots": 2}, "map assigns no partition to slot 1"),
     ],
 )
-def test_what_can_be_no_topology_is_refused(arguments: dict[str, Any], problem: str) -> None:
+def test_invalid_topology_is_refused(arguments: dict[str, Any], problem: str) -> None:
     with pytest.raises(TopologyRefused) as caught:
         new_topology(**arguments)
     assert caught.value.problem == problem
@@ -146,7 +146,7 @@ def test_any_bytes_have_one_slot(name: bytes, slots: int) -> None:
 
 
 @pytest.mark.row("tubes:T1")
-def test_another_hash_function_is_noticed_before_anything_is_placed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_incompatible_hash_function_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     import xxhash
 
     check_hash()

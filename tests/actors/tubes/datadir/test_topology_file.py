@@ -1,4 +1,4 @@
-"""The file of a topology: what the first version has written is read, and nothing is read that is not whole."""
+"""Format compatibility and validation of the topology, label and ID files."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_the_files_of_the_first_format_are_read_and_written(tmp_path: Path) -> N
 
 
 def changed(**values: Any) -> bytes:
-    """The file with other values, as somebody would write them who does not care for the fingerprint."""
+    """Return the file with modified fields and its original fingerprint."""
     return json.dumps({key: value for key, value in {**json.loads(TEXT), **values}.items() if value != "gone"}).encode()
 
 
@@ -83,7 +83,7 @@ MISTAKES: dict[str, tuple[bytes, str]] = {
 
 @pytest.mark.row("tubes:T1")
 @pytest.mark.parametrize("name", MISTAKES)
-def test_each_mistake_has_its_own_message_with_the_file(name: str) -> None:
+def test_invalid_file_error_names_the_problem_and_path(name: str) -> None:
     data, problem = MISTAKES[name]
     with pytest.raises(TopologyDamaged) as caught:
         decode_topology(FILE, data)
@@ -95,7 +95,7 @@ def test_each_mistake_has_its_own_message_with_the_file(name: str) -> None:
 @pytest.mark.row("tubes:T1")
 @pytest.mark.row("tubes:C5")
 @pytest.mark.parametrize(("key", "found", "wanted"), [("hash", "xxh64", "xxh3_64"), ("seed", 1, 0)])
-def test_another_hash_function_is_refused_with_both(key: str, found: object, wanted: object) -> None:
+def test_hash_mismatch_reports_both_values(key: str, found: object, wanted: object) -> None:
     with pytest.raises(TopologyDiffers) as caught:
         decode_topology(FILE, changed(**{key: found}))
     error = caught.value
@@ -104,7 +104,7 @@ def test_another_hash_function_is_refused_with_both(key: str, found: object, wan
 
 
 @pytest.mark.row("tubes:C5")
-def test_a_later_format_is_refused_with_both_numbers() -> None:
+def test_newer_format_error_reports_both_versions() -> None:
     with pytest.raises(TopologyTooNew) as caught:
         decode_topology(FILE, changed(format=2, regions=["eu"]))
     assert (caught.value.found, caught.value.supported) == (2, 1)
@@ -121,7 +121,7 @@ def test_no_changed_bit_goes_unnoticed() -> None:
 
 
 @pytest.mark.row("tubes:C6")
-def test_no_shorter_file_is_taken_for_a_whole_one() -> None:
+def test_truncated_file_is_refused() -> None:
     for size in range(len(TEXT) - 1):  # the last byte is the end of the line
         with pytest.raises(TopologyDamaged):
             decode_topology(FILE, TEXT[:size])
@@ -134,7 +134,7 @@ def test_any_bytes_are_refused_as_damaged(data: bytes) -> None:
 
 
 @given(st.lists(st.integers(0, 5), min_size=1, max_size=50))
-def test_what_is_written_is_read(places: list[int]) -> None:
+def test_topology_round_trip(places: list[int]) -> None:
     numbers = {slot: number for number, slot in enumerate(sorted(set(places)))}
     topology = new_topology(len(numbers), partitions=len(places), map=[numbers[slot] for slot in places])
     assert decode_topology(FILE, encode_topology(topology)) == topology
@@ -145,7 +145,7 @@ def test_the_largest_topology_fits() -> None:
     assert decode_topology(FILE, encode_topology(topology)) == topology
 
 
-def test_a_label_says_whose_a_file_is() -> None:
+def test_label_identifies_cluster_and_slot() -> None:
     other = Topology("f" * 32, 3, TOPOLOGY.map)
     edited = Topology(TOPOLOGY.cluster, 3, (0, 0, *TOPOLOGY.map[2:]))
     for topology, slot, what, found, wanted in (

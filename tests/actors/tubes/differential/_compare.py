@@ -1,4 +1,4 @@
-"""Lets servers hear the same, and compares what they answer."""
+"""Send the same commands to several servers and compare their replies."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from ._conversations import Connect, Step
 
 GRACE = 5.0
-"""Seconds after which a server that has not answered will not."""
+"""The reply timeout in seconds."""
 
 # What is to take time takes one second, and is begun in the first part of a beat. So it is over, or goes on, for every
 # server in the same way whenever anybody says something.
@@ -25,19 +25,17 @@ MOST_TRIES = 6
 
 
 class TooSlow(Exception):
-    """The machine has stood still, and nobody knows what was over at which server. `difference` is what was seen."""
+    """An inconclusive comparison: the machine stalled, so timers may differ. `difference` is the mismatch."""
 
     def __init__(self, difference: str | None = None) -> None:
         self.difference = difference
 
 
 async def converse(oracle: Connect, subjects: Sequence[Connect], script: Sequence[Step], **options: Any) -> None:
-    """Let servers, which are new, hear the same; fails at the first answer that differs from the oracle's.
+    """Run a script on fresh servers, and fail at the first reply that differs from beanstalkd's.
 
-    With `figures=False` the figures of the whole server are not compared: the subject has none. `check` is called after
-    every step. Raises `TooSlow` if it means nothing, which happens only where there is a `Rest`.
-
-    One client waits at a time, since the reference server does not keep to the order of those who do.
+    `figures=False` skips server-wide statistics. `check` is called after each step. Scripts with a `Rest` may raise
+    `TooSlow`. Only one client waits at a time, because beanstalkd does not serve waiters in order.
     """
     failure: Exception | None = None
     async with trio.open_nursery() as nursery:
@@ -70,9 +68,9 @@ class _Conversation:
         self._is_timed = any(isinstance(step, Rest) for step in script)
         self._beat = trio.current_time()
         self._gives_up_soon = False
-        """Whether the client who waits does so for a second only."""
+        """Whether the waiting client has a one-second timeout."""
         self._has_said_more = False
-        """Whether that client has sent commands behind."""
+        """Whether the waiting client has pipelined more commands."""
 
     async def hold(self) -> None:
         for talk in self._talks:
@@ -89,7 +87,7 @@ class _Conversation:
             await talk.aclose()
 
     async def _is_clear(self, step: Step) -> bool:
-        """Whether there is one right answer."""
+        """Return whether the step has only one correct outcome."""
         waiting = self._talks[0].waiting
         if isinstance(step, Rest):
             return not waiting or await self._due() <= 1
@@ -107,7 +105,7 @@ class _Conversation:
         )
 
     async def _due(self) -> int:
-        """What is to come during a rest. Which of two things a client who waits hears of first is nobody's promise."""
+        """Return what will expire during a `Rest`. The order in which a waiter sees two such events is unspecified."""
         expected = await self._compare_details()
         count = int(self._gives_up_soon)
         for name, figures in expected.items():

@@ -1,4 +1,4 @@
-"""Conversations: several clients speak with several servers in the same way, and are to be answered in the same way."""
+"""Scripted multi-client conversations that can be replayed against any server."""
 
 from __future__ import annotations
 
@@ -32,8 +32,11 @@ Connect = Callable[[], Awaitable[trio.abc.HalfCloseableStream]]
 
 @attrs.frozen
 class Say:
-    """What a client sends in one go: whole commands, each with one reply. `<3>` stands for the id of one of the jobs
-    that are there, `<mine>` for one that the client has reserved, `<70000x>` for so many bytes."""
+    """A step that sends complete commands in one write, each with one reply.
+
+    `<3>` expands to the ID of an existing job, `<mine>` to one that the client has reserved, and `<70000x>` to that
+    many bytes.
+    """
 
     client: int
     commands: tuple[bytes, ...]
@@ -41,7 +44,7 @@ class Say:
 
 @attrs.frozen
 class Finish:
-    """A client sends its last words, any bytes in any pieces, ends its side, and listens to the end."""
+    """A step that sends arbitrary chunks, half-closes the connection and reads until EOF."""
 
     client: int
     pieces: tuple[bytes, ...]
@@ -49,7 +52,7 @@ class Finish:
 
 @attrs.frozen
 class Leave:
-    """A client is gone: in the middle of a sentence, or, without one, from one moment to the next."""
+    """A step that disconnects a client, optionally in the middle of a command."""
 
     client: int
     unfinished: bytes
@@ -57,7 +60,7 @@ class Leave:
 
 @attrs.frozen
 class Rest:
-    """Nobody says anything until all that was to take a second is over."""
+    """A step that waits until all one-second timers have expired."""
 
 
 Step: TypeAlias = "Say | Finish | Leave | Rest"
@@ -65,21 +68,21 @@ Step: TypeAlias = "Say | Finish | Leave | Rest"
 _PLACE = re.compile(rb"<(\d+x?|mine)>")
 NO_JOB = b"99999999"
 OBSERVER = -1
-"""The client that asks how things are."""
+"""The client that queries statistics."""
 
 
 # ---------------------------------------------------------------- with one server
 
 
 class ClientGroup:
-    """Several clients of one server, who speak in turn."""
+    """Several clients of one server, which take turns."""
 
     def __init__(self, connect: Connect, nursery: trio.Nursery) -> None:
         self._connect = connect
         self._nursery = nursery
         self._ids: list[int] = []
         self._jobs: list[int] = []
-        """The ids of those that have not been deleted."""
+        """The IDs of undeleted jobs."""
         self._streams: dict[int, trio.abc.HalfCloseableStream] = {}
         self._clients: dict[int, TubeClient] = {}
         self._reserved: dict[int, list[int]] = {}
@@ -88,11 +91,11 @@ class ClientGroup:
 
     @property
     def waiting(self) -> set[int]:
-        """The clients who have no answer yet."""
+        """The clients that are waiting for a reply."""
         return set(self._unanswered)
 
     async def client(self, number: int) -> TubeClient:
-        """One of them, who is connected when it is first asked for, and again after it has left."""
+        """Return a client, connecting it on first use and after a disconnect."""
         if number not in self._clients:
             stream = self._streams[number] = await self._connect()
             self._clients[number] = TubeClient(stream)
@@ -100,7 +103,7 @@ class ClientGroup:
         return self._clients[number]
 
     async def do(self, step: Step) -> None:
-        """Let it happen. Who is answered, and how, is what `answers` says."""
+        """Perform a step. Read the replies with `answers`."""
         match step:
             case Say(number, commands):
                 client = await self.client(number)
@@ -122,14 +125,17 @@ class ClientGroup:
                 pass
 
     async def remind(self) -> None:
-        """Let everybody who does not wait say something: see `expiry` in the list of differences."""
+        """Send a command from each idle client. See `expiry` in `_differences`."""
         for number, client in self._clients.items():
             if number not in self._unanswered:
                 await client.exchange(b"list-tube-used\r\n")
 
     async def answers(self) -> dict[int, list[bytes]]:
-        """Whoever has been answered since the last call, and how. The others wait for jobs, as the server says. `plain`
-        is for when all that is to be heard has been heard."""
+        """Return the replies since the last call, by client.
+
+        The server confirms that the other clients are waiting for jobs. Call `plain` only after all replies are
+        collected.
+        """
         with trio.fail_after(READY):
             await trio.testing.wait_all_tasks_blocked()
             while asked := len(self._unanswered):  # before the figures are taken: someone is answered meanwhile
@@ -139,12 +145,12 @@ class ClientGroup:
         return answered
 
     def plain(self, answered: dict[int, list[bytes]]) -> dict[int, list[bytes]]:
-        """Answers without what may differ."""
+        """Normalize replies for comparison."""
         self._ids += inserted(reply for replies in answered.values() for reply in replies)
         return {client: [plain(reply, self._ids) for reply in replies] for client, replies in answered.items()}
 
     async def figures(self) -> list[bytes]:
-        """The lines of `stats`, but for how often it was asked. Whoever has left does not count any more."""
+        """Return the lines of `stats`, except its own counter, once disconnects have been processed."""
         observer = await self.client(OBSERVER)
         with trio.fail_after(READY):
             while True:
@@ -153,7 +159,7 @@ class ClientGroup:
                     return [line for line in plain(reply, ()).split(b"\n") if not line.startswith(b"cmd-stats:")]
 
     async def details(self) -> dict[str, bytes]:
-        """The figures of every tube, and of every job."""
+        """Return the statistics of every tube and job."""
         observer = await self.client(OBSERVER)
         asked = [f"stats-tube {name}" for name in sorted(await observer.list_tubes())]
         asked += [f"stats-job {number}" for number in sorted(self._jobs)]
@@ -165,8 +171,7 @@ class ClientGroup:
         return {name: plain(reply, self._ids) for name, reply in zip(names, replies, strict=True)}
 
     async def empty(self) -> list[bytes]:
-        """All jobs that are left, in the order in which they can be had: the ready ones, then one after the other is
-        kicked. The clients leave first."""
+        """Disconnect the clients and return the remaining jobs: ready ones first, then the rest in kick order."""
         for number in [number for number in self._clients if number != OBSERVER]:
             await self._leave(number)
         await self.figures()
@@ -182,7 +187,7 @@ class ClientGroup:
         return [plain(reply, self._ids) for reply in replies]
 
     async def aclose(self) -> None:
-        """All clients leave."""
+        """Disconnect all clients."""
         for number in list(self._clients):
             await self._leave(number)
 
@@ -223,7 +228,7 @@ class ClientGroup:
 
 
 async def say_all(stream: trio.abc.HalfCloseableStream, pieces: Iterable[bytes]) -> bytes:
-    """Send a stream that ends; returns all that comes back."""
+    """Send the data and EOF, and return all output."""
     received = bytearray()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_send_pieces, stream, pieces)
@@ -241,7 +246,7 @@ async def _send_pieces(stream: trio.abc.HalfCloseableStream, pieces: Iterable[by
 
 
 async def listen_to_all(connect: Connect, pieces: Iterable[bytes]) -> list[bytes]:
-    """All that a new server replies to a stream that ends, plain."""
+    """Return a fresh server's normalized replies to a complete input stream."""
     async with await connect() as stream:
         replies = split_replies(await say_all(stream, pieces))
     ids = inserted(replies)
@@ -249,5 +254,5 @@ async def listen_to_all(connect: Connect, pieces: Iterable[bytes]) -> list[bytes
 
 
 def shorten(what: Any) -> str:
-    """What has been said, for people to read."""
+    """Abbreviate input for a failure message."""
     return re.sub("x{99,}", "x...x", repr(what))

@@ -1,8 +1,7 @@
-"""Where this server and the reference server, which is beanstalkd 1.12, may differ: this is the whole list.
+"""The complete list of allowed differences from beanstalkd 1.12.
 
-What is in `LINES` is never said in a conversation that is compared; what is in `REPLIES` is evened out, most of it by
-`plain`. Each entry has a test that both servers do behave so. What a server says of itself is not compared: its
-process, version, machine and log files.
+Compared conversations never contain the input in `LINES`. Differences in `REPLIES` are normalized, mostly by `plain`.
+Each entry has a test. Process, version, host and log file statistics are not compared.
 """
 
 from __future__ import annotations
@@ -18,13 +17,13 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class Line:
-    """Commands that are understood otherwise."""
+    """A kind of command line that the servers parse differently."""
 
     reason: str
     pattern: re.Pattern[bytes]
-    """What they look like, in a stream of commands."""
+    """Matches such lines in a command stream."""
     said: bytes
-    """One of them, with another behind it."""
+    """An example, followed by another command."""
     beanstalkd: tuple[bytes, ...]
     tenure: tuple[bytes, ...]
 
@@ -93,11 +92,11 @@ REPLIES = {
     "waiting": "who waits longest is served first; beanstalkd does not keep to that with four of them",
     "expiry": "a job comes back when its time is over; beanstalkd forgets some, until the worker says something",
 }
-"""By the name of the test, `test_lists` and so on."""
+"""Keyed by test name, such as `lists` for `test_lists`."""
 
 
 def differs(said: bytes) -> bool:
-    """Whether a stream of commands has something of the list in it, or might have."""
+    """Return whether a command stream may contain a known difference."""
     return any(line.pattern.search(said) for line in LINES)
 
 
@@ -111,12 +110,12 @@ _PASSING = re.compile(rb"^(age|time-left|pause-time-left): ([0-9]+)$", re.MULTIL
 
 
 def _place(ids: Sequence[int], number: bytes) -> int:
-    """-1 for a job whose client has left before it was told the id."""
+    """Return a job's insertion index, or -1 if its client disconnected before the reply."""
     return ids.index(int(number)) if int(number) in ids else -1
 
 
 def plain(reply: bytes, ids: Sequence[int]) -> bytes:
-    """A reply without what may differ. Jobs are numbered as they were inserted: `ids` are those of all that were."""
+    """Normalize a reply. Job IDs are replaced by their index in `ids`, the list of all inserted jobs."""
     word, *numbers = reply.partition(b"\r\n")[0].split()
     if word == b"INSERTED":
         return b"INSERTED <%d>" % _place(ids, numbers[0])
@@ -134,12 +133,12 @@ def plain(reply: bytes, ids: Sequence[int]) -> bytes:
 
 
 def timeless(reply: bytes) -> bytes:
-    """A plain reply without the seconds that pass while it is asked for."""
+    """Remove elapsed-time fields from a normalized reply."""
     return _PASSING.sub(rb"\1", reply)
 
 
 def alike(one: bytes, other: bytes) -> bool:
-    """Whether plain replies are the same. The seconds that have passed are, if one server was asked a moment later."""
+    """Compare normalized replies, allowing for the time between the queries to the two servers."""
     if one == other:
         return True
     seconds = [[int(found[2]) for found in _PASSING.finditer(reply)] for reply in (one, other)]

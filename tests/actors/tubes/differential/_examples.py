@@ -1,5 +1,7 @@
-"""How many examples hypothesis tries: a few, which are always the same; or, with `TENURE_EXAMPLES=50`, fifty times as
-many, which are new each time. Only then a failure is made smaller, which takes minutes."""
+"""Hypothesis settings: a few fixed examples by default.
+
+`TENURE_EXAMPLES=50` runs 50 times as many random ones and enables shrinking, which takes minutes.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ TIMES = int(os.environ.get("TENURE_EXAMPLES", "1"))
 
 
 def examples(count: int) -> settings:
-    """So many, for a test that starts servers."""
+    """Return the settings for a test that starts servers."""
     return settings(
         max_examples=count * TIMES,
         derandomize=TIMES == 1,

@@ -1,4 +1,4 @@
-"""What clients say in conversations: strategies for hypothesis."""
+"""Hypothesis strategies for client commands and conversations."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Commands = st.SearchStrategy[tuple[bytes, ...]]
 
 @attrs.frozen
 class Times:
-    """Seconds that commands name."""
+    """The durations, in seconds, that generated commands use."""
 
     delay: tuple[bytes, ...]
     ttr: tuple[bytes, ...]
@@ -26,9 +26,9 @@ class Times:
 
 
 ENDLESS = Times((b"0", b"0", b"0", b"1000", b"3000"), (b"5000",), (b"0", b"0", b"1000"), (b"0",))
-"""Nothing comes due while a test runs."""
+"""Durations that never expire during a test."""
 SHORT = Times((b"0", b"0", b"1"), (b"5000", b"5000", b"1", b"0"), (b"0", b"1"), (b"0", b"0", b"0", b"1"))
-"""For conversations with rests."""
+"""Durations that expire during a `Rest`."""
 
 _PLACE = re.compile(rb"<(\d+x?|mine)>")
 _priorities = st.sampled_from([b"0", b"1", b"1", b"1023", b"1024", b"4294967295"])
@@ -133,14 +133,14 @@ streams = st.builds(
     st.lists(_fragments, max_size=25).map(b"".join).map(lambda stream: re.sub(rb"\r(?!\n)", b"\n", stream)),
     st.lists(st.integers(1, 300), max_size=10),
 ).filter(lambda pieces: not differs(b"".join(pieces)))
-"""Any bytes, in any pieces: much of it is commands."""
+"""Arbitrary chunks of bytes, mostly valid commands."""
 
 
 # ---------------------------------------------------------------- conversations
 
 
 def scripts(clients: int = 1) -> st.SearchStrategy[list[Say]]:
-    """Conversations in which everybody is answered at once."""
+    """Generate conversations in which no command blocks."""
     said = st.builds(Say, st.integers(0, clients - 1), _several(_endless))
     return st.lists(said, min_size=5, max_size=40)
 
@@ -150,7 +150,7 @@ def _several(commands: Commands, least: int = 1) -> Commands:
 
 
 def meetings(clients: int, *, timed: bool = False) -> st.SearchStrategy[list[Step]]:
-    """Conversations in which clients wait, come and go. With `timed`, time passes."""
+    """Generate conversations with blocking reserves and disconnects and, if `timed`, with expiring timers."""
     speaker = st.sampled_from([0, 0, 0, *range(clients)])
     times = SHORT if timed else ENDLESS
     several = _several(_commands(times))

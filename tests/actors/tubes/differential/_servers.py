@@ -26,31 +26,31 @@ KINDS = ("beanstalkd", "slots1", "slots4")
 
 @final
 class Server:
-    """One that listens on a socket, whatever it is."""
+    """A listening server of any implementation."""
 
     def __init__(self, address: str, drain: Callable[[], Awaitable[None]], check: Callable[[], None]) -> None:
         self.address = address
         self.drain = drain
-        """Let it refuse new jobs."""
+        """Enter drain mode."""
         self.check = check
-        """Look for mistakes in what it has, if that can be seen."""
+        """Checks the store invariants, if they are accessible."""
         self._clients: list[TubeClient] = []
 
     async def connect(self) -> trio.SocketStream:
-        """A connection to it."""
+        """Open a connection."""
         if self.address.startswith("unix:"):
             return await trio.open_unix_socket(self.address.removeprefix("unix:"))
         host, _, port = self.address.rpartition(":")
         return await trio.open_tcp_stream(host, int(port))
 
     async def client(self) -> TubeClient:
-        """A client of it, who leaves with the server at the latest."""
+        """Connect a client that is closed when the server stops."""
         client = TubeClient(await self.connect())
         self._clients.append(client)
         return client
 
     async def leave(self) -> None:
-        """Let the clients leave."""
+        """Disconnect all clients."""
         for client in self._clients:
             await client.aclose()
 
@@ -64,7 +64,7 @@ async def running(
     max_job_size: int | None = None,
     socket_file: Path | None = None,
 ) -> AsyncIterator[Server]:
-    """A new server of that kind, which ends with the block: beanstalkd by a signal that it does not hear of."""
+    """Run a fresh server of the given kind for the block. beanstalkd is killed at the end."""
     if kind == "beanstalkd":
         options = {"-b": directory, "-s": file_size, "-z": max_job_size}
         flags = [str(word) for option in options.items() if option[1] is not None for word in option]
@@ -87,7 +87,7 @@ async def running(
 async def listening(
     system: System, slots: int, listen: tuple[tuple[str, int], ...] = (("127.0.0.1", 0),), **settings: object
 ) -> AsyncIterator[tuple[Server, Served]]:
-    """A server of this project with so many slots, in a system of the test."""
+    """Run a `TubeServer` with the given slot count in the test's actor system."""
     async with serving(system, slots, name=f"tubes-{slots}", listen=listen, **settings) as served:
         (address,) = await served.ref.ask(GetAddresses())
         yield Server(address, served.drain, served.check), served

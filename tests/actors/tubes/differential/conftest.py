@@ -1,4 +1,4 @@
-"""The same test for beanstalkd and for this server, with one slot and with four."""
+"""Fixtures that run each test against beanstalkd and against this server with one and four slots."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 
 @pytest.fixture(params=KINDS)
 def kind(request: pytest.FixtureRequest) -> str:
-    """Which server it is."""
+    """Select the server implementation."""
     return str(request.param)
 
 
 @pytest.fixture
 async def server(kind: str) -> AsyncIterator[Server]:
-    """A new one, whose stores are checked at the end."""
+    """Run a fresh server and check its invariants at the end."""
     async with running(kind) as server:
         yield server
         server.check()

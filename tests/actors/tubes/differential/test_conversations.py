@@ -1,4 +1,4 @@
-"""The whole server against beanstalkd, with one slot and with four: the same bytes, the same replies and figures."""
+"""Differential tests of replies and statistics against beanstalkd, with one and four slots."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 
 @pytest.fixture(autouse=True, scope="module")
 def program() -> None:
-    """Once, and not for each example."""
+    """Locate beanstalkd once for all examples."""
     require_beanstalkd()
 
 
 async def hold(script: Sequence[Step]) -> None:
-    """Have a conversation with all three."""
+    """Run a conversation against all three servers."""
     with Beanstalkd() as oracle:
         async with open_test_system() as system, listening(system, 1) as (one, _), listening(system, 4) as (four, _):
 

@@ -1,4 +1,4 @@
-"""Both servers do behave as the list of differences says."""
+"""Each documented difference from beanstalkd occurs as described."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ async def _waits(client: TubeClient, count: int) -> bool:
 
 
 async def test_expiry(server: Server, kind: str) -> None:
-    """Many workers who say nothing more."""
+    """Reservations of many idle workers expire."""
     observer = await server.client()
     for _ in range(100):
         client = await server.client()
@@ -121,8 +121,8 @@ def test_every_difference_has_a_test() -> None:
     assert all(f"test_{name}" in globals() for name in REPLIES)
 
 
-async def test_what_is_kept(kind: str, tmp_path: Path) -> None:
-    """What a job was released with, the order of the buried ones, the largest job, and that ids were used."""
+async def test_persisted_state(kind: str, tmp_path: Path) -> None:
+    """Compare recovery of release values, burial order, maximum-size jobs and the ID sequence."""
     is_reference = kind == "beanstalkd"
     async with running(kind, directory=tmp_path) as server:
         client = await server.client()

@@ -1,4 +1,4 @@
-"""Whatever one connection sends, the others go on as if it were not there."""
+"""Fuzzing: invalid input on one connection does not affect the others."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _bytes = st.one_of(
 
 @st.composite
 def attacks(draw: st.DrawFn) -> list[tuple[bytes, ...]]:
-    """What several connections send, one after the other, in which pieces."""
+    """Chunked input for a sequence of connections."""
     attacks: list[tuple[bytes, ...]] = []
     for stream in draw(st.lists(_bytes, min_size=1, max_size=8)):
         cuts = sorted(draw(st.lists(st.integers(0, len(stream)), max_size=6)))
@@ -44,7 +44,7 @@ def attacks(draw: st.DrawFn) -> list[tuple[bytes, ...]]:
 
 
 async def attack(server: Server, pieces: tuple[bytes, ...], *, reads: bool) -> None:
-    """Send it all, and leave: at the end of the answers, or without having read any."""
+    """Send the input and disconnect, after reading either all replies or none."""
     async with await server.connect() as stream:
         try:
             for piece in pieces:
@@ -58,7 +58,7 @@ async def attack(server: Server, pieces: tuple[bytes, ...], *, reads: bool) -> N
 
 
 async def work(client: TubeClient, number: int) -> None:
-    """A round of ordinary work, in a tube that nobody else knows, with a job that is never out of its hands."""
+    """Run a normal job cycle in a private tube, keeping the job reserved."""
     body = b"%d\r\n" % number
     put = b"put %d 0 60 %d\r\n%b\r\n" % (number % 3, len(body), body)
     inserted, reserved = await client.exchange(put + b"reserve\r\n", 2)
@@ -76,7 +76,7 @@ async def work(client: TubeClient, number: int) -> None:
 
 
 def nobody_is_left(served: Served) -> bool:
-    """Whether no connection has left anything behind but jobs."""
+    """Return whether closed connections have left no state except jobs."""
     served.check()
     counters = served.state.counters
     counts = (counters.connections, counters.producers, counters.workers, counters.waiting)
@@ -86,7 +86,7 @@ def nobody_is_left(served: Served) -> bool:
 @pytest.mark.row("tubes:H15")
 @given(attacks(), st.booleans(), st.sampled_from([1, 4]))
 @examples(60)
-def test_nobody_else_notices(streams: list[tuple[bytes, ...]], reads: bool, slots: int) -> None:
+def test_garbage_input_does_not_affect_other_clients(streams: list[tuple[bytes, ...]], reads: bool, slots: int) -> None:
     async def main() -> None:
         async with open_test_system() as system, listening(system, slots) as (server, served):
             client = await server.client()

@@ -1,6 +1,6 @@
-"""What the tests of beanstalkd's own server look at, told in short stories that come out alike with every server.
+"""Scenarios that cover the same behavior as beanstalkd's server tests, run against every server.
 
-A story is what clients say and what they hear. `2>` is said by the second client; nothing is heard by one who waits.
+Each lists commands and expected replies. `2>` marks the second client. A blocked command has no reply.
 """
 
 from __future__ import annotations
@@ -226,7 +226,7 @@ STORIES: dict[str, list[tuple[str, str]]] = {
 
 @pytest.mark.row("tubes:H1")
 @pytest.mark.parametrize("title", STORIES)
-async def test_stories(server: Server, title: str) -> None:
+async def test_scenarios_match_beanstalkd(server: Server, title: str) -> None:
     clients: dict[str, TubeClient] = {}
     for said, heard in STORIES[title]:
         who, line = ("2", said[2:]) if said.startswith("2>") else ("1", said)
@@ -250,7 +250,7 @@ async def test_stories(server: Server, title: str) -> None:
 
 
 def assert_heard(got: str, heard: str) -> None:
-    """What is heard may have patterns where seconds pass and where quotes may be, and `*` for more figures."""
+    """Match a reply, with patterns for elapsed time and optional quotes, and `*` for further statistics."""
     if "\n---\n" in heard or "*" in heard:
         pattern = heard.replace("*", "(?s:.*)")
         assert re.fullmatch(f"{pattern}\r\n" if "*" not in heard else f"{pattern}", got), got
@@ -259,12 +259,12 @@ def assert_heard(got: str, heard: str) -> None:
 
 
 async def connected(server: Server, count: int) -> bool:
-    """Whether so many are, beside whoever asks."""
+    """Return whether the expected number of other clients is connected."""
     async with await server.client() as client:
         return (await client.stats())["current-connections"] == count + 1
 
 
 async def waiting(server: Server) -> bool:
-    """Whether somebody waits for a job."""
+    """Return whether a client is blocked in a reserve."""
     async with await server.client() as client:
         return (await client.stats())["current-waiting"] == 1

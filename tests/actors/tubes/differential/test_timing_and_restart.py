@@ -1,4 +1,4 @@
-"""What the tests of beanstalkd's own server look at, where time passes, or a server starts and ends."""
+"""Timeouts, startup and restart, compared with beanstalkd."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     from ._servers import Server
 
 AT_MOST = 3.0
-"""Seconds that a busy machine may be late."""
+"""The tolerance in seconds for a loaded machine."""
 
 
 # ---------------------------------------------------------------- time
 
 
-async def test_what_takes_a_second(server: Server) -> None:
-    """All of it at the same time, each in a tube of its own."""
+async def test_timed_behavior(server: Server) -> None:
+    """The cases run concurrently, each in its own tube."""
     async with trio.open_nursery() as nursery:
         for story in (a_delay, a_pause, a_timeout, a_worker_who_is_late, a_warning):
             nursery.start_soon(story, server)
@@ -63,7 +63,7 @@ async def a_pause(server: Server) -> None:
 
 
 async def a_timeout(server: Server) -> None:
-    """Two who wait: one gets the job, the other has waited in vain."""
+    """Of two waiters, one gets the job and the other times out."""
     first, second = await worker(server, "timeout"), await worker(server, "timeout")
     start = trio.current_time()
     outcomes: list[object] = []
@@ -97,7 +97,7 @@ async def a_worker_who_is_late(server: Server) -> None:
 
 
 async def remind(client: TubeClient) -> None:
-    """Without it, beanstalkd may forget the job: see `expiry` in the list of differences."""
+    """Keep beanstalkd from missing the expiry. See `expiry` in `_differences`."""
     while True:
         await trio.sleep(0.1)
         with trio.CancelScope(shield=True):
@@ -105,7 +105,7 @@ async def remind(client: TubeClient) -> None:
 
 
 async def a_warning(server: Server) -> None:
-    """A worker who waits is told a second before the end; touching puts it off."""
+    """A waiter gets DEADLINE_SOON one second before expiry, and touch postpones it."""
     client = await worker(server, "warning")
     job = await client.put(b"", ttr=2)
     start = trio.current_time()
@@ -139,7 +139,7 @@ async def test_draining(server: Server) -> None:
     assert job.body == b"before"
 
 
-async def test_the_largest_job_is_a_setting(kind: str) -> None:
+async def test_max_job_size_is_configurable(kind: str) -> None:
     async with running(kind, max_job_size=3) as server:
         client = await server.client()
         assert await client.put(b"abc") == 1
@@ -149,7 +149,7 @@ async def test_the_largest_job_is_a_setting(kind: str) -> None:
 
 
 async def test_a_socket_file(kind: str, tmp_path: Path) -> None:
-    """One that an earlier server has left behind is replaced."""
+    """A stale socket file is replaced."""
     place = tmp_path / "socket"
     with socket.socket(socket.AF_UNIX) as left:
         left.bind(str(place))
@@ -194,8 +194,8 @@ async def test_jobs_outlive_their_server(kind: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.row("tubes:H13")
-async def test_a_log_is_as_large_as_its_jobs(kind: str, tmp_path: Path) -> None:
-    """Those that are gone leave no room taken, also where one job from the beginning stays."""
+async def test_compaction_bounds_the_log_size(kind: str, tmp_path: Path) -> None:
+    """The space of deleted jobs is reclaimed even if one early job remains."""
     async with running(kind, directory=tmp_path, file_size=65536) as server:
         client = await server.client()
         await client.put(b"stays")

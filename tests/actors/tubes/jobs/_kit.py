@@ -1,4 +1,4 @@
-"""A store for one test: numbers from 1, a journal that keeps what it is told, and commands as clients send them."""
+"""A harness for job store tests, with an in-memory journal."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class FakeIdSequences:
-    """The numbers of jobs and tubes, each from 1 without a gap."""
+    """Consecutive job IDs and tube numbers from 1."""
 
     def __init__(self) -> None:
         self.jobs = 0
@@ -38,7 +38,7 @@ class FakeIdSequences:
 
 @attrs.define(eq=False)
 class MemoryJournal:
-    """A journal that keeps each job as it was noted last."""
+    """A journal that keeps the last recorded state of each job."""
 
     is_full: bool = False
     jobs: dict[int, SavedJob] = attrs.Factory(dict)
@@ -61,7 +61,7 @@ class MemoryJournal:
 
 
 class StoreHarness:
-    """A store with `default`, its desk, and guests who talk to it as clients do. It is checked after every step."""
+    """A store with the `default` tube, its executor and named clients. Invariants are checked after each step."""
 
     def __init__(self, journal: MemoryJournal | None = None) -> None:
         self.numbers = FakeIdSequences()
@@ -70,7 +70,7 @@ class StoreHarness:
         self.open(0.0)
 
     def open(self, now: float) -> None:
-        """A new store, with what the journal has."""
+        """Rebuild the store from the journal."""
         self.store = TubeStore(self.numbers, self.journal, now=now)
         self.store.get_or_create(b"default").is_permanent = True
         self.executor = CommandExecutor(self.store)
@@ -94,7 +94,7 @@ class StoreHarness:
         self.check()
 
     def say(self, name: str, line: bytes, body: bytes | None = None) -> bytes | None:
-        """One command; its reply, or None if the guest waits now."""
+        """Execute one command and return its reply, or None if it blocks."""
         data = line + b"\r\n" if body is None else b"%b %d\r\n%b\r\n" % (line, len(body), body)
         (command,) = CommandParser().receive(data)
         guest = self.guests[name]
@@ -104,7 +104,7 @@ class StoreHarness:
         return replies[0] if replies else None
 
     def pass_time(self, seconds: float) -> None:
-        """Do what is due, at the moment at which it is."""
+        """Advance the clock, firing each timer at its exact time."""
         store = self.store
         end = store.now + seconds
         while store.timers.next <= end:
@@ -114,13 +114,13 @@ class StoreHarness:
         self.check()
 
     def told(self) -> list[tuple[str, int | None]]:
-        """Who has been served since the last call, and with which job; None where a job of its own is nearly over."""
+        """Return the clients served since the last call, each with its job, or None for DEADLINE_SOON."""
         told = [(guest.key, None if job is None else job.id) for guest, job in self.store.served]
         self.store.served.clear()
         return told
 
     def offered(self) -> list[str]:
-        """Who has been offered something since the last call."""
+        """Return the clients that received an offer since the last call."""
         offered = [guest.key for guest in self.store.offered]
         self.store.offered.clear()
         return offered

@@ -1,4 +1,4 @@
-"""The smallest server around one store: a parser and a guest for each connection. Nobody can wait for a job in it."""
+"""A minimal server around one store, without blocking reserves."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 class MinimalServer:
-    """Serves streams in memory, in a nursery of the test."""
+    """A server for in-memory streams, running in the test's nursery."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
@@ -35,7 +35,7 @@ class MinimalServer:
         self._clients: set[ClientState] = set()
 
     async def connect(self) -> trio.StapledStream[trio.abc.SendStream, trio.abc.ReceiveStream]:
-        """The client's end of a new connection."""
+        """Return the client's end of a new connection."""
         near, far = trio.testing.memory_stream_pair()
         self._nursery.start_soon(self._serve, far)
         return near

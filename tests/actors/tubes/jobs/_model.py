@@ -1,7 +1,7 @@
-"""A server of tubes in the plainest words: one list of jobs, searched anew for every question.
+"""A reference model of the job store: one collection of jobs, searched for every query.
 
-Slow, and so short that it can be compared with the protocol's description line by line. It says what `Desk` is to
-reply, and who of those that wait is to be told what.
+It is slow, but short enough to check against the protocol specification. It predicts the replies of `CommandExecutor`
+and the notifications to waiting clients.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 Name = str
-"""Of a guest."""
+"""A client name."""
 Told = tuple[Name, int | None]
-"""Somebody who waited has this job; or none, since one of its own is about to be taken back."""
+"""A served client and its job ID, or None for DEADLINE_SOON."""
 
 
 @attrs.define(eq=False)
@@ -32,7 +32,7 @@ class Job:
     state: Literal["ready", "offered", "reserved", "delayed", "buried"] = "ready"
     due: float = 0.0
     guest: Name = ""
-    """Who has reserved it, or is offered it."""
+    """The client that has reserved or been offered the job."""
     taken: int = 0
     """The number of the reservation."""
     buried: int = 0
@@ -68,12 +68,12 @@ class Client:
 class Model:
     now: float = 0.0
     is_full: bool = False
-    """No room for anything but deletions."""
+    """Whether the log has space only for deletions."""
     jobs: list[Job] = attrs.Factory(list)
     tubes: dict[bytes, Tube] = attrs.Factory(dict)
     guests: dict[Name, Client] = attrs.Factory(dict)
     waiting: list[Name] = attrs.Factory(list)
-    """The first one first."""
+    """In FIFO order."""
     told: list[Told] = attrs.Factory(list)
     offered: list[Name] = attrs.Factory(list)
     last_id: int = 0
@@ -96,13 +96,13 @@ class Model:
         return [job for job in self.jobs if job.tube == tube and job.state in states]
 
     def best(self, guest: Name) -> Job | None:
-        """The least priority, then the least id, over all watched tubes that are not paused."""
+        """Return the job with the lowest priority value, then ID, in the watched tubes that are not paused."""
         tubes = {tube for tube in self.guests[guest].watched if not self.tubes[tube].pause}
         jobs = [job for job in self.jobs if job.state == "ready" and job.tube in tubes]
         return min(jobs, key=lambda job: job.place, default=None)
 
     def best_offered(self, guest: Name) -> Job | None:
-        """The same of those that somebody was offered and has not taken."""
+        """Like `best`, for jobs that are offered but unclaimed."""
         tubes = {tube for tube in self.guests[guest].watched if not self.tubes[tube].pause}
         jobs = [job for job in self.jobs if job.state == "offered" and job.tube in tubes]
         return min(jobs, key=lambda job: job.place, default=None)
@@ -113,7 +113,7 @@ class Model:
     # ---------------------------------------------------------------- time
 
     def events(self) -> Iterator[tuple[float, str, object]]:
-        """All that time will bring, if nobody does anything."""
+        """Return all pending timer events."""
         for name, tube in self.tubes.items():
             if tube.pause:
                 yield tube.resumes, "resume", name
@@ -125,7 +125,7 @@ class Model:
                 yield self.soonest(guest) - 1, "soon", guest
 
     def pass_time(self, now: float) -> None:
-        """One event after the other."""
+        """Fire due events in order."""
         while due := [event for event in self.events() if event[0] <= now]:
             self.now, what, which = min(due, key=lambda event: event[0])
             if isinstance(which, Job):
@@ -146,7 +146,7 @@ class Model:
             self.make_ready(job)
 
     def restart(self, now: float) -> None:
-        """Nobody is there, and nobody has anything."""
+        """Drop all clients and reservations."""
         self.guests.clear()
         self.waiting.clear()
         self.pass_time(now)
@@ -158,7 +158,7 @@ class Model:
     # ---------------------------------------------------------------- who gets what
 
     def make_ready(self, job: Job) -> None:
-        """Its old place, or the first who waits for one of its tube."""
+        """Requeue the job, or give it to the tube's first waiter."""
         job.state, job.guest = "ready", ""
         if self.tubes[job.tube].pause:
             return
@@ -235,7 +235,7 @@ class Model:
         return job
 
     def take_away(self, job: Job) -> None:
-        """Somebody else takes or deletes a job: whoever was offered it goes on waiting."""
+        """Remove a job. A client that was offered it resumes waiting."""
         loser, was_offered = job.guest, job.state == "offered"
         job.state, job.guest = "reserved", ""
         if was_offered:

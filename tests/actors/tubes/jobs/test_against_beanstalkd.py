@@ -1,4 +1,4 @@
-"""Parser, desk and store against the reference server: the same bytes, the same replies."""
+"""Differential tests of the parser, executor and store against beanstalkd."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ._minimal_server import MinimalServer
 
 @pytest.fixture(autouse=True, scope="module")
 def program() -> None:
-    """Once, and not for each example."""
+    """Locate beanstalkd once for all examples."""
     require_beanstalkd()
 
 

@@ -1,4 +1,4 @@
-"""The store and its desk against the plain model, reply for reply, over any number of guests and any time."""
+"""Stateful property tests of the store and executor against the reference model."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 GUESTS = ("ann", "bob", "cyd", "dan")
 MOMENT = 2.0**-12
-"""Passes before each step, so that no two of them come due at once."""
+"""Seconds that pass before each step, so that deadlines differ."""
 
 guests = st.sampled_from(GUESTS)
 tubes = st.sampled_from([b"default", b"a", b"b"])
@@ -38,7 +38,7 @@ class Machine(RuleBasedStateMachine):
 
     @initialize(jobs=st.lists(st.tuples(tubes, priorities, delays, st.booleans()), min_size=4, max_size=12))
     def begin(self, jobs: list[tuple[bytes, int, int, bool]]) -> None:
-        """Some jobs, of which some are buried, and guests that watch all tubes."""
+        """Create some ready and buried jobs, and clients that watch all tubes."""
         self.everybody_comes()
         for tube, priority, delay, is_buried in jobs:
             self.use("ann", tube)
@@ -65,7 +65,7 @@ class Machine(RuleBasedStateMachine):
         self.compare()
 
     def compare(self) -> None:
-        """Who was told what; and, by `check` in the room, that all is where it should be."""
+        """Compare notifications and job states with the model."""
         told = self.harness.told()
         assert told == self.model.told
         assert self.harness.offered() == self.model.offered
@@ -81,7 +81,7 @@ class Machine(RuleBasedStateMachine):
         }
 
     def do(self, guest: str, line: bytes, expected: Callable[[], bytes | None], body: bytes | None = None) -> None:
-        """One command on both sides. Who waits, or has an offer, sends none."""
+        """Run one command on the store and the model. Clients that wait or have an offer send nothing."""
         self.tick()
         if guest in self.model.waiting or self.model.offer(guest):
             return
@@ -89,7 +89,7 @@ class Machine(RuleBasedStateMachine):
         self.compare()
 
     def number(self, which: int, *states: str, guest: str = "") -> int:
-        """The id of some job: most often one that fits, sometimes another, or none that there is."""
+        """Choose a job ID: usually a suitable one, sometimes an unsuitable or unknown one."""
         if which == 0:
             return self.model.last_id + 1
         fitting = [job.id for job in self.model.jobs if job.state in states and (not guest or job.guest == guest)]
@@ -120,7 +120,7 @@ class Machine(RuleBasedStateMachine):
 
     @rule(guest=guests)
     def finish_what_is_ready(self, guest: str) -> None:
-        """So that there is something to wait for."""
+        """Remove ready jobs so that reserves block."""
         for number in [job.id for job in self.model.jobs if job.state == "ready"]:
             self.do(guest, b"delete %d" % number, lambda number=number: self.model.delete(guest, number))
 
@@ -191,7 +191,7 @@ class Machine(RuleBasedStateMachine):
 
     @rule(guest=guests)
     def abort(self, guest: str) -> None:
-        """Its time-out is over, or another owner has served it."""
+        """Cancel a wait, as after a timeout or a job from another owner."""
         self.tick()
         waits = guest in self.model.waiting or self.model.offer(guest) is not None
         assert self.harness.store.remove_waiter(self.harness.guests[guest]) == waits
@@ -210,7 +210,7 @@ class Machine(RuleBasedStateMachine):
 
     @rule(guest=guests, wants_offer=st.booleans(), is_late=st.booleans())
     def claim(self, guest: str, wants_offer: bool, is_late: bool) -> None:
-        """What was offered, or the best that there is; or something that is gone."""
+        """Claim the offered job, the best job or a job that is gone."""
         self.tick()
         best = self.harness.store.best(self.harness.guests[guest])
         expected = self.model.best(guest)
@@ -234,7 +234,7 @@ class Machine(RuleBasedStateMachine):
 
     @rule(seconds=st.sampled_from([0.5, 1, 2, 10]))
     def sleep(self, seconds: float) -> None:
-        """Where several things come due at one moment, who waits might get either: nobody does, then."""
+        """Advance the clock, without waiters if simultaneous events would make the result ambiguous."""
         dues = [when for when, _, _ in self.model.events() if when <= self.model.now + seconds]
         if len(set(dues)) < len(dues):
             self.nobody_waits()
@@ -244,7 +244,7 @@ class Machine(RuleBasedStateMachine):
 
     @rule(seconds=st.sampled_from([1.5, 4, 60]))
     def oversleep(self, seconds: float) -> None:
-        """Everything that was due meanwhile is done at once, late."""
+        """Fire all overdue timers in one step."""
         self.nobody_waits()
         now = self.harness.store.now + seconds
         self.harness.store.advance(now)
@@ -263,7 +263,7 @@ class Machine(RuleBasedStateMachine):
     @precondition(lambda self: self.model.jobs)
     @rule()
     def restart(self) -> None:
-        """What the journal has is what there is; nobody is there any more."""
+        """Restore from the journal, with no clients."""
         self.model.restart(self.harness.store.now + MOMENT)
         self.harness.open(self.model.now)
         for job in self.model.jobs:
@@ -302,7 +302,7 @@ CHOICES: dict[str, Sequence[object]] = {
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_long_stories(seed: int) -> None:
+def test_long_random_command_sequences(seed: int) -> None:
     random = Random(seed)
     machine = Machine()
     machine.begin([])

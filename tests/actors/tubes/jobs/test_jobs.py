@@ -1,4 +1,4 @@
-"""What workers and producers see of jobs: the order, the states, who has what, and for how long."""
+"""Job ordering, states, reservations and timeouts."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def found(number: int, body: bytes = b"") -> bytes:
 
 
 def put(harness: StoreHarness, *jobs: bytes) -> None:
-    """Jobs, each given by the numbers before its size."""
+    """Put jobs, each specified by its priority, delay and TTR."""
     for numbers in jobs:
         reply = harness.say("producer", b"put " + numbers, b"")
         assert reply is not None
@@ -34,7 +34,7 @@ def put(harness: StoreHarness, *jobs: bytes) -> None:
 
 
 def figure(harness: StoreHarness, what: bytes, key: str) -> str:
-    """One line of `stats-job` or `stats-tube`."""
+    """Return one field of `stats-job` or `stats-tube`."""
     reply = harness.say("producer", b"stats-" + what)
     assert reply is not None
     lines = dict(line.split(": ", 1) for line in reply.decode().split("\n") if ": " in line)
@@ -44,7 +44,7 @@ def figure(harness: StoreHarness, what: bytes, key: str) -> str:
 # ---------------------------------------------------------------- the order
 
 
-def test_the_next_job_has_the_least_priority_then_the_least_id_over_all_watched_tubes(harness: StoreHarness) -> None:
+def test_jobs_are_ordered_by_priority_then_id_across_tubes(harness: StoreHarness) -> None:
     order = [(b"a", 5), (b"b", 1), (b"default", 5), (b"a", 1), (b"unseen", 0), (b"b", 0), (b"default", 2**32 - 1)]
     for tube, priority in order:
         harness.say("producer", b"use " + tube)
@@ -55,7 +55,7 @@ def test_the_next_job_has_the_least_priority_then_the_least_id_over_all_watched_
     assert replies == [*map(reserved, (6, 2, 4, 1, 3, 7)), b"TIMED_OUT\r\n"]
 
 
-def test_a_job_that_comes_back_takes_its_old_place(harness: StoreHarness) -> None:
+def test_requeued_job_keeps_its_position(harness: StoreHarness) -> None:
     put(harness, b"1 0 3", b"1 0 3", b"1 0 3", b"1 1 3")
     harness.say("worker", b"reserve")
     harness.say("worker", b"release 1 1 0")
@@ -87,14 +87,14 @@ def test_delayed_jobs_are_ready_one_by_one_and_priority_counts_from_then(harness
     assert [harness.say("other", b"reserve") for _ in range(3)] == [reserved(2), reserved(4), reserved(3)]
 
 
-def test_those_who_wait_are_served_in_their_order(harness: StoreHarness) -> None:
+def test_waiters_are_served_in_fifo_order(harness: StoreHarness) -> None:
     assert harness.say("worker", b"reserve") is None
     assert harness.say("other", b"reserve-with-timeout 100") is None
     put(harness, b"9 0 9", b"0 0 9")
     assert harness.told() == [("worker", 1), ("other", 2)]
 
 
-def test_who_waits_at_several_tubes_is_served_once(harness: StoreHarness) -> None:
+def test_waiter_on_several_tubes_gets_one_job(harness: StoreHarness) -> None:
     harness.say("worker", b"watch a")
     assert harness.say("worker", b"reserve") is None
     assert figure(harness, b"tube a", "current-waiting") == figure(harness, b"tube default", "current-waiting") == "1"
@@ -107,7 +107,7 @@ def test_who_waits_at_several_tubes_is_served_once(harness: StoreHarness) -> Non
 # ---------------------------------------------------------------- the time of a worker
 
 
-def test_a_job_is_taken_back_when_its_time_is_over(harness: StoreHarness) -> None:
+def test_reservation_expires_after_ttr(harness: StoreHarness) -> None:
     put(harness, b"7 0 2")
     harness.say("worker", b"reserve")
     assert harness.say("other", b"reserve") is None
@@ -120,7 +120,7 @@ def test_a_job_is_taken_back_when_its_time_is_over(harness: StoreHarness) -> Non
         assert harness.say("worker", line) == b"NOT_FOUND\r\n"
 
 
-def test_who_is_late_may_still_delete_a_job_that_nobody_took(harness: StoreHarness) -> None:
+def test_expired_job_can_be_deleted_until_reserved_again(harness: StoreHarness) -> None:
     put(harness, b"0 0 1")
     harness.say("worker", b"reserve")
     harness.pass_time(5)
@@ -128,7 +128,7 @@ def test_who_is_late_may_still_delete_a_job_that_nobody_took(harness: StoreHarne
     assert harness.say("worker", b"delete 1") == b"DELETED\r\n"
 
 
-def test_deadline_soon_comes_a_second_before_the_end_to_who_waits(harness: StoreHarness) -> None:
+def test_waiter_gets_deadline_soon_one_second_before_expiry(harness: StoreHarness) -> None:
     put(harness, b"0 0 3")
     harness.say("worker", b"reserve")
     assert harness.say("worker", b"reserve") is None
@@ -144,7 +144,7 @@ def test_deadline_soon_comes_a_second_before_the_end_to_who_waits(harness: Store
     assert harness.say("worker", b"reserve-with-timeout 0") == b"TIMED_OUT\r\n"
 
 
-def test_who_waits_after_a_touch_is_warned_a_second_before_the_new_end(harness: StoreHarness) -> None:
+def test_touch_postpones_deadline_soon(harness: StoreHarness) -> None:
     put(harness, b"0 0 4")
     harness.say("worker", b"reserve")
     harness.pass_time(2)
@@ -163,7 +163,7 @@ def test_a_ready_job_comes_before_deadline_soon(harness: StoreHarness) -> None:
     assert harness.say("worker", b"reserve") == reserved(2)
 
 
-def test_with_one_second_the_deadline_is_always_soon(harness: StoreHarness) -> None:
+def test_one_second_ttr_always_gives_deadline_soon(harness: StoreHarness) -> None:
     put(harness, b"0 0 0")  # 0 means 1
     assert figure(harness, b"job 1", "ttr") == "1"
     harness.say("worker", b"reserve")
@@ -196,7 +196,7 @@ def test_only_the_holder_releases_buries_and_touches(harness: StoreHarness) -> N
     assert harness.say("worker", b"delete 1") == b"DELETED\r\n"
 
 
-def test_anyone_deletes_what_nobody_holds_in_any_tube(harness: StoreHarness) -> None:
+def test_any_client_can_delete_an_unreserved_job(harness: StoreHarness) -> None:
     harness.say("producer", b"use elsewhere")
     put(harness, b"0 0 9", b"0 9 9", b"0 0 9")
     harness.say("worker", b"reserve-job 3")
@@ -219,7 +219,7 @@ def test_a_job_reserved_by_its_id_is_ready_when_it_comes_back(harness: StoreHarn
     assert [figure(harness, b"job 2", key) for key in ("pri", "buries", "kicks")] == ["6", "1", "0"]
 
 
-def test_a_client_that_leaves_gives_its_jobs_back_at_once_and_uncounted(harness: StoreHarness) -> None:
+def test_disconnect_requeues_jobs_without_changing_counters(harness: StoreHarness) -> None:
     put(harness, b"0 0 3600", b"0 0 3600")
     harness.say("worker", b"reserve")
     harness.leave("worker")
@@ -227,8 +227,8 @@ def test_a_client_that_leaves_gives_its_jobs_back_at_once_and_uncounted(harness:
     assert [figure(harness, b"job 1", key) for key in ("reserves", "timeouts", "releases")] == ["1", "0", "0"]
 
 
-def test_who_waits_gets_what_the_one_who_left_had_longest(harness: StoreHarness) -> None:
-    """One job after the other is ready, as in the reference server; its priority does not count then."""
+def test_waiter_gets_the_oldest_reservation_of_a_disconnected_client(harness: StoreHarness) -> None:
+    """As in beanstalkd, jobs are requeued one at a time, so priority does not matter here."""
     for priority in (5, 0):
         put(harness, b"%d 0 9" % priority)
         harness.say("worker", b"reserve")
@@ -237,7 +237,7 @@ def test_who_waits_gets_what_the_one_who_left_had_longest(harness: StoreHarness)
     assert harness.told() == [("other", 1)]
 
 
-def test_a_client_that_leaves_while_it_waits_is_given_nothing(harness: StoreHarness) -> None:
+def test_disconnected_waiter_gets_no_job(harness: StoreHarness) -> None:
     assert harness.say("worker", b"reserve") is None
     harness.leave("worker")
     put(harness, b"0 0 9")
@@ -308,7 +308,7 @@ def test_buried_jobs_keep_their_order_over_any_number_of_starts() -> None:
 # ---------------------------------------------------------------- at several owners
 
 
-def test_an_offer_is_no_reservation_until_it_is_claimed(harness: StoreHarness) -> None:
+def test_offer_becomes_a_reservation_only_when_claimed(harness: StoreHarness) -> None:
     worker, store = harness.guests["worker"], harness.store
     store.add_waiter(worker, 1)
     assert harness.say("other", b"reserve") is None
@@ -320,7 +320,7 @@ def test_an_offer_is_no_reservation_until_it_is_claimed(harness: StoreHarness) -
     assert harness.told() == [("other", 1)]
 
 
-def test_who_was_offered_a_job_that_is_gone_goes_on_waiting(harness: StoreHarness) -> None:
+def test_waiter_resumes_when_its_offered_job_is_removed(harness: StoreHarness) -> None:
     worker, store = harness.guests["worker"], harness.store
     store.add_waiter(worker, 1)
     put(harness, b"5 0 9")

@@ -1,4 +1,4 @@
-"""An owner that was held up does much at once, for guests who wait: who gets what is open, and nothing may be lost."""
+"""When many overdue timers fire together, the assignment to waiters is unspecified, but no job is lost."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ TUBES = (b"default", b"a", b"b")
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_everything_is_in_its_place_however_late_it_was_put_there(seed: int) -> None:
+def test_invariants_hold_when_timers_fire_late(seed: int) -> None:
     random = Random(seed)
     harness = StoreHarness()
     harness.arrive(*GUESTS)

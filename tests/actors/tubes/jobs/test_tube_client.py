@@ -1,4 +1,4 @@
-"""The client: over a socket to the reference server, and over streams in memory."""
+"""`TubeClient` against beanstalkd and over in-memory streams."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def test_every_call_against_the_reference_server(beanstalkd: Beanstalkd) -
         assert (figures["current-jobs-ready"], figures["draining"]) == (1, "false")
 
 
-async def test_refusals_are_types(beanstalkd: Beanstalkd) -> None:
+async def test_error_replies_raise_specific_exceptions(beanstalkd: Beanstalkd) -> None:
     async with await TubeClient.connect(beanstalkd.address) as client:
         with pytest.raises(TubeNotFound) as caught:
             await client.delete(7)
@@ -82,7 +82,7 @@ async def test_refusals_are_types(beanstalkd: Beanstalkd) -> None:
             await client.reserve()
 
 
-async def test_a_cancelled_call_gives_back_what_it_might_have_got(beanstalkd: Beanstalkd) -> None:
+async def test_cancelled_call_releases_reservations(beanstalkd: Beanstalkd) -> None:
     async with (
         await TubeClient.connect(beanstalkd.address) as worker,
         await TubeClient.connect(beanstalkd.address) as producer,
@@ -107,7 +107,7 @@ async def test_a_cancelled_call_gives_back_what_it_might_have_got(beanstalkd: Be
         assert await producer.reserve(timeout=0) == TubeJob(1, b"")
 
 
-async def test_a_connection_that_the_server_ends(beanstalkd: Beanstalkd) -> None:
+async def test_server_disconnect(beanstalkd: Beanstalkd) -> None:
     async with await TubeClient.connect(beanstalkd.address) as client:
         with pytest.raises(TubeDisconnected):
             await client.exchange(b"quit\r\n")
@@ -124,7 +124,7 @@ async def test_a_socket_file(tmp_path: Path) -> None:
         assert await server.receive_some() == b"stats\r\n"
 
 
-async def test_more_at_once_than_any_buffer_holds(beanstalkd: Beanstalkd) -> None:
+async def test_pipeline_larger_than_socket_buffers(beanstalkd: Beanstalkd) -> None:
     """Replies are read while commands are still sent."""
     body = bytes(65_000)
     async with await TubeClient.connect(beanstalkd.address) as client:

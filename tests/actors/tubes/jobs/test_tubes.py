@@ -1,4 +1,4 @@
-"""Tubes: how they come and go, what a pause does, and their figures to the letter."""
+"""Tube creation, removal, pauses and statistics."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ REASONS: dict[str, tuple[Callable[[StoreHarness], object], Callable[[StoreHarnes
 
 @pytest.mark.row("tubes:T5")
 @pytest.mark.parametrize(("keep", "let_go"), REASONS.values(), ids=REASONS)
-def test_a_tube_is_there_as_long_as_there_is_a_reason(
+def test_tube_exists_while_it_has_jobs_or_clients(
     harness: StoreHarness, keep: Callable[[StoreHarness], object], let_go: Callable[[StoreHarness], object]
 ) -> None:
     assert harness.say("other", b"stats-tube t") == NOT_FOUND
@@ -97,7 +97,7 @@ def test_a_reserved_job_keeps_its_tube_when_everybody_else_has_gone(harness: Sto
 
 
 @pytest.mark.row("tubes:A5")
-def test_an_empty_tube_goes_with_its_last_client_and_comes_back_without_a_past(harness: StoreHarness) -> None:
+def test_recreated_tube_has_fresh_state(harness: StoreHarness) -> None:
     harness.say("producer", b"use t")
     put(harness, b"0 0 9")
     harness.say("other", b"delete 1")
@@ -115,7 +115,7 @@ def test_an_empty_tube_goes_with_its_last_client_and_comes_back_without_a_past(h
 
 @pytest.mark.row("tubes:A3")
 @pytest.mark.row("tubes:T2")
-def test_asking_for_an_unknown_tube_makes_none(harness: StoreHarness) -> None:
+def test_querying_an_unknown_tube_does_not_create_it(harness: StoreHarness) -> None:
     for number in range(100):
         assert harness.say("worker", b"stats-tube t%d" % number) == NOT_FOUND
         assert harness.say("worker", b"pause-tube t%d 9" % number) == NOT_FOUND
@@ -126,7 +126,7 @@ def test_asking_for_an_unknown_tube_makes_none(harness: StoreHarness) -> None:
     assert harness.numbers.tubes == 1
 
 
-def test_default_is_always_there(harness: StoreHarness) -> None:
+def test_default_tube_always_exists(harness: StoreHarness) -> None:
     for name in ("producer", "worker", "other"):
         harness.leave(name)
     assert list(harness.store.tubes) == [b"default"]
@@ -152,7 +152,7 @@ def test_a_job_stays_reserved_when_its_tube_is_ignored(harness: StoreHarness) ->
 # ---------------------------------------------------------------- pauses
 
 
-def test_a_pause_holds_jobs_back_from_reserve_alone(harness: StoreHarness) -> None:
+def test_pause_affects_only_reserve(harness: StoreHarness) -> None:
     put(harness, b"0 0 9", b"0 0 9", b"0 9 9")
     assert harness.say("other", b"pause-tube default 5") == b"PAUSED\r\n"
     assert harness.say("worker", b"reserve-with-timeout 0") == b"TIMED_OUT\r\n"
@@ -185,7 +185,7 @@ def test_a_later_pause_replaces_the_one_before(harness: StoreHarness, second: in
 # ---------------------------------------------------------------- figures
 
 
-def test_the_figures_of_a_job_to_the_letter(harness: StoreHarness) -> None:
+def test_exact_stats_job_reply(harness: StoreHarness) -> None:
     harness.say("producer", b"use t")
     harness.say("producer", b"put 5 3 60", b"body")
     harness.pass_time(0.5)
@@ -197,7 +197,7 @@ def test_the_figures_of_a_job_to_the_letter(harness: StoreHarness) -> None:
     assert harness.say("other", b"stats-job 1") == b"OK %d\r\n%b\r\n" % (len(body), body)
 
 
-def test_the_figures_of_a_tube_to_the_letter(harness: StoreHarness) -> None:
+def test_exact_stats_tube_reply(harness: StoreHarness) -> None:
     harness.say("producer", b"use t")
     put(harness, b"1023 0 9", b"1024 0 9", b"0 9 9", b"0 0 9", b"0 0 9")
     harness.say("worker", b"watch t")
@@ -216,8 +216,8 @@ def test_the_figures_of_a_tube_to_the_letter(harness: StoreHarness) -> None:
     assert harness.say("other", b"stats-tube t") == b"OK %d\r\n%b\r\n" % (len(body), body)
 
 
-def test_heaps_stay_as_large_as_their_jobs(harness: StoreHarness) -> None:
-    """Jobs that are taken out of the middle leave entries behind, which must not pile up."""
+def test_stale_heap_entries_are_bounded(harness: StoreHarness) -> None:
+    """Stale entries from lazy deletion must not accumulate."""
     store = harness.store
     worker, tube = harness.guests["worker"], store.tubes[b"default"]
     store.put(tube, 0, 0, 9, b"")  # stays on top
@@ -234,7 +234,7 @@ def test_heaps_stay_as_large_as_their_jobs(harness: StoreHarness) -> None:
     assert max(map(len, (tube.ready, tube.delayed, worker.deadlines, store.timers._entries))) < 200
 
 
-def test_one_batch_is_carried_out_until_somebody_has_to_wait(harness: StoreHarness) -> None:
+def test_batch_stops_at_a_blocking_reserve(harness: StoreHarness) -> None:
     from transport.beanstalk import CommandParser, Reserve
 
     stream = b"put 0 0 9 0\r\n\r\nreserve\r\ndelete 1\r\nreserve\r\nwatch t\r\n"

@@ -1,4 +1,4 @@
-"""The directory of a real beanstalkd is read with all that it holds, also where the server itself would lose jobs."""
+"""Reading beanstalkd binlogs, including jobs that beanstalkd itself would lose."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def fill(client: TubeClient) -> None:
     await client.reserve_job(8)
 
 
-async def test_a_real_directory_is_read_whole(tmp_path: Path) -> None:
+async def test_all_jobs_of_a_real_binlog_are_read(tmp_path: Path) -> None:
     before = time.time()
     with Beanstalkd("-b", str(tmp_path), "-f0") as server:
         async with TubeClient(await server.connect()) as client:
@@ -151,7 +151,7 @@ def write(path: Path, number: int, *records: bytes, version: int = 7) -> None:
         (record(3)[:-1] + b"\t", "job body does not end with CRLF"),
     ],
 )
-def test_what_makes_no_sense_is_named_and_the_rest_is_read(tmp_path: Path, bad: bytes, problem: str) -> None:
+def test_invalid_records_are_reported_and_the_rest_is_read(tmp_path: Path, bad: bytes, problem: str) -> None:
     write(tmp_path, 4, record(1), bad, record(2))
     write(tmp_path, 6, record(5))
     found = read_beanstalkd(FILES, tmp_path)
@@ -162,7 +162,7 @@ def test_what_makes_no_sense_is_named_and_the_rest_is_read(tmp_path: Path, bad: 
     ]
 
 
-def test_a_job_that_is_written_again_is_buried_once(tmp_path: Path) -> None:
+def test_rewritten_job_keeps_its_burial_order(tmp_path: Path) -> None:
     write(tmp_path, 1, record(1), record(2), record(1, None, state=3, buries=1), record(2, None, state=3, buries=1))
     write(tmp_path, 2, record(1, state=3, buries=1), record(3, None, state=4))
     found = read_beanstalkd(FILES, tmp_path)
@@ -185,7 +185,7 @@ WHOLE = struct.pack("<i", 7) + record(1) + record(2, b"y" * 50) + record(1, None
 
 
 @given(st.integers(0, len(WHOLE)), st.lists(st.tuples(st.integers(4, len(WHOLE) - 1), st.integers(0, 255)), max_size=3))
-def test_no_damage_raises(size: int, changes: list[tuple[int, int]]) -> None:
+def test_corrupt_binlog_does_not_raise(size: int, changes: list[tuple[int, int]]) -> None:
 
     data = bytearray(WHOLE)
     for place, value in changes:

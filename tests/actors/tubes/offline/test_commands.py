@@ -1,4 +1,4 @@
-"""`tenure tubes show`, `check`, `export` and `import`, as somebody at a terminal meets them."""
+"""The `tenure tubes show`, `check`, `export` and `import` commands."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from tests.actors.tubes.datadir.test_directory import everything
 
 
 def tubes(capsys: pytest.CaptureFixture[str], *arguments: object) -> tuple[int, str, str]:
-    """Status, output and errors."""
+    """Run a command and return its exit status, stdout and stderr."""
     status = main(["tubes", *map(str, arguments)])
     shown = capsys.readouterr()
     return status, shown.out, shown.err
 
 
 @pytest.mark.row("tubes:C1")
-def test_show_says_where_a_tube_is(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_show_prints_the_slot_of_a_tube(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     line = "emails: hash 81962394afc3a2ae, partition 686, slot {}\n"
     assert tubes(capsys, "show", "emails") == (0, line.format(0), "")
     assert tubes(capsys, "show", "emails", "--slots", 4) == (0, line.format(2), "")
@@ -43,7 +43,7 @@ def test_show_says_where_a_tube_is(capsys: pytest.CaptureFixture[str], tmp_path:
 
 
 @pytest.mark.parametrize("name", ["a b", "ä", "", "x" * 201])
-def test_a_name_that_no_tube_can_have_is_refused(capsys: pytest.CaptureFixture[str], name: str) -> None:
+def test_invalid_tube_name_is_refused(capsys: pytest.CaptureFixture[str], name: str) -> None:
     status, output, errors = tubes(capsys, "show", name)
     assert (status, output) == (2, "")
     assert errors.startswith("tenure tubes show: ")
@@ -113,7 +113,7 @@ def test_jobs_go_from_a_real_server_through_a_damaged_directory_into_a_new_one(
     assert "use an empty directory" in errors
 
 
-def test_what_cannot_be_used_is_said_without_a_traceback(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_invalid_input_is_reported_without_a_traceback(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     for arguments in (
         ("check", tmp_path),
         ("check", tmp_path / "new"),

@@ -1,4 +1,4 @@
-"""What is left of a damaged log is found, said, exported, and imported elsewhere; and nothing is changed by looking."""
+"""Salvage, export and import of corrupt logs. Inspection never modifies the source."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def make_jobs(number: int) -> dict[int, SavedJob]:
 
 
 def without_file(jobs: dict[int, SavedJob]) -> dict[int, tuple[Any, ...]]:
-    """Which file a job is in does not matter."""
+    """Clear segment numbers, which comparisons ignore."""
     return {
         number: (
             job.id, job.tube, job.priority, job.delay, job.ttr, job.body, job.created, job.state, job.due,
@@ -64,7 +64,7 @@ def imported(tmp_path: Path) -> Path:
     return path
 
 
-def test_imported_jobs_are_as_they_were_and_ids_go_on(imported: Path) -> None:
+def test_import_preserves_jobs_and_the_id_sequence(imported: Path) -> None:
     before = everything(imported)
     found = survey(FILES, imported)
     assert without_file(found_in(imported)) == without_file(make_jobs(300))
@@ -77,7 +77,7 @@ def test_imported_jobs_are_as_they_were_and_ids_go_on(imported: Path) -> None:
             assert {directory.topology.slot_of(job.tube) for job in slot.jobs.values()} == {slot.slot}
 
 
-def test_an_export_is_imported_again(imported: Path, tmp_path: Path) -> None:
+def test_export_round_trip(imported: Path, tmp_path: Path) -> None:
     jobs = found_in(imported)
     (tmp_path / "jobs").write_bytes(b"".join(encode_export(jobs.values(), 99)))
     source = read_source(FILES, tmp_path / "jobs")
@@ -109,14 +109,14 @@ JOB = b'{"id":4,"tube":"a","priority":1,"delay":0,"ttr":1,"created":1.5,"body":"
         (HEAD + JOB.replace(b'"id":4', b'"id":%d' % (2**64 - 1)), "out-of-range job ID"),
     ],
 )
-def test_a_file_that_is_no_whole_export_is_refused(data: bytes, problem: str) -> None:
+def test_invalid_export_is_refused(data: bytes, problem: str) -> None:
     with pytest.raises(ImportRefused) as caught:
         decode_export(Path("jobs"), data)
     assert problem in str(caught.value)
     assert decode_export(Path("jobs"), HEAD + JOB)[0][4].body == b"hi"
 
 
-def test_nothing_is_imported_over_something(imported: Path, tmp_path: Path) -> None:
+def test_import_requires_an_empty_directory(imported: Path, tmp_path: Path) -> None:
     before = everything(imported)
     for path, error in ((imported, DirectoryRefused), (tmp_path / "new", DirectoryRefused)):
         with pytest.raises(error):
@@ -124,7 +124,7 @@ def test_nothing_is_imported_over_something(imported: Path, tmp_path: Path) -> N
     assert everything(imported) == before
 
 
-def test_a_directory_of_an_import_that_did_not_end_is_refused(tmp_path: Path) -> None:
+def test_partially_imported_directory_is_refused(tmp_path: Path) -> None:
     number = 0
     refused = 0
     while True:
@@ -213,7 +213,7 @@ def test_jobs_can_be_read_without_any_other_file(imported: Path) -> None:
         assert without_file(found_in(imported)) == without_file(jobs)
 
 
-def test_what_is_not_finished_is_no_damage(imported: Path) -> None:
+def test_torn_write_is_not_corruption(imported: Path) -> None:
     log = imported / "slots" / "0" / "log.1"
     used = len(log.read_bytes().rstrip(b"\0"))
     damaged(log, {used + 20: 7, used + 30: 9})
@@ -258,7 +258,7 @@ async def test_a_missing_file_is_named(tmp_path: Path) -> None:
     assert 10 < len(found.replay.jobs) < 40
 
 
-def test_only_the_data_of_a_server_that_has_ended_are_looked_through(imported: Path, tmp_path: Path) -> None:
+def test_check_requires_an_offline_data_directory(imported: Path, tmp_path: Path) -> None:
     with open_directory(FILES, imported), pytest.raises(DirectoryTaken):
         survey(FILES, imported)
     shutil.copytree(imported, tmp_path / "copy", ignore=shutil.ignore_patterns(".tenure-lock"))

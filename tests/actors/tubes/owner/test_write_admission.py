@@ -1,4 +1,4 @@
-"""Several commands that come at once, and need more room in the log than there is at that moment."""
+"""Pipelined commands that need more log space than is preallocated."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ FILE_SIZE = 65_536
 
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("size", [10, 10_000, 60_000])
-async def test_large_jobs_that_come_at_once_are_not_refused_on_an_empty_disk(tmp_path: Path, size: int) -> None:
+async def test_pipelined_large_puts_wait_for_log_space(tmp_path: Path, size: int) -> None:
     """Together they are larger than a log file."""
     async with open_test_system() as system, serving(system, 1, directory=tmp_path, file_size=FILE_SIZE) as served:
         client = await served.connect()
@@ -31,7 +31,7 @@ async def test_large_jobs_that_come_at_once_are_not_refused_on_an_empty_disk(tmp
 
 
 @pytest.mark.row("tubes:H13")
-async def test_changes_that_come_at_once_are_not_refused_on_an_empty_disk(tmp_path: Path) -> None:
+async def test_pipelined_changes_wait_for_log_space(tmp_path: Path) -> None:
     async with open_test_system() as system, serving(system, 1, directory=tmp_path, file_size=FILE_SIZE) as served:
         client = await served.connect()
         for _ in range(200):
@@ -43,7 +43,7 @@ async def test_changes_that_come_at_once_are_not_refused_on_an_empty_disk(tmp_pa
 
 
 @pytest.mark.row("tubes:H13")
-async def test_all_buried_jobs_are_kicked_at_once_on_an_empty_disk(tmp_path: Path) -> None:
+async def test_large_kick_waits_for_log_space(tmp_path: Path) -> None:
     async with open_test_system() as system, serving(system, 1, directory=tmp_path, file_size=FILE_SIZE) as served:
         client = await served.connect()
         for _ in range(300):
@@ -55,10 +55,10 @@ async def test_all_buried_jobs_are_kicked_at_once_on_an_empty_disk(tmp_path: Pat
 
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("at", [2, 3, 4])
-async def test_nobody_is_told_that_the_disk_is_full_when_it_has_failed(
+async def test_disk_failure_is_not_reported_as_a_full_disk(
     tmp_path: Path, at: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A file that was to be made cannot be; clients wait for the room in it."""
+    """Creating a segment fails while clients wait for space."""
     disk = FailingFiles(at=at, errno=errno.EIO, only={"preallocate"})
     monkeypatch.setattr(_fence, "LocalFiles", lambda: disk)
     async with (

@@ -1,4 +1,4 @@
-"""`tenure tubes` as a process of its own."""
+"""Helpers that run `tenure tubes` in a subprocess."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 LONGEST = 60.0
-"""Seconds after which a program is given up."""
+"""The timeout for a subprocess, in seconds."""
 
 
 def free_port() -> int:
-    """A port on which nobody listens."""
+    """Return an unused port."""
     with socket.create_server(("127.0.0.1", 0)) as probe:
         return int(probe.getsockname()[1])
 
 
 def children_of(parent: int) -> dict[str, int]:
-    """The children of a process that have not ended, by their names."""
+    """Return the live children of a process by name."""
     found: dict[str, int] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdecimal():
@@ -49,14 +49,14 @@ def children_of(parent: int) -> dict[str, int]:
 
 @final
 class Program:
-    """A server that runs, or has run."""
+    """A server subprocess."""
 
     def __init__(self, process: subprocess.Popen[str], address: str) -> None:
         self.process = process
         self.address = address
 
     async def connect(self) -> TubeClient:
-        """A client, as soon as the program listens."""
+        """Connect as soon as the server listens."""
 
         async def attempt() -> TubeClient | None:
             assert self.process.poll() is None, self.process.stderr and self.process.stderr.read()
@@ -70,12 +70,12 @@ class Program:
         return client
 
     async def end(self, number: signal.Signals = signal.SIGTERM) -> tuple[int, str]:
-        """End it by a signal; its status, and what it has said."""
+        """Send a signal, and return the exit status and output."""
         self.process.send_signal(number)
         return await self.ended()
 
     async def ended(self) -> tuple[int, str]:
-        """Wait for its end; its status, and what it has said."""
+        """Wait for the process to exit, and return its status and output."""
         _, errors = await trio.to_thread.run_sync(lambda: self.process.communicate(timeout=LONGEST))
         return self.process.returncode, errors
 
@@ -87,7 +87,7 @@ async def running(
     descriptor: int | None = None,
     max_files: int | None = None,
 ) -> AsyncIterator[Program]:
-    """`tenure tubes`, by default on a free port of this machine. It does not outlive the block."""
+    """Run `tenure tubes` for the block, by default on a free loopback port."""
     where: list[str] = []
     if address is None:
         address = f"127.0.0.1:{free_port()}"

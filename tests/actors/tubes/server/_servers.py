@@ -1,4 +1,4 @@
-"""A tube server for one test: clients over streams in memory, and a look at what the owners have."""
+"""An in-process tube server for tests, with in-memory clients and access to the owners' state."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ if TYPE_CHECKING:
 
 @final
 class Served:
-    """A server that runs, with what its actors are at this moment."""
+    """A running server and its current actors."""
 
     def __init__(self, slots: int) -> None:
         self.slots = slots
         self.ref: Ref[Any]
         self.owners: dict[int, Owner] = {}
-        """The living owner of each slot."""
+        """The current owner of each slot."""
         self.starts: list[int] = []
         """The slots whose owners have started, in order."""
         self.state: ServerState
         self.away = 0.0
-        """Seconds that an owner is away after a crash."""
+        """Seconds that an owner stays down after a crash."""
 
     def __repr__(self) -> str:
         return f"<Served by {self.slots} owners>"
@@ -44,20 +44,20 @@ class Served:
     # ---------------------------------------------------------------- clients
 
     async def connect(self, ours: trio.abc.Stream | None = None, theirs: trio.abc.Stream | None = None) -> TubeClient:
-        """A client, over a pair of streams in memory if none is given."""
+        """Connect a client, by default over in-memory streams."""
         if ours is None or theirs is None:
             ours, theirs = memory_stream_pair()
         await self.ref.ask(Connect(theirs))
         return TubeClient(ours)
 
     async def drain(self) -> None:
-        """Let it refuse new jobs."""
+        """Enter drain mode."""
         await self.ref.ask(Drain())
 
     # ---------------------------------------------------------------- names
 
     def names(self, slot: int) -> Iterator[str]:
-        """Names of tubes that are at this slot; with a single one, any."""
+        """Return tube names that map to the slot. With one slot, any name does."""
         number = 0
         while True:
             name = f"t{number}"
@@ -66,7 +66,7 @@ class Served:
             number += 1
 
     def apart(self, count: int) -> list[str]:
-        """Names of tubes, each at another slot as far as there are slots, and none at that of `default` if possible."""
+        """Return tube names in distinct slots, avoiding that of `default`, as far as the slot count allows."""
         home = self.state.slot_of(b"default")
         taken: set[str] = set()
         found: list[str] = []
@@ -79,7 +79,7 @@ class Served:
     # ---------------------------------------------------------------- what the owners have
 
     def check(self) -> None:
-        """What must be true of every owner's store at any moment, and of all together."""
+        """Check the invariants of each store and across stores."""
         ids: list[int] = []
         for number, owner in self.owners.items():
             store = owner._store
@@ -92,11 +92,11 @@ class Served:
         assert len(ids) == len(set(ids)), "a job is at two owners"
 
     def jobs(self) -> dict[int, str]:
-        """The state of every job."""
+        """Return the state of every job."""
         return {job.id: job.state for owner in self.owners.values() for job in owner._store.jobs.values()}
 
     def references(self) -> dict[str, tuple[int, int]]:
-        """How many use, and how many watch, each tube."""
+        """Return each tube's user and watcher counts."""
         return {
             name.decode(): (len(tube.users), len(tube.watchers))
             for owner in self.owners.values()
@@ -104,7 +104,7 @@ class Served:
         }
 
     def check_idle(self) -> None:
-        """Nobody is connected, and nothing is left of those who were."""
+        """Check that no connections or client state remain."""
         self.check()
         counters = self.state.counters
         assert (counters.connections, counters.producers, counters.workers, counters.waiting) == (0, 0, 0, 0)
@@ -126,7 +126,7 @@ async def serving(
     listeners: tuple[socket.socket, ...] = (),
     **settings: Any,
 ) -> AsyncIterator[Served]:
-    """A tube server; it ends with the block. The plans say what goes wrong in which of its actors."""
+    """Run a tube server for the block, with fault plans for its actors."""
     served = Served(slots)
 
     class SeenOwner(Owner):
@@ -163,7 +163,7 @@ async def serving(
 
 
 async def outcome(call: Awaitable[Any]) -> Any:
-    """What a call returns, or the class of what it raises."""
+    """Return a call's result, or the class of its exception."""
     try:
         return await call
     except Exception as error:
@@ -172,7 +172,7 @@ async def outcome(call: Awaitable[Any]) -> Any:
 
 @final
 class Wait:
-    """A call that goes on beside the test."""
+    """A call that runs in the background."""
 
     def __init__(self) -> None:
         self.is_over = False
@@ -181,7 +181,7 @@ class Wait:
 
 @asynccontextmanager
 async def waiting(call: Awaitable[Any]) -> AsyncIterator[Wait]:
-    """Let a call wait while the block runs; the block ends when the call has returned."""
+    """Run a call in the background during the block, and wait for it at the end."""
     wait = Wait()
 
     async def run() -> None:

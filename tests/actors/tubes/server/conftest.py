@@ -1,4 +1,4 @@
-"""Servers for the tests of this folder: the same tests run with one owner slot and with four."""
+"""Fixtures that run each server test with one and four slots."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ __all__ = ["etcd_default"]
 
 @pytest.fixture(params=[1, 4], ids=["slots1", "slots4"])
 def slots(request: pytest.FixtureRequest) -> int:
-    """How many owners the tubes of the server are spread over."""
+    """Select the slot count."""
     return int(request.param)
 
 

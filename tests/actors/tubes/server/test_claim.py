@@ -1,4 +1,4 @@
-"""A data directory that several machines can reach: one server has it, and who has lost it changes nothing."""
+"""Failover and fencing of a data directory on shared storage."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def machine(store: MemoryClient, directory: Path, slots: int) -> AsyncIterator[Served]:
-    """A server on a machine of its own, when it is its turn."""
+    """Run a server on a simulated machine once it holds the claim."""
     settings = TubeSettings(slots=slots, directory=directory)
     async with (
         open_leases(store) as leases,
@@ -42,7 +42,7 @@ async def machine(store: MemoryClient, directory: Path, slots: int) -> AsyncIter
         yield served
 
 
-async def test_when_a_server_loses_its_claim_the_next_one_has_all_that_was_told(
+async def test_failover_preserves_acknowledged_jobs(
     tmp_path: Path, slots: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with MemoryStore() as store, trio.open_nursery() as nursery:
@@ -99,8 +99,8 @@ async def test_a_fence_is_closed_before_the_next_one_opens(
         assert not fence.is_open()
 
 
-async def test_what_a_server_writes_after_its_time_is_in_no_log(tmp_path: Path, slots: int) -> None:
-    """As if it had been stopped between its last look at the clock and a write, and went on when another one served."""
+async def test_writes_after_claim_expiry_do_not_reach_the_log(tmp_path: Path, slots: int) -> None:
+    """Simulate a server that was suspended between its fence check and a write, and resumes after failover."""
     old, new, newest = (Fence(token) for token in (5, 7, 9))
     for fence in (old, new, newest):
         fence.open_for(1000)
@@ -125,17 +125,15 @@ async def test_what_a_server_writes_after_its_time_is_in_no_log(tmp_path: Path, 
             assert await worker.put(b"") == last + 1
 
 
-async def test_without_a_directory_there_is_nothing_to_claim() -> None:
+async def test_claim_requires_a_directory() -> None:
     async with open_leases("embedded:") as leases:
         with pytest.raises(TubeSettingsInvalid):
             async with claim_slots(leases, TubeSettings()):
                 pass
 
 
-async def test_with_an_etcd_the_next_machine_takes_over_and_one_that_was_stopped_moves_nothing(
-    tmp_path: Path, etcd_default: EtcdServer
-) -> None:
-    """The first is killed. The second, in several processes, is stopped for longer than its lease."""
+async def test_etcd_failover_fences_a_suspended_server(tmp_path: Path, etcd_default: EtcdServer) -> None:
+    """The first server is killed. The second, a multiprocess one, is suspended beyond its lease."""
     claimed = ("-b", tmp_path, "-f0", "--slots", 2, "--claim-in", etcd_default.url("tubes"), "--claim-ttl", 5)
     async with running(*claimed) as first, await first.connect() as client:
         jobs = [await client.put(b"%d" % number) for number in range(20)]
@@ -161,7 +159,7 @@ async def test_with_an_etcd_the_next_machine_takes_over_and_one_that_was_stopped
                             with trio.fail_after(LONGEST):
                                 assert await outcome(late._stream.receive_some()) in (b"", trio.BrokenResourceError)
                         status, errors = await second.ended()
-                        assert (status, "the claim on" in errors) == (1, True), errors
+                        assert (status, "was lost" in errors) == (1, True), errors
                         assert await last.put(b"") > jobs[-1]
                         for job in jobs:
                             await last.delete(job)

@@ -1,4 +1,4 @@
-"""Clients that end, stall, do not read, or are too many: nobody else is to notice."""
+"""Disconnects, stalls, slow readers and the connection limit do not affect other clients."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 async def watching(served: Served, tubes: list[str]) -> tuple[TubeClient, trio.StapledStream]:
-    """A client that watches these tubes alone, and its stream."""
+    """Return a client that watches only these tubes, and its stream."""
     ours, theirs = memory_stream_pair()
     client = await served.connect(ours, theirs)
     for tube in tubes:
@@ -37,7 +37,7 @@ async def watching(served: Served, tubes: list[str]) -> tuple[TubeClient, trio.S
 
 
 @pytest.mark.parametrize("count", [1, 3])
-async def test_a_client_that_ends_its_side_while_it_waits_has_waited_long_enough(served: Served, count: int) -> None:
+async def test_half_close_times_out_a_waiting_reserve(served: Served, count: int) -> None:
     client, stream = await watching(served, served.apart(count))
     async with waiting(client.exchange(b"reserve\r\nlist-tube-used\r\n", 2)) as wait:
         await stream.send_eof()
@@ -46,7 +46,7 @@ async def test_a_client_that_ends_its_side_while_it_waits_has_waited_long_enough
     served.check_idle()
 
 
-async def test_what_was_sent_before_a_client_ended_its_side_is_answered(served: Served) -> None:
+async def test_commands_sent_before_half_close_are_answered(served: Served) -> None:
     client, stream = await watching(served, served.apart(2))
     async with waiting(client.exchange(b"put 0 0 9 1\r\nx\r\nstats-job 7\r\nreserve\r\nlist-tube-used\r\n", 4)) as wait:
         await stream.send_eof()
@@ -54,7 +54,7 @@ async def test_what_was_sent_before_a_client_ended_its_side_is_answered(served: 
     assert await outcome(client.exchange(b"", 1)) is TubeDisconnected
 
 
-async def test_quit_drops_what_is_behind_it(served: Served) -> None:
+async def test_quit_discards_later_commands(served: Served) -> None:
     client, other = await served.connect(), await served.connect()
     async with waiting(client.exchange(b"put 0 0 9 1\r\na\r\nquit\r\nput 0 0 9 1\r\nb\r\n", 2)) as wait:
         pass
@@ -62,7 +62,7 @@ async def test_quit_drops_what_is_behind_it(served: Served) -> None:
     assert (await other.stats())["total-jobs"] == 1
 
 
-async def test_jobs_of_a_client_that_ends_are_ready_at_once_and_count_as_nothing_else(served: Served) -> None:
+async def test_disconnect_requeues_jobs_without_changing_counters(served: Served) -> None:
     tubes = served.apart(3)
     producer = await served.connect()
     client, _ = await watching(served, tubes)
@@ -103,9 +103,7 @@ async def test_a_client_that_vanishes_while_it_waits_gets_no_job(served: Served,
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.parametrize("is_half", [True, False], ids=["half", "whole"])
 @simulated(examples=3)
-async def test_a_job_that_comes_when_a_client_ends_is_not_lost(
-    system: System, slots: int, count: int, is_half: bool
-) -> None:
+async def test_put_racing_with_a_disconnect_is_not_lost(system: System, slots: int, count: int, is_half: bool) -> None:
     async with serving(system, slots) as served:
         tubes = served.apart(count)
         producers = [await served.connect() for _ in tubes]
@@ -176,7 +174,7 @@ async def test_a_thousand_clients_wait_and_each_job_wakes_one(served: Served) ->
     served.check_idle()
 
 
-async def test_who_comes_when_all_places_are_taken_waits_for_one(actor_system: System, slots: int) -> None:
+async def test_clients_wait_at_the_connection_limit(actor_system: System, slots: int) -> None:
     async with serving(actor_system, slots, max_connections=2) as served:
         first, _ = await served.connect(), await served.connect()
         async with waiting(served.connect()) as wait:
@@ -187,7 +185,7 @@ async def test_who_comes_when_all_places_are_taken_waits_for_one(actor_system: S
         assert await wait.result.peek(1) == TubeJob(1, b"")
 
 
-async def test_a_server_ends_at_once_though_clients_wait_for_a_place(actor_system: System, slots: int) -> None:
+async def test_shutdown_is_prompt_at_the_connection_limit(actor_system: System, slots: int) -> None:
     async with serving(actor_system, slots, max_connections=1) as served:
         client = await served.connect()
         async with waiting(served.connect()) as wait:
@@ -202,8 +200,8 @@ async def test_a_server_ends_at_once_though_clients_wait_for_a_place(actor_syste
 
 
 @pytest.mark.row("tubes:H15")
-async def test_a_client_that_does_not_read_holds_up_nobody_else(served: Served) -> None:
-    """Its replies wait with its session, and no further ones are made for it until it reads."""
+async def test_slow_reader_does_not_block_other_clients(served: Served) -> None:
+    """Backpressure: the session executes no more commands until the client reads."""
     tube = served.apart(1)[0]
     slow, other = await served.connect(*lockstep_stream_pair()), await served.connect()
     body = bytes(60_000)
@@ -229,7 +227,7 @@ async def test_a_client_that_does_not_read_holds_up_nobody_else(served: Served) 
     assert replies[-1] == b"USING default\r\n"
 
 
-async def test_a_job_that_is_never_sent_to_its_end_is_given_up(actor_system: System, slots: int) -> None:
+async def test_stalled_job_body_times_out(actor_system: System, slots: int) -> None:
     async with serving(actor_system, slots, stall_timeout=10) as served:
         slow, stalled, idle = [await served.connect() for _ in range(3)]
         start = trio.current_time()
@@ -246,7 +244,7 @@ async def test_a_job_that_is_never_sent_to_its_end_is_given_up(actor_system: Sys
         assert (await idle.stats())["current-producers"] == 1
 
 
-async def test_a_job_that_is_too_big_is_swallowed_and_the_next_command_is_understood(served: Served) -> None:
+async def test_oversized_job_is_discarded_and_parsing_continues(served: Served) -> None:
     client = await served.connect()
     assert await outcome(client.put(bytes(65536))) is TubeJobTooBig
     assert await client.put(bytes(65535)) == 1
@@ -255,7 +253,7 @@ async def test_a_job_that_is_too_big_is_swallowed_and_the_next_command_is_unders
 
 
 @pytest.mark.row("tubes:H15")
-async def test_mistakes_of_one_client_are_its_own(served: Served) -> None:
+async def test_protocol_errors_do_not_affect_other_clients(served: Served) -> None:
     client, other = await served.connect(), await served.connect()
     nonsense = (
         b"ignore nosuch",
@@ -280,8 +278,8 @@ async def test_mistakes_of_one_client_are_its_own(served: Served) -> None:
 # ---------------------------------------------------------------- sockets
 
 
-async def test_a_connection_can_end_after_nobody_listens_for_hang_ups_any_more() -> None:
-    """When a server ends, its parts do so in any order."""
+async def test_connection_can_close_after_the_hangup_monitor_stops() -> None:
+    """During shutdown, the server's tasks stop in any order."""
     ours, theirs = socket.socketpair()
     hangups = HangupMonitor()
     wire = SocketConnection(theirs, hangups)
@@ -299,7 +297,7 @@ async def test_a_connection_can_end_after_nobody_listens_for_hang_ups_any_more()
 
 
 class ExhaustedListener(socket.socket):
-    """A listener for which there is no descriptor left, three times."""
+    """A listener whose first three accepts run out of file descriptors."""
 
     failures = 0
 

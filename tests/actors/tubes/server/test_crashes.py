@@ -1,4 +1,4 @@
-"""Owners, frontends and sessions that crash or are slow, and what clients are told then."""
+"""Client-visible behavior when owners, frontends or sessions crash or are slow."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 
 
 class InjectedCrash(Exception):
-    """What a test lets an actor fail with."""
+    """The exception that tests inject into actors."""
 
 
 async def crash_owner(served: Served, slot: int, away: float = 0.0) -> None:
-    """Let an owner fail. Unless it is to be away for a while, the next one is there afterwards."""
+    """Crash an owner, and wait for its restart unless a downtime is configured."""
     owner = served.owners[slot]
     count = len(served.starts)
     served.away = away
@@ -45,7 +45,7 @@ async def crash_owner(served: Served, slot: int, away: float = 0.0) -> None:
 
 
 def home_of(served: Served, tube: str) -> int:
-    """The slot of a tube."""
+    """Return the slot of a tube."""
     return served.state.slot_of(tube.encode())
 
 
@@ -77,7 +77,7 @@ async def test_jobs_outlive_their_owner(served: Served) -> None:
 
 
 @pytest.mark.row("tubes:H11")
-async def test_who_held_nothing_of_a_crashed_owner_notices_nothing(served: Served) -> None:
+async def test_owner_crash_spares_clients_without_reservations(served: Served) -> None:
     one, two = served.apart(2)
     client, idle = await served.connect(), await served.connect()
     for tube in (one, two):
@@ -96,7 +96,7 @@ async def test_who_held_nothing_of_a_crashed_owner_notices_nothing(served: Serve
 
 
 @pytest.mark.row("tubes:H11")
-async def test_who_waits_at_a_crashed_owner_goes_on_waiting(served: Served) -> None:
+async def test_reserve_keeps_waiting_across_an_owner_crash(served: Served) -> None:
     for count in (1, 2):
         tubes = served.apart(count)
         worker, producer = await served.connect(), await served.connect()
@@ -126,7 +126,7 @@ async def test_who_waits_at_a_crashed_owner_goes_on_waiting(served: Served) -> N
 @pytest.mark.row("tubes:H11")
 @pytest.mark.parametrize("slots", [1, 4])
 @simulated(examples=8)
-async def test_a_time_that_is_over_when_the_owner_crashes_is_over(system: System, slots: int) -> None:
+async def test_reserve_timeout_survives_an_owner_crash(system: System, slots: int) -> None:
     async with serving(system, slots) as served:
         tube = served.apart(1)[0]
         worker = await served.connect()
@@ -141,8 +141,8 @@ async def test_a_time_that_is_over_when_the_owner_crashes_is_over(system: System
 
 
 @pytest.mark.row("tubes:H11")
-async def test_an_old_crash_ends_no_later_wait(served: Served) -> None:
-    """A client hears of a crash while it does nothing. What it is given afterwards is its own, once."""
+async def test_stale_crash_event_does_not_end_a_later_reserve(served: Served) -> None:
+    """The crash event arrives while the client is idle. Its next reserve must get exactly one job."""
     tube = served.apart(1)[0]
     worker, producer = await served.connect(*lockstep_stream_pair()), await served.connect()
     await worker.watch(tube)
@@ -160,7 +160,7 @@ async def test_an_old_crash_ends_no_later_wait(served: Served) -> None:
 
 
 @pytest.mark.row("tubes:H11")
-async def test_a_client_that_holds_a_job_of_a_crashed_owner_is_closed_also_while_it_waits_elsewhere(
+async def test_owner_crash_closes_a_job_holder_waiting_on_another_owner(
     served: Served,
 ) -> None:
     one, two = served.apart(2)
@@ -180,8 +180,8 @@ async def test_a_client_that_holds_a_job_of_a_crashed_owner_is_closed_also_while
 
 
 @pytest.mark.row("tubes:H2")
-async def test_a_job_of_an_owner_that_is_away_is_not_said_to_be_nowhere(served: Served) -> None:
-    """A client takes NOT_FOUND for "somebody has finished it"."""
+async def test_job_lookup_waits_for_a_restarting_owner(served: Served) -> None:
+    """A client would interpret NOT_FOUND as meaning that the job is finished."""
     one = served.apart(1)[0]
     producer = await served.connect()
     await producer.use(one)
@@ -205,7 +205,7 @@ async def test_a_job_of_an_owner_that_is_away_is_not_said_to_be_nowhere(served: 
 @pytest.mark.row("tubes:H2")
 @pytest.mark.parametrize("slots", [1, 4])
 @simulated(examples=5)
-async def test_slow_owners_make_slow_answers_and_no_wrong_ones(system: System, slots: int) -> None:
+async def test_slow_owners_still_give_correct_replies(system: System, slots: int) -> None:
     async with serving(system, slots, owners=FaultPlan(slots, delay=0.5, longest=30)) as served:
         producer, stranger = await served.connect(), await served.connect()
         for tube in served.apart(4):
@@ -221,7 +221,7 @@ async def test_slow_owners_make_slow_answers_and_no_wrong_ones(system: System, s
 
 @pytest.mark.row("tubes:A7")
 @pytest.mark.row("tubes:H11")
-async def test_with_a_frontend_everything_of_its_clients_goes_at_once(actor_system: System, slots: int) -> None:
+async def test_frontend_crash_releases_its_clients_state(actor_system: System, slots: int) -> None:
     plan = FaultPlan(0, crash=1, only=(CrashingConnect,))
     async with serving(actor_system, slots, frontends=plan, max_connections=20) as served:
         tubes = served.apart(3)
@@ -250,14 +250,14 @@ async def test_with_a_frontend_everything_of_its_clients_goes_at_once(actor_syst
 
 
 class CrashingConnect(Connect):
-    """A connection with which the frontend crashes."""
+    """A `Connect` request that crashes the frontend."""
 
 
 @pytest.mark.row("tubes:A7")
 @pytest.mark.row("tubes:H10")
 @pytest.mark.row("tubes:H11")
-async def test_what_a_dead_session_has_asked_for_revives_nothing(served: Served) -> None:
-    """Messages that were on their way when it ended, from before and after it was known to the owner."""
+async def test_request_from_a_dead_session_creates_no_state(served: Served) -> None:
+    """Requests are in flight when the session exits, both before and after its registration."""
     tube = served.apart(1)[0]
     name, slot = tube.encode(), home_of(served, tube)
     producer, client = await served.connect(), await served.connect()
@@ -289,7 +289,7 @@ async def test_what_a_dead_session_has_asked_for_revives_nothing(served: Served)
 
 
 @pytest.mark.row("tubes:H10")
-async def test_introducing_oneself_twice_counts_once(served: Served) -> None:
+async def test_session_registration_is_idempotent(served: Served) -> None:
     tube = served.apart(1)[0]
     client = await served.connect()
     await client.use(tube)
@@ -308,7 +308,7 @@ async def test_introducing_oneself_twice_counts_once(served: Served) -> None:
 @pytest.mark.row("tubes:T4")
 @pytest.mark.parametrize("slots", [1, 4])
 @simulated(examples=5)
-async def test_a_client_uses_the_new_tube_before_it_lets_go_of_the_old_one(system: System, slots: int) -> None:
+async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System, slots: int) -> None:
     async with serving(system, slots, owners=FaultPlan(7, delay=1, longest=1)) as served:
         one, two = served.apart(2)
         client, other = await served.connect(), await served.connect()
@@ -341,7 +341,7 @@ async def test_a_client_uses_the_new_tube_before_it_lets_go_of_the_old_one(syste
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("what", ["owners", "sessions", "frontends"])
 @pytest.mark.parametrize("seed", range(2))
-def test_no_job_is_lost_and_no_reference_is_left_whatever_crashes(slots: int, what: str, seed: int) -> None:
+def test_crashes_lose_no_jobs_and_leak_no_references(slots: int, what: str, seed: int) -> None:
     odds = {"owners": 0.01, "sessions": 0.5, "frontends": 0.1}
     plan = FaultPlan(seed, crash=odds[what], limit=None if what == "sessions" else 9)  # a supervisor bears that many
 
@@ -365,7 +365,7 @@ def test_no_job_is_lost_and_no_reference_is_left_whatever_crashes(slots: int, wh
 
 
 class ClientHistory:
-    """What clients have done, as far as they know."""
+    """The operations that clients have seen acknowledged."""
 
     def __init__(self, served: Served, seed: int) -> None:
         self.served = served
@@ -376,7 +376,7 @@ class ClientHistory:
         self.unsure: set[int] = set()
         """Jobs that were being deleted when the connection ended."""
         self.lost_puts = 0
-        """Jobs that were being put then."""
+        """The number of puts that were in flight at a disconnect."""
 
     async def client(self, number: int) -> None:
         draw = random.Random(f"{self.seed} {number}")
@@ -395,7 +395,7 @@ class ClientHistory:
             await client.aclose()
 
     async def step(self, client: TubeClient, draw: random.Random) -> None:
-        """One command, and what must be true after it."""
+        """Run one command and check its result."""
         tube = draw.choice(self.tubes)
         await trio.sleep(draw.choice((0, 0.05, 0.1)))
         match draw.randrange(8):
@@ -439,15 +439,15 @@ class ClientHistory:
             raise TubeDisconnected(b"")
 
     def check(self, served: Served) -> None:
-        """Every job that was put and not deleted is there, and no other."""
+        """Check that exactly the undeleted jobs exist."""
         there = served.jobs().keys()
         assert not there & self.deleted
         assert self.put - self.deleted - self.unsure <= there, "jobs are lost"
         assert len(there - self.put) <= self.lost_puts, "there are jobs that nobody has put"
 
 
-async def test_figures_are_whole_while_an_owner_is_away(served: Served) -> None:
-    """A list with some of the tubes would be wrong: the answer waits."""
+async def test_stats_are_complete_during_an_owner_restart(served: Served) -> None:
+    """The reply must wait, because a partial list of tubes would be wrong."""
     tubes = served.apart(4)
     client = await served.connect()
     for tube in tubes:

@@ -1,4 +1,4 @@
-"""A server that is told to drain takes no new jobs, and gives away those that it has."""
+"""In drain mode, the server refuses new jobs and still delivers existing ones."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def test_only_new_jobs_are_refused(served: Served) -> None:
 
 
 @pytest.mark.row("tubes:H12")
-async def test_a_job_that_was_sent_before_but_comes_to_its_turn_later_is_refused(served: Served) -> None:
+async def test_put_queued_before_drain_is_refused(served: Served) -> None:
     one, two = served.apart(2)
     client, other = await served.connect(), await served.connect()
     await client.watch(one)
@@ -59,9 +59,7 @@ async def test_a_job_that_was_sent_before_but_comes_to_its_turn_later_is_refused
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("is_slow", [False, True], ids=["quick", "slow"])
 @simulated(examples=3)
-async def test_nobody_has_put_a_job_after_anybody_has_seen_that_it_drains(
-    system: System, slots: int, is_slow: bool
-) -> None:
+async def test_no_put_succeeds_after_draining_is_visible(system: System, slots: int, is_slow: bool) -> None:
     async with serving(system, slots, owners=FaultPlan(1, delay=0.5, longest=0.05) if is_slow else None) as served:
         has_seen = False
         answers: list[object] = []
@@ -94,7 +92,7 @@ async def test_nobody_has_put_a_job_after_anybody_has_seen_that_it_drains(
 
 
 class CrashingConnect(Connect):
-    """A connection with which the frontend crashes."""
+    """A `Connect` request that crashes the frontend."""
 
 
 @pytest.mark.row("tubes:H12")

@@ -1,4 +1,4 @@
-"""Reserving over several owners in many orders of events: no job is given twice, lost, or kept from who waits."""
+"""Reserves across owners under many task schedules: no job is duplicated, lost or withheld from a waiter."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def test_workers_with_tubes_in_common_get_all_jobs_once(system: System) ->
 
 @pytest.mark.parametrize("leaves", ["time", "connection"])
 @explored(schedules=24)
-async def test_a_job_goes_on_to_the_next_when_the_first_gives_up_at_that_moment(system: System, leaves: str) -> None:
+async def test_job_passes_to_the_next_waiter_when_the_first_gives_up(system: System, leaves: str) -> None:
     async with serving(system, 2) as served:
         one, two = served.apart(2)
         first, second = await worker_of(served, one, two), await worker_of(served, two, one)

@@ -1,4 +1,4 @@
-"""What owners, frontends and the main process of a server have in common: letters, and the board."""
+"""IPC encoding, connections, proxies and shared memory of the multiprocess server."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ from transport.beanstalk import Delete, Peek, Put, RefusedPut, Reserve, ReserveW
 
 SESSION: Any = object()
 FAR = (2**32 - 1) << 64 | (2**64 - 1)
-"""The last place that a job can have."""
+"""The largest possible job rank."""
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ FAR = (2**32 - 1) << 64 | (2**64 - 1)
         GetStats(),
     ],
 )  # fmt: skip
-def test_what_is_asked_is_the_same_on_the_other_side(message: Any) -> None:
+def test_ipc_request_round_trip(message: Any) -> None:
     found: Any = unpack_message(pack_message(message), SESSION)
     assert type(found) is type(message)
     if attrs.has(type(message)):
@@ -94,11 +94,11 @@ def test_what_is_asked_is_the_same_on_the_other_side(message: Any) -> None:
         OwnerReply(1, [], job_rank=0),
     ],
 )
-def test_what_is_answered_is_the_same_on_the_other_side(answer: OwnerReply) -> None:
+def test_ipc_reply_round_trip(answer: OwnerReply) -> None:
     assert unpack_reply(pack_reply(answer, holds=answer.holds)) == answer
 
 
-def test_so_are_figures() -> None:
+def test_ipc_stats_round_trip() -> None:
     figures = OwnerStats(((1, b"default"), (2, b"a")), ready=5, written=2**40)
     assert unpack_stats(pack_reply(figures, holds=False)) == figures
 
@@ -121,7 +121,7 @@ print(*[numbers.job() for _ in range(3000)])
 """
 
 
-def test_ids_are_given_once_and_without_gaps_to_all_processes(board: SharedCounters, tmp_path: Path) -> None:
+def test_ids_are_unique_and_consecutive_across_processes(board: SharedCounters, tmp_path: Path) -> None:
     command = [sys.executable, "-c", TAKE, str(tmp_path)]
     takers = [subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) for _ in range(3)]
     found = [[int(word) for word in taker.communicate()[0].split()] for taker in takers]
@@ -129,7 +129,7 @@ def test_ids_are_given_once_and_without_gaps_to_all_processes(board: SharedCount
     assert sorted(chain.from_iterable(found)) == [*range(1, 9001)]
 
 
-def test_ids_that_no_job_has_come_for_are_given_back(board: SharedCounters) -> None:
+def test_unused_ids_are_returned(board: SharedCounters) -> None:
     one, other = SharedIdSequences(board), SharedIdSequences(board)
     assert one.has(5)
     assert (one.job(), other.job()) == (1, 6)
@@ -140,7 +140,7 @@ def test_ids_that_no_job_has_come_for_are_given_back(board: SharedCounters) -> N
     assert [one.job(), one.job(), one.job(), other.job()] == [4, 5, 8, 9]
 
 
-async def test_more_ids_are_asked_for_and_waited_for(board: SharedCounters) -> None:
+async def test_owner_requests_and_waits_for_more_ids(board: SharedCounters) -> None:
     numbers, shared = SharedIdSequences(board), board.numbers
     shared[END] = 3
     assert [numbers.job(), numbers.job()] == [1, 2]
@@ -160,7 +160,7 @@ async def test_more_ids_are_asked_for_and_waited_for(board: SharedCounters) -> N
     assert [*results, await numbers.wait_for_ids(50), numbers.job()] == [True, False, 3]
 
 
-def test_what_happens_at_all_frontends_is_added_up_and_outlives_them(board: SharedCounters) -> None:
+def test_counters_are_summed_and_survive_frontend_restarts(board: SharedCounters) -> None:
     one, two = SharedConnectionCounters(board.frontend(0)), SharedConnectionCounters(board.frontend(1))
     one.count([Put(0, 0, 0, b""), RefusedPut(b""), Delete(1)])
     two.count([Put(0, 0, 0, b"")])
@@ -175,13 +175,13 @@ def test_what_happens_at_all_frontends_is_added_up_and_outlives_them(board: Shar
 
 
 @pytest.mark.parametrize("event", [Served(b"TIMED_OUT\r\n"), Offered(4095, 7, 2**32 - 1, 2**63), Offered(0, 1)])
-def test_what_a_session_is_told_is_the_same_on_the_other_side(event: Any) -> None:
+def test_ipc_event_round_trip(event: Any) -> None:
     found: Any = unpack_event(pack_event(event))
     assert (type(found), attrs.asdict(found)) == (type(event), attrs.asdict(event))
 
 
-async def test_a_line_carries_letters_of_every_size_in_their_order() -> None:
-    """More than the system takes at once, while both sides write."""
+async def test_frames_of_any_size_arrive_in_order() -> None:
+    """Both sides write more than the socket buffers hold."""
     here, there = map(IpcConnection, socket.socketpair())
     letters = [bytes([number % 251]) * (number**7 % 5003) for number in range(2000)]
     letters[100] = bytes(3_000_000)
@@ -203,7 +203,7 @@ async def test_a_line_carries_letters_of_every_size_in_their_order() -> None:
     assert here.left == here.posted == len(letters)
 
 
-async def test_a_line_says_what_cannot_have_come() -> None:
+async def test_connection_tracks_unsent_frames() -> None:
     one, other = socket.socketpair()
     line = IpcConnection(one)
     line.post(b"gone")
@@ -215,7 +215,7 @@ async def test_a_line_says_what_cannot_have_come() -> None:
 
 @asynccontextmanager
 async def owner_port(place: Path) -> AsyncGenerator[tuple[OwnerProxy, Callable[[], Awaitable[socket.socket]]]]:
-    """The way to an owner, and the next connection that comes by it."""
+    """Provide an owner proxy and a way to accept its next connection."""
     plan: Any = SimpleNamespace(place=place, read_topology=lambda: new_topology(1))
     port = OwnerProxy(plan, 0)
     with socket.socket(socket.AF_UNIX) as door:
@@ -234,7 +234,7 @@ async def owner_port(place: Path) -> AsyncGenerator[tuple[OwnerProxy, Callable[[
 
 
 async def owner(connection: socket.socket, answer: bytes | None) -> None:
-    """Greets, and gives every question the same answer; without one it ends at the first question."""
+    """Complete the handshake and send a fixed reply to each request or, without one, disconnect at the first."""
     line = IpcConnection(connection)
 
     def take(letter: bytes) -> None:
@@ -249,8 +249,8 @@ async def owner(connection: socket.socket, answer: bytes | None) -> None:
     await line.run(take)
 
 
-async def test_who_asks_an_owner_waits_for_the_first_that_answers(tmp_path: Path) -> None:
-    """The one before it has ended without a word."""
+async def test_proxy_waits_for_a_completed_handshake(tmp_path: Path) -> None:
+    """The previous owner exits before the handshake."""
     figures = OwnerStats(((1, b"default"),))
     async with owner_port(tmp_path) as (port, accept), trio.open_nursery() as nursery:
         found: list[Any] = []
@@ -266,7 +266,7 @@ async def test_who_asks_an_owner_waits_for_the_first_that_answers(tmp_path: Path
 
 
 class Session:
-    """Is told what becomes of its owner."""
+    """A fake session that receives owner events."""
 
     def tell_quietly_(self, event: object) -> bool:
         return True
@@ -286,10 +286,8 @@ HERE: Any = Session()
         (RemoveWaiter(HERE, 1), False),  # the one that is gone may have served it
     ],
 )
-async def test_only_what_changes_nothing_is_asked_of_the_next_owner(
-    tmp_path: Path, question: Any, is_repeated: bool
-) -> None:
-    """The first one ends with the question in hand."""
+async def test_only_idempotent_requests_are_retried(tmp_path: Path, question: Any, is_repeated: bool) -> None:
+    """The first owner exits with the request in flight."""
     answer = OwnerReply(1, [b"OK\r\n"])
     async with owner_port(tmp_path) as (port, accept), trio.open_nursery() as nursery:
 

@@ -1,4 +1,4 @@
-"""Metrics of a tube server: what it says of itself, by the protocol, while it is there."""
+"""`TubeMetrics` against running and unavailable servers."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def parsed(metrics: TubeMetrics) -> FakeIdSequences:
 
 
 async def put(address: str, *tubes: str) -> TubeClient:
-    """A client that has put a job into each of these."""
+    """Put a job into each tube and return the client."""
     client = TubeClient(await trio.open_unix_socket(address.removeprefix("unix:")))
     for tube in tubes:
         await client.use(tube)
@@ -35,7 +35,7 @@ async def put(address: str, *tubes: str) -> TubeClient:
     return client
 
 
-async def test_the_numbers_are_those_of_the_server(
+async def test_metrics_match_server_stats(
     actor_system: System, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_metrics, "MAX_NAMES", 3)
@@ -67,7 +67,7 @@ async def test_the_numbers_are_those_of_the_server(
         nursery.cancel_scope.cancel()
 
 
-async def test_one_that_does_not_speak_the_protocol_is_down() -> None:
+async def test_server_with_invalid_replies_counts_as_down() -> None:
     async def answer(stream: trio.SocketStream) -> None:
         async with stream:
             asked.append(await stream.receive_some(100))
@@ -84,7 +84,7 @@ async def test_one_that_does_not_speak_the_protocol_is_down() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_what_cannot_work_is_refused() -> None:
+async def test_invalid_arguments_are_refused() -> None:
     for server in ("", "localhost", "localhost:", ":1", "localhost:x"):
         with pytest.raises(TubeSettingsInvalid, match="server must be"):
             TubeMetrics(server)

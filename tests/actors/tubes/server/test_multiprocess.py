@@ -1,4 +1,4 @@
-"""`tenure tubes --processes`: owners and frontends in processes of their own, of which any may be killed."""
+"""`tenure tubes --processes`, including recovery from killed owner and frontend processes."""
 
 from __future__ import annotations
 
@@ -49,24 +49,24 @@ class ProcessGroup:
     clients: list[TubeClient] = attrs.field(factory=list)
 
     def pid(self, name: str) -> int:
-        """The id of one of its processes; 0 while there is none."""
+        """Return a child's process ID, or 0 while it is down."""
         return children_of(self.program.process.pid).get(name, 0)
 
     async def kill(self, name: str) -> int:
-        """End it by force; its id."""
+        """Kill a child and return its process ID."""
         pid = self.pid(name)
         os.kill(pid, signal.SIGKILL)
         await eventually(lambda: self.pid(name) != pid, within=LONGEST)
         return pid
 
     async def connect(self) -> TubeClient:
-        """A client that is closed at the end."""
+        """Connect a client that is closed at the end of the test."""
         client = await self.program.connect()
         self.clients.append(client)
         return client
 
     async def connect_to(self, name: str) -> TubeClient:
-        """A client of this frontend."""
+        """Connect a client to a specific frontend."""
         children = children_of(self.program.process.pid)
         others = [pid for other, pid in children.items() if other.startswith("frontend") and other != name]
         for pid in others:
@@ -81,7 +81,7 @@ class ProcessGroup:
         return client
 
     def names(self) -> list[str]:
-        """A tube of each slot, none of them `default`."""
+        """Return one tube name per slot, other than `default`."""
         topology = look(LocalFiles(), self.directory)
         assert topology is not None
         found = {topology.slot_of(b"t%d" % number): f"t{number}" for number in range(100)}
@@ -121,7 +121,7 @@ def directory(tmp_path: Path) -> Path:
 @pytest.mark.row("tubes:H2")
 @pytest.mark.row("tubes:H11")
 @pytest.mark.row("tubes:S2")
-async def test_a_killed_owner_comes_back_with_its_jobs_and_the_others_go_on(directory: Path) -> None:
+async def test_killed_owner_recovers_while_others_keep_serving(directory: Path) -> None:
     async with family(directory) as server, trio.open_nursery() as nursery:
         one, two = server.names()
         connect = server.connect
@@ -181,7 +181,7 @@ async def _waits(client: TubeClient) -> bool:
 @pytest.mark.row("tubes:A7")
 @pytest.mark.row("tubes:H6")
 @pytest.mark.row("tubes:H11")
-async def test_with_a_killed_frontend_everything_of_its_clients_goes_and_of_no_others(directory: Path) -> None:
+async def test_killed_frontend_affects_only_its_own_clients(directory: Path) -> None:
     async with family(directory, 2) as server:
         one, two = server.names()
         mine, other = await server.connect_to("frontend-0"), await server.connect_to("frontend-1")
@@ -212,7 +212,7 @@ async def test_with_a_killed_frontend_everything_of_its_clients_goes_and_of_no_o
 
 @pytest.mark.row("tubes:S1")
 @pytest.mark.row("tubes:H5")
-async def test_two_frontends_mean_the_same_tubes_and_give_each_job_once(directory: Path) -> None:
+async def test_frontends_share_tubes_and_deliver_each_job_once(directory: Path) -> None:
     async with family(directory, 2) as server:
         user, watcher = await server.connect_to("frontend-0"), await server.connect_to("frontend-1")
         for number in range(30):
@@ -231,7 +231,7 @@ async def test_two_frontends_mean_the_same_tubes_and_give_each_job_once(director
         dice = random.Random(0)
 
         async def race(number: int) -> None:
-            """The time is over at about the moment at which there is a job."""
+            """Make a reserve timeout coincide with a put."""
             name = f"race{number}"
             producer, worker = await server.connect(), await server.connect()
             await producer.use(name)
@@ -258,7 +258,7 @@ async def test_two_frontends_mean_the_same_tubes_and_give_each_job_once(director
 
 
 async def test_owners_that_need_many_ids_at_the_same_time_get_them_without_a_gap(directory: Path) -> None:
-    """More than are reserved ahead."""
+    """The owners need more IDs than one reserved block holds."""
     async with family(directory, 2) as server:
         found: list[int] = []
 
@@ -276,7 +276,7 @@ async def test_owners_that_need_many_ids_at_the_same_time_get_them_without_a_gap
 
 
 @pytest.mark.row("tubes:C5")
-async def test_a_process_with_another_topology_is_not_let_in(directory: Path) -> None:
+async def test_handshake_rejects_a_different_topology(directory: Path) -> None:
     async with family(directory) as server:
         folder = ipc_directory(server.pid("owner-0"))
         topology = look(LocalFiles(), server.directory)
@@ -297,7 +297,7 @@ async def test_a_process_with_another_topology_is_not_let_in(directory: Path) ->
 
 
 def ipc_directory(owner: int) -> Path:
-    """The folder in which that process listens."""
+    """Return the directory of the process's IPC socket."""
     sockets = {os.readlink(link) for link in Path(f"/proc/{owner}/fd").iterdir()}
     lines = [line.split() for line in Path("/proc/net/unix").read_text().splitlines()]
     (folder,) = {Path(line[7]).parent for line in lines if len(line) > 7 and f"socket:[{line[6]}]" in sockets}

@@ -1,4 +1,4 @@
-"""With a data directory: what a client was told outlives owners, servers and processes."""
+"""With a data directory, acknowledged changes survive owner, server and process restarts."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 def contents(directory: Path) -> dict[str, str]:
-    """What is in all files of a directory."""
+    """Return the contents of all files in a directory."""
     return {
         str(path.relative_to(directory)): hashlib.sha256(path.read_bytes()).hexdigest()
         for path in sorted(directory.rglob("*"))
@@ -39,7 +39,7 @@ def contents(directory: Path) -> dict[str, str]:
 
 
 async def fill(served: Served, client: TubeClient) -> list[str]:
-    """Jobs of every state, in tubes of several owners."""
+    """Create jobs in every state, across several slots."""
     tubes = served.apart(4)
     for tube in tubes:
         await client.use(tube)
@@ -55,7 +55,7 @@ async def fill(served: Served, client: TubeClient) -> list[str]:
 
 
 @pytest.mark.row("tubes:H13")
-async def test_a_server_that_was_stopped_goes_on_where_it_was(tmp_path: Path, slots: int) -> None:
+async def test_restart_restores_jobs(tmp_path: Path, slots: int) -> None:
     settings: dict[str, Any] = {"directory": tmp_path / "jobs", "sync": "always"}
     (tmp_path / "jobs").mkdir()
     async with open_test_system() as system, serving(system, slots, **settings) as served:
@@ -102,10 +102,8 @@ async def test_an_owner_that_crashes_finds_its_jobs_in_its_log(tmp_path: Path, s
 
 
 @pytest.mark.row("tubes:H13")
-async def test_nobody_sees_a_job_that_the_disk_does_not_have_yet(
-    tmp_path: Path, slots: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """And a disk that takes its time for one owner holds up no other."""
+async def test_job_is_invisible_until_durable(tmp_path: Path, slots: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """One owner's slow disk also must not delay the others."""
     sync, gate, slow = os.fdatasync, threading.Event(), "/slots/none/"
 
     def sync_slowly(descriptor: int) -> None:
@@ -133,7 +131,7 @@ async def test_nobody_sees_a_job_that_the_disk_does_not_have_yet(
         assert stats.result["total-jobs"] >= 1
 
 
-async def test_a_directory_that_is_not_for_this_server_is_refused_and_left_as_it_is(tmp_path: Path) -> None:
+async def test_mismatched_directory_is_refused_and_unchanged(tmp_path: Path) -> None:
     async with open_test_system() as system, serving(system, 4, directory=tmp_path) as served:
         await fill(served, await served.connect())
         async with open_test_system(unhealthy=True, unread_failures=True) as other:
@@ -159,15 +157,13 @@ async def test_a_directory_that_is_not_for_this_server_is_refused_and_left_as_it
 @pytest.mark.parametrize(
     ("slots", "policy"), [(1, ["-f", 0]), (4, ["-f", 50]), (4, ["-F"])], ids=["always", "soon", "never"]
 )
-async def test_what_a_killed_server_has_acknowledged_is_there_again(
-    tmp_path: Path, slots: int, policy: list[object]
-) -> None:
+async def test_acknowledged_jobs_survive_sigkill(tmp_path: Path, slots: int, policy: list[object]) -> None:
     put: dict[int, bytes] = {}
     deleted: set[int] = set()
     arguments = ["-b", tmp_path, "--slots", slots, *policy]
 
     async def work(client: TubeClient, number: int) -> None:
-        """Puts jobs and deletes every third, until the connection ends."""
+        """Put jobs and delete every third one until disconnected."""
         await client.use(f"tube{number}")
         while True:
             body = b"%d of %d" % (len(put), number)
@@ -198,8 +194,8 @@ async def test_what_a_killed_server_has_acknowledged_is_there_again(
         assert max(put) < await client.put(b"") <= max(put) + 1001
 
 
-async def test_a_program_that_may_not_use_its_directory_says_so_in_one_line(tmp_path: Path) -> None:
-    """It ends with status 2, has listened to nobody, and has changed nothing."""
+async def test_unusable_directory_gives_a_one_line_error(tmp_path: Path) -> None:
+    """The server exits with status 2 without listening or changing anything."""
     jobs, foreign = tmp_path / "jobs", tmp_path / "foreign"
     jobs.mkdir()
     foreign.mkdir()
@@ -216,7 +212,7 @@ async def test_a_program_that_may_not_use_its_directory_says_so_in_one_line(tmp_
     assert contents(tmp_path) == before
 
 
-async def test_a_second_program_for_one_directory_ends_and_the_first_goes_on(tmp_path: Path) -> None:
+async def test_second_server_on_a_directory_exits(tmp_path: Path) -> None:
     async with running("-b", tmp_path) as program, await program.connect() as client:
         await client.put(b"")
         async with running("-b", tmp_path) as second:
@@ -227,7 +223,7 @@ async def test_a_second_program_for_one_directory_ends_and_the_first_goes_on(tmp
         assert await program.end() == (0, "")
 
 
-async def test_a_second_program_says_one_line(tmp_path: Path) -> None:
+async def test_locked_directory_gives_a_one_line_error(tmp_path: Path) -> None:
     async with running("-b", tmp_path) as program, await program.connect() as client:
         await client.put(b"")
         async with running("-b", tmp_path) as second:

@@ -1,4 +1,4 @@
-"""The program: how it begins, what it takes, and how it ends."""
+"""Startup, options, signals and shutdown of `tenure tubes`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-async def test_the_first_client_finds_a_server_that_has_just_begun() -> None:
+async def test_client_can_connect_during_startup() -> None:
     async with running("--slots", 4) as program, await program.connect() as client:
         figures = await client.stats()
         assert (figures["uptime"], figures["total-connections"], figures["current-connections"]) == (0, 1, 1)
@@ -30,7 +30,7 @@ async def test_the_first_client_finds_a_server_that_has_just_begun() -> None:
 
 
 @pytest.mark.row("tubes:H16")
-async def test_the_next_server_can_begin_at_once_where_the_last_one_was() -> None:
+async def test_address_can_be_reused_immediately() -> None:
     address = None
     for number in (SIGTERM, SIGINT, SIGTERM):
         async with running(address=address) as program:
@@ -44,7 +44,7 @@ async def test_the_next_server_can_begin_at_once_where_the_last_one_was() -> Non
                 assert wait.result == TubeJob(1, b"") or wait.result is TubeDisconnected
 
 
-async def test_a_socket_file_is_there_as_long_as_the_server(tmp_path: Path) -> None:
+async def test_socket_file_is_removed_on_exit(tmp_path: Path) -> None:
     path = tmp_path / "tubes"
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(str(path))
@@ -55,7 +55,7 @@ async def test_a_socket_file_is_there_as_long_as_the_server(tmp_path: Path) -> N
     assert not path.exists()
 
 
-async def test_another_kind_of_file_is_left_alone(tmp_path: Path) -> None:
+async def test_non_socket_file_is_not_replaced(tmp_path: Path) -> None:
     path = tmp_path / "notes"
     path.write_text("mine", encoding="utf-8")
     async with running(address=f"unix:{path}") as program:
@@ -73,7 +73,7 @@ async def test_an_address_that_is_taken_is_an_error() -> None:
     assert str(port) in errors
 
 
-async def test_it_takes_the_socket_of_a_service_manager() -> None:
+async def test_socket_activation() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         host, port = listener.getsockname()
         client = await TubeClient.connect(f"{host}:{port}")  # before there is any server
@@ -83,7 +83,7 @@ async def test_it_takes_the_socket_of_a_service_manager() -> None:
 
 
 @pytest.mark.row("tubes:H12")
-async def test_a_signal_lets_it_drain() -> None:
+async def test_sigusr1_enters_drain_mode() -> None:
     async with running("-z", 10) as program, await program.connect() as client:
         assert await client.put(bytes(10)) == 1
         assert await outcome(client.put(bytes(11))) is TubeJobTooBig
@@ -98,7 +98,7 @@ async def test_a_signal_lets_it_drain() -> None:
 
 
 @pytest.mark.parametrize("arguments", [["-z", "-1"], ["--slots", "0"]])
-async def test_arguments_that_make_no_sense_are_refused(arguments: list[str]) -> None:
+async def test_invalid_arguments_are_refused(arguments: list[str]) -> None:
     async with running(*arguments) as program:
         status, errors = await program.ended()
     assert status == 2
@@ -107,7 +107,7 @@ async def test_arguments_that_make_no_sense_are_refused(arguments: list[str]) ->
 
 @pytest.mark.row("tubes:H15")
 async def test_clients_that_vanish_while_they_wait_leave_their_jobs() -> None:
-    """Over sockets it is the kernel that tells, also while commands wait unread behind the one that waits."""
+    """The kernel reports the hangup even if pipelined commands are still unread."""
     async with running("--slots", 4) as program, await program.connect() as producer:
         host, port = program.address.split(":")
         for behind in (b"", 5000 * b"list-tubes\r\n"):

@@ -1,4 +1,4 @@
-"""What happens at the same moment: no job is lost, given twice, or kept from who could have it."""
+"""Races between clients: no job is lost, duplicated or withheld from a waiter."""
 
 from __future__ import annotations
 
@@ -48,9 +48,7 @@ async def producer_of(served: Served, tube: str) -> TubeClient:
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("is_slow", [False, True], ids=["quick", "slow"])
 @simulated(examples=5)
-async def test_of_two_jobs_that_come_at_once_a_client_takes_one_and_leaves_the_other_untouched(
-    system: System, slots: int, is_slow: bool
-) -> None:
+async def test_simultaneous_offers_reserve_only_one_job(system: System, slots: int, is_slow: bool) -> None:
     plan = FaultPlan(len(system.name) + slots, **SLOW) if is_slow else None
     async with serving(system, slots, owners=plan) as served:
         one, two = served.apart(2)
@@ -81,9 +79,7 @@ async def test_of_two_jobs_that_come_at_once_a_client_takes_one_and_leaves_the_o
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("is_slow", [False, True], ids=["quick", "slow"])
 @simulated(examples=5)
-async def test_a_job_that_one_client_declines_goes_to_the_next_who_waits(
-    system: System, slots: int, is_slow: bool
-) -> None:
+async def test_declined_offer_goes_to_the_next_waiter(system: System, slots: int, is_slow: bool) -> None:
     plan = FaultPlan(len(system.name) + slots, **SLOW) if is_slow else None
     async with serving(system, slots, owners=plan) as served:
         one, two = served.apart(2)
@@ -112,10 +108,8 @@ async def test_a_job_that_one_client_declines_goes_to_the_next_who_waits(
 
 @pytest.mark.parametrize("slots", [1, 4])
 @simulated(examples=3)
-async def test_who_asks_is_not_told_that_there_is_nothing_while_another_makes_up_its_mind(
-    system: System, slots: int
-) -> None:
-    """Two jobs are there, and one other client, who can take only one of them."""
+async def test_nonblocking_reserve_can_take_an_offered_job(system: System, slots: int) -> None:
+    """Two jobs are ready, and the competing client can take only one."""
     async with serving(system, slots, sessions=FaultPlan(0, delay=1, longest=1)) as served:
         one, two = served.apart(2)
         undecided, client = await worker_of(served, one, two), await worker_of(served, one, two)
@@ -137,9 +131,7 @@ async def test_who_asks_is_not_told_that_there_is_nothing_while_another_makes_up
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("count", [1, 2])
 @pytest.mark.parametrize("seed", range(3))
-def test_a_client_is_given_the_job_or_told_that_its_time_is_over_and_never_both(
-    slots: int, count: int, seed: int
-) -> None:
+def test_reserve_never_both_succeeds_and_times_out(slots: int, count: int, seed: int) -> None:
     plan = FaultPlan(seed, delay=0.7, longest=2.0)
 
     @simulated(seed=seed)
@@ -174,7 +166,7 @@ def test_a_client_is_given_the_job_or_told_that_its_time_is_over_and_never_both(
 @pytest.mark.row("tubes:H1")
 @pytest.mark.parametrize("slots", [1, 4])
 @simulated(examples=3)
-async def test_ids_are_given_once_and_without_gaps_over_all_tubes(system: System, slots: int) -> None:
+async def test_ids_are_unique_and_consecutive_across_tubes(system: System, slots: int) -> None:
     async with serving(system, slots, owners=FaultPlan(slots, **SLOW)) as served:
         first = await served.connect()
         ids: list[int] = []
@@ -200,7 +192,7 @@ async def test_ids_are_given_once_and_without_gaps_over_all_tubes(system: System
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("seed", range(2))
 def test_every_job_is_finished_once_by_a_client_that_had_it(slots: int, seed: int) -> None:
-    """Clients come, take jobs, and often leave in the middle of anything."""
+    """Clients connect, reserve jobs and disconnect at random points."""
     plan = FaultPlan(seed, delay=0.1, longest=0.005)
 
     @simulated(seed=seed)

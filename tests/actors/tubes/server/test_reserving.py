@@ -1,4 +1,4 @@
-"""Which job a client gets, and when: the same whichever owners have the tubes."""
+"""Reserve order and timing, which must not depend on the slot count."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def test_jobs_come_by_priority_and_then_by_id_over_all_tubes(served: Serve
 
 
 @pytest.mark.row("tubes:H3")
-async def test_a_job_that_comes_back_takes_its_old_place(served: Served) -> None:
+async def test_requeued_job_keeps_its_position(served: Served) -> None:
     one, two = served.apart(2)
     client = await served.connect()
     await client.watch(one)
@@ -57,8 +57,8 @@ async def test_a_job_that_comes_back_takes_its_old_place(served: Served) -> None
 
 
 @pytest.mark.row("tubes:H3")
-async def test_no_job_is_missed_that_is_ready_anywhere(served: Served) -> None:
-    """Nothing is waited for with a time-out of 0, so every owner must have been heard."""
+async def test_reserve_finds_a_ready_job_in_any_slot(served: Served) -> None:
+    """A reserve with timeout 0 does not wait, so it must query every owner."""
     tubes = served.apart(4)
     producer, worker = await served.connect(), await served.connect()
     for tube in tubes:
@@ -71,7 +71,7 @@ async def test_no_job_is_missed_that_is_ready_anywhere(served: Served) -> None:
         await worker.delete(number)
 
 
-async def test_who_waits_longest_is_served_first(served: Served) -> None:
+async def test_waiters_are_served_in_fifo_order(served: Served) -> None:
     tubes = served.apart(2)
     producer = await served.connect()
     await producer.use(tubes[0])
@@ -93,7 +93,7 @@ async def test_who_waits_longest_is_served_first(served: Served) -> None:
     assert got == [(0, 1), (1, 2), (2, 3), (3, 4), (4, 5)]
 
 
-async def test_a_waiting_client_takes_what_is_ready_first_and_not_what_is_more_urgent(served: Served) -> None:
+async def test_waiter_gets_the_first_ready_job_regardless_of_priority(served: Served) -> None:
     one, two = served.apart(2)
     producer, worker = await served.connect(), await served.connect()
     for tube, priority, delay in ((one, 20, 1), (two, 10, 2)):
@@ -109,7 +109,7 @@ async def test_a_waiting_client_takes_what_is_ready_first_and_not_what_is_more_u
 # ---------------------------------------------------------------- time-outs
 
 
-async def test_a_wait_ends_when_its_time_is_over(served: Served) -> None:
+async def test_reserve_times_out(served: Served) -> None:
     client = await served.connect()
     await client.watch(served.apart(1)[0])
     for seconds in (0, 1, 7):
@@ -119,7 +119,7 @@ async def test_a_wait_ends_when_its_time_is_over(served: Served) -> None:
 
 
 @pytest.mark.parametrize("seconds", [100_000, 2**31 - 1])
-async def test_very_long_time_outs_are_as_long_as_they_say(served: Served, seconds: int) -> None:
+async def test_very_long_timeouts_are_honored(served: Served, seconds: int) -> None:
     tube = served.apart(1)[0]
     producer, worker = await served.connect(), await served.connect()
     await worker.watch(tube)
@@ -131,8 +131,8 @@ async def test_very_long_time_outs_are_as_long_as_they_say(served: Served, secon
     assert wait.result == TubeJob(1, b"late")
 
 
-async def test_the_time_of_a_wait_that_was_served_at_once_ends_nothing_later(served: Served) -> None:
-    """The job's own time goes on: it is over after 3 seconds, also if the client waits no more."""
+async def test_completed_reserve_leaves_no_timeout_behind(served: Served) -> None:
+    """The job's TTR still expires after 3 seconds, although the client is no longer waiting."""
     tube = served.apart(1)[0]
     client, other = await served.connect(), await served.connect()
     await client.use(tube)
@@ -146,7 +146,7 @@ async def test_the_time_of_a_wait_that_was_served_at_once_ends_nothing_later(ser
     assert (figures["state"], figures["timeouts"]) == ("ready", 1)
 
 
-async def test_a_delayed_job_is_ready_though_nobody_does_anything(served: Served) -> None:
+async def test_delay_expires_on_an_idle_server(served: Served) -> None:
     client = await served.connect()
     tube = served.apart(1)[0]
     await client.use(tube)
@@ -161,7 +161,7 @@ async def test_a_delayed_job_is_ready_though_nobody_does_anything(served: Served
 
 
 @pytest.mark.row("tubes:H7")
-async def test_a_client_that_waits_hears_of_the_first_deadline_at_any_owner(served: Served) -> None:
+async def test_deadline_soon_covers_all_owners(served: Served) -> None:
     one, two, three = served.apart(3)
     worker, other = await served.connect(), await served.connect()
     for tube, ttr in ((one, 3), (two, 10)):
@@ -194,7 +194,7 @@ async def test_a_client_that_waits_hears_of_the_first_deadline_at_any_owner(serv
 
 
 @pytest.mark.row("tubes:H7")
-async def test_a_job_got_by_waiting_counts_as_one_got_at_once(served: Served) -> None:
+async def test_blocking_and_immediate_reserves_are_equivalent(served: Served) -> None:
     one, two = served.apart(2)
     producer, worker = await served.connect(), await served.connect()
     await producer.use(one)
@@ -210,7 +210,7 @@ async def test_a_job_got_by_waiting_counts_as_one_got_at_once(served: Served) ->
 
 
 @pytest.mark.row("tubes:H7")
-async def test_a_job_reserved_by_its_id_counts_for_the_reserve_right_behind_it(served: Served) -> None:
+async def test_reserve_job_affects_the_next_pipelined_reserve(served: Served) -> None:
     one, two = served.apart(2)
     producer, worker = await served.connect(), await served.connect()
     await producer.use(one)
@@ -225,7 +225,7 @@ async def test_a_job_reserved_by_its_id_counts_for_the_reserve_right_behind_it(s
 
 
 @pytest.mark.row("tubes:H7")
-async def test_a_ready_job_is_better_news_than_a_deadline(served: Served) -> None:
+async def test_ready_job_takes_precedence_over_deadline_soon(served: Served) -> None:
     one, two = served.apart(2)
     client = await served.connect()
     for tube in (one, two):
@@ -239,7 +239,7 @@ async def test_a_ready_job_is_better_news_than_a_deadline(served: Served) -> Non
 
 
 @pytest.mark.row("tubes:H7")
-async def test_with_one_second_for_a_job_its_deadline_is_always_soon(served: Served) -> None:
+async def test_one_second_ttr_always_gives_deadline_soon(served: Served) -> None:
     one, two = served.apart(2)
     client = await served.connect()
     await client.use(one)
@@ -254,7 +254,7 @@ async def test_with_one_second_for_a_job_its_deadline_is_always_soon(served: Ser
     assert (await client.stats_job(1))["timeouts"] == 1
 
 
-async def test_a_job_taken_back_goes_to_who_waits_for_it(served: Served) -> None:
+async def test_expired_job_goes_to_a_waiter(served: Served) -> None:
     one, two = served.apart(2)
     slow, other = await served.connect(), await served.connect()
     await slow.use(one)
@@ -271,7 +271,7 @@ async def test_a_job_taken_back_goes_to_who_waits_for_it(served: Served) -> None
     assert await outcome(slow.delete(1)) is TubeNotFound
 
 
-async def test_touch_gives_the_whole_time_again(served: Served) -> None:
+async def test_touch_restarts_ttr(served: Served) -> None:
     tube = served.apart(1)[0]
     client = await served.connect()
     await client.use(tube)
@@ -289,7 +289,7 @@ async def test_touch_gives_the_whole_time_again(served: Served) -> None:
 # ---------------------------------------------------------------- pauses
 
 
-async def test_a_pause_holds_jobs_back_from_those_who_wait_too(served: Served) -> None:
+async def test_pause_applies_to_waiting_clients(served: Served) -> None:
     one, two = served.apart(2)
     producer, worker = await served.connect(), await served.connect()
     await producer.use(one)
@@ -306,7 +306,7 @@ async def test_a_pause_holds_jobs_back_from_those_who_wait_too(served: Served) -
     assert trio.current_time() - start == pytest.approx(3)
 
 
-async def test_the_end_of_a_pause_by_a_client_wakes_those_who_wait(served: Served) -> None:
+async def test_unpausing_wakes_waiters(served: Served) -> None:
     one, two = served.apart(2)
     producer, worker = await served.connect(), await served.connect()
     await producer.use(one)
@@ -324,7 +324,7 @@ async def test_the_end_of_a_pause_by_a_client_wakes_those_who_wait(served: Serve
     assert trio.current_time() - start == pytest.approx(1)
 
 
-async def test_jobs_of_a_paused_tube_can_be_named(served: Served) -> None:
+async def test_paused_jobs_are_accessible_by_id(served: Served) -> None:
     one, two = served.apart(2)
     client = await served.connect()
     await client.use(one)
@@ -341,8 +341,8 @@ async def test_jobs_of_a_paused_tube_can_be_named(served: Served) -> None:
 
 
 @pytest.mark.row("tubes:H2")
-async def test_a_job_is_found_wherever_it_is(served: Served) -> None:
-    """Each command that names a job, from a client that has nothing to do with its tube."""
+async def test_job_is_found_in_any_slot(served: Served) -> None:
+    """Every command that takes a job ID works for a client that neither uses nor watches the tube."""
     tubes = served.apart(4)
     producer, stranger = await served.connect(), await served.connect()
     for tube in tubes:
@@ -371,7 +371,7 @@ async def test_a_job_is_found_wherever_it_is(served: Served) -> None:
         assert await outcome(stranger.peek(number)) is TubeNotFound
 
 
-async def test_commands_behind_one_that_waits_are_left_until_it_is_answered(served: Served) -> None:
+async def test_blocking_reserve_delays_pipelined_commands(served: Served) -> None:
     one, two = served.apart(2)
     client, other = await served.connect(), await served.connect()
     await client.watch(one)
@@ -389,10 +389,8 @@ async def test_commands_behind_one_that_waits_are_left_until_it_is_answered(serv
     ]
 
 
-async def test_the_time_of_who_has_waited_for_the_start_runs_from_when_it_came(
-    served: Served, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """greenstalk's own tests measure it: they ask a tenth of a second after they have started the server."""
+async def test_startup_wait_counts_from_client_arrival(served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    """greenstalk's tests depend on this: they send commands 0.1 s after starting the server."""
     monkeypatch.setattr(StreamConnection, "waited", lambda wire: 5.0)
     early, producer, worker = await served.connect(), await served.connect(), await served.connect()
     began = trio.current_time()

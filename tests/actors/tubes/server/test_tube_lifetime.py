@@ -1,4 +1,4 @@
-"""How long a tube is there, who counts as using it, and what the lists and the figures say."""
+"""Tube lifetime, user and watcher counts, listings and statistics."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 @pytest.mark.row("tubes:T5")
 @pytest.mark.parametrize("last", ["ready", "delayed", "reserved", "buried", "use", "watch", "waiting"])
-async def test_a_tube_is_there_as_long_as_anything_is_left_in_it_or_anybody_cares(served: Served, last: str) -> None:
+async def test_tube_exists_while_it_has_jobs_or_clients(served: Served, last: str) -> None:
     tube = served.apart(1)[0]
     client, other = await served.connect(), await served.connect()
     await client.use(tube)
@@ -71,7 +71,7 @@ async def test_a_reserved_job_keeps_its_tube_when_everybody_has_left_it(served: 
 
 
 @pytest.mark.row("tubes:A5")
-async def test_a_tube_that_is_made_again_is_new_and_where_it_was(served: Served) -> None:
+async def test_recreated_tube_has_fresh_state_and_the_same_slot(served: Served) -> None:
     tube = served.apart(1)[0]
     slot = served.state.slot_of(tube.encode())
     for _ in range(2):
@@ -101,7 +101,7 @@ async def test_using_the_same_tube_again_changes_nothing(served: Served) -> None
 
 @pytest.mark.row("tubes:T2")
 @pytest.mark.row("tubes:A3")
-async def test_nothing_but_use_and_watch_makes_a_tube(served: Served) -> None:
+async def test_only_use_and_watch_create_tubes(served: Served) -> None:
     client = await served.connect()
     for number in range(50):
         name = f"nosuch{number}"
@@ -115,7 +115,7 @@ async def test_nothing_but_use_and_watch_makes_a_tube(served: Served) -> None:
 
 
 @pytest.mark.row("tubes:T3")
-async def test_each_tube_is_at_its_own_owner_and_nowhere_else(served: Served) -> None:
+async def test_each_tube_exists_in_one_slot(served: Served) -> None:
     clients = [await served.connect() for _ in range(2)]
     names = [f"name{number}" for number in range(200)]
     for number, name in enumerate(names):
@@ -136,7 +136,7 @@ async def test_each_tube_is_at_its_own_owner_and_nowhere_else(served: Served) ->
 @pytest.mark.row("tubes:T6")
 @pytest.mark.row("tubes:A6")
 @pytest.mark.row("tubes:H9")
-async def test_default_is_one_tube_however_many_come_and_go(served: Served) -> None:
+async def test_default_tube_is_shared_by_all_clients(served: Served) -> None:
     clients = [await served.connect() for _ in range(50)]
     figures = await clients[0].stats_tube("default")
     assert (figures["current-using"], figures["current-watching"]) == (50, 50)
@@ -164,7 +164,7 @@ async def test_default_is_one_tube_however_many_come_and_go(served: Served) -> N
 @pytest.mark.row("tubes:A2")
 @pytest.mark.parametrize("slots", [1, 4])
 @simulated(examples=4)
-async def test_one_name_that_many_make_at_once_is_one_tube(system: System, slots: int) -> None:
+async def test_concurrent_creation_yields_one_tube(system: System, slots: int) -> None:
     async with serving(system, slots) as served:
         users = [await served.connect() for _ in range(8)]
         watchers = [await served.connect() for _ in range(8)]
@@ -192,7 +192,7 @@ async def test_one_name_that_many_make_at_once_is_one_tube(system: System, slots
 
 
 @pytest.mark.row("tubes:H14")
-async def test_tubes_are_listed_in_the_order_in_which_they_were_made(served: Served) -> None:
+async def test_tubes_are_listed_in_creation_order(served: Served) -> None:
     client = await served.connect()
     names = served.apart(4)
     names.reverse()
@@ -218,8 +218,8 @@ async def test_the_last_watched_tube_cannot_be_ignored(served: Served) -> None:
 
 
 @pytest.mark.row("tubes:H8")
-async def test_the_figures_are_those_of_one_server(served: Served) -> None:
-    """Each command counts once, however many owners were asked; each waiting client is one."""
+async def test_stats_aggregate_all_slots(served: Served) -> None:
+    """Each command and each waiting client counts once, however many owners are involved."""
     one, two, three = served.apart(3)
     client, waiter, watcher = [await served.connect() for _ in range(3)]
     for tube in (one, two, three):
@@ -272,7 +272,7 @@ async def test_the_figures_are_those_of_one_server(served: Served) -> None:
 
 
 @pytest.mark.row("tubes:H8")
-async def test_a_client_sees_at_once_what_it_has_done(served: Served) -> None:
+async def test_client_reads_its_own_writes(served: Served) -> None:
     client = await served.connect()
     for number, tube in enumerate(served.apart(8), 1):
         replies = await client.exchange(f"use {tube}\r\nput 0 0 9 1\r\nx\r\nlist-tubes\r\nstats\r\n".encode(), 4)
@@ -280,7 +280,7 @@ async def test_a_client_sees_at_once_what_it_has_done(served: Served) -> None:
         assert b"total-jobs: %d\n" % number in replies[3]
 
 
-async def test_the_half_received_job_is_no_job(served: Served) -> None:
+async def test_partial_put_creates_no_job(served: Served) -> None:
     ours, theirs = memory_stream_pair()
     client: TubeClient = await served.connect(ours, theirs)
     other = await served.connect()

@@ -1,4 +1,4 @@
-"""Runs the tests of other people's clients against this server. They expect it at the port that beanstalkd has."""
+"""Helpers that run third-party client test suites, which expect beanstalkd's default port."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PORT = 11300
 
 @contextmanager
 def server(*options: str) -> Generator[None]:
-    """A server at the usual port, for one suite at a time."""
+    """Run a server on the default port, for one suite at a time."""
     with open(Path(tempfile.gettempdir()) / "tenure-port-11300.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         command = [sys.executable, "-m", "actors.cli", "tubes", "-l", "127.0.0.1", *options]
@@ -48,7 +48,7 @@ def _wait_until_it_listens(process: subprocess.Popen[bytes]) -> None:
 
 
 def fetch(command: Sequence[str], folder: Path) -> None:
-    """Get a suite from where it is published."""
+    """Download a published test suite."""
     program = shutil.which(command[0])
     if program is None:
         missing(f"there is no {command[0]}")
@@ -58,7 +58,7 @@ def fetch(command: Sequence[str], folder: Path) -> None:
 
 
 def missing(why: str) -> None:
-    """Without it the test says nothing: a failure where all must be there."""
+    """Skip the test for a missing dependency, or fail where all dependencies are required."""
     if os.environ.get("CI") == "true":
         pytest.fail(why)
     pytest.skip(why)

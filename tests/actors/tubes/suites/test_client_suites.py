@@ -1,4 +1,4 @@
-"""The suites that clients of beanstalkd bring with them, as they are."""
+"""The unmodified test suites of beanstalkd clients."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def pystalkd(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def fivebeans(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The package of the Node client, with its `test`, and what that needs."""
+    """The Node client's package, with its tests and their dependencies."""
     folder = tmp_path_factory.mktemp("fivebeans")
     install = ("npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "--no-package-lock")
     fetch((*install, "fivebeans@1.5.0", "mocha@3", "must@0.13"), folder)

@@ -1,4 +1,4 @@
-"""A store with a log under it, and a witness who knows what must be found in the log at each moment."""
+"""A harness for log tests, which tracks what recovery must find after each change."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ from lifecycle import FileLayer, RunBlocking
 DIRECTORY = Path("/data")
 LABEL = LogLabel(b"topology" * 4, 3)
 WALL = 1_750_000_000.0
-"""Seconds since 1970 when the owner's clock shows 0."""
+"""The Unix time at which the owner's clock is 0."""
 
 Kept = tuple[Any, ...]
-"""What must be found again of a job."""
+"""The job fields that recovery must preserve."""
 
 
 async def run_inline(fn: Callable[..., Any], *args: Any) -> Any:
-    """Runs blocking work in place, so that a test knows the order of everything."""
+    """Run blocking work inline, for a deterministic order."""
     await trio.lowlevel.checkpoint()
     return fn(*args)
 
 
 def kept(job: SavedJob) -> Kept:
-    """How often a job was reserved, and by whom not finished, need not be written down each time."""
+    """Return a job's persistent fields. Reserve and timeout counts are not logged individually."""
     due = round(job.due, 3) if job.state != "ready" else 0.0
     return (
         job.id, job.tube, job.priority, job.delay, job.ttr, job.body, round(job.created, 3), job.state, due,
@@ -51,21 +51,21 @@ def all_kept(jobs: Iterable[SavedJob]) -> frozenset[Kept]:
 def open_at(
     files: FileLayer, settings: LogSettings, directory: Path = DIRECTORY, *, now: float = 0.0, **options: Any
 ) -> tuple[SlotLog, list[SavedJob]]:
-    """The log, by the clock of the tests."""
+    """Open the log with the test clock."""
     return open_log(files, directory, LABEL, settings, now=now, wall=WALL + now, **options)
 
 
 class RecordingJournal:
-    """Passes everything on to the log, and remembers what it must hold after each change."""
+    """A journal that forwards to the log and records the expected jobs after each change."""
 
     def __init__(self, log: SlotLog, jobs: Iterable[SavedJob], cut: PowerCut | None = None) -> None:
         self.log = log
         self.cut = cut
         self.jobs: dict[int, Kept] = {job.id: kept(job) for job in jobs}
         self.history: list[frozenset[Kept]] = [frozenset(self.jobs.values())]
-        """What the jobs were after so many changes."""
+        """The expected jobs, indexed by the number of changes."""
         self.promised = 0
-        """So many changes must be found again."""
+        """The number of changes that recovery must find."""
 
     def admits(self, size: int) -> bool:
         return self.log.admits(size)
@@ -93,14 +93,14 @@ class RecordingJournal:
             self.cut.begin(len(self.history) - 1)
 
     def promise(self, position: int) -> None:
-        """From now on, so many changes outlive a power cut."""
+        """Require the given number of changes to survive a power loss from now on."""
         if position > self.promised:
             self.promised = position
             if self.cut is not None:
                 self.cut.acknowledge(position)
 
     def rule(self, state: CutState, found: frozenset[Kept]) -> bool:
-        """All that was promised, perhaps more, and never a change without those before it."""
+        """Check that recovery yields a prefix of the changes that includes all durable ones."""
         least = state.acknowledged[-1] if state.acknowledged else 0
         last = state.begun[-1] if state.begun else 0
         assert isinstance(least, int)
@@ -128,18 +128,18 @@ class LogHarness:
         return self.store.jobs
 
     async def offer(self, body: bytes, *, tube: bytes = b"a", priority: int = 0, delay: int = 0) -> Job | None:
-        """Put a job as an owner does: when room is made for it. None if there is none."""
+        """Wait for space and put a job, as an owner does. Return None if the disk is full."""
         await self.log.wait_for_space(len(body) + len(tube))
         return self.store.put(self.store.get_or_create(tube), priority, delay, 60, body)
 
     async def put(self, body: bytes, *, tube: bytes = b"a", priority: int = 0, delay: int = 0) -> Job:
-        """The same, where there must be room."""
+        """Like `offer`, but require success."""
         job = await self.offer(body, tube=tube, priority=priority, delay=delay)
         assert job is not None
         return job
 
     async def settled(self) -> None:
-        """Wait until all that was noted may be told."""
+        """Wait until all changes are committed."""
         position = self.log.position
         for _ in range(10_000):
             if self.log.durable >= position:
@@ -157,7 +157,7 @@ async def playing(
     cut: PowerCut | None = None,
     run_blocking: RunBlocking = run_inline,
 ) -> AsyncIterator[LogHarness]:
-    """A log that runs, closed at the end."""
+    """Run a log for the block."""
     log, saved = open_at(files, settings, directory, now=trio.current_time())
     harness = LogHarness(log, saved, cut)
     if settings.sync == "always":

@@ -1,4 +1,4 @@
-"""A disk that holds only so much."""
+"""A simulated disk of limited size."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from lifecycle import FileLayer
 
 
 class SmallDisk:
-    """Passes everything on, and has no room for more than `capacity` bytes in one directory."""
+    """A file layer that limits a directory to `capacity` bytes."""
 
     def __init__(self, inner: FileLayer, directory: Path, capacity: int) -> None:
         self._inner = inner

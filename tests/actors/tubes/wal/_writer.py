@@ -1,4 +1,4 @@
-"""A process that keeps jobs in a log, and says on its output what it was promised, until it is killed."""
+"""A subprocess that writes jobs to a log and prints each committed change until it is killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The files of a log stay near the size of its jobs."""
+"""Compaction keeps the log's size proportional to its live jobs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from ._small_disk import SmallDisk
 
 @pytest.mark.row("tubes:H13")
 async def test_a_loop_of_releases_does_not_fill_the_disk(autojump_clock: trio.abc.Clock) -> None:
-    """A thousand jobs that are reserved and put off again, 200,000 times."""
+    """Reserve and release 1,000 jobs with a delay, 200,000 times in total."""
     settings = LogSettings(0.05, 65_536)
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 1 << 30)
     most = 0
@@ -75,7 +75,7 @@ async def test_one_old_job_does_not_keep_all_files(tmp_path: Path) -> None:
 
 
 @pytest.mark.row("tubes:H13")
-async def test_the_order_of_burial_outlives_moves_and_restarts(autojump_clock: trio.abc.Clock) -> None:
+async def test_burial_order_survives_compaction_and_restart(autojump_clock: trio.abc.Clock) -> None:
     layer = PowerCut().layer()
     settings = LogSettings("always", 4096)
     order: list[int] = []

@@ -1,4 +1,4 @@
-"""A log that cannot be trusted is refused, with the file and the place, and nothing is changed. A torn end is cut."""
+"""A corrupt log is refused unchanged, with its file and offset. A torn final write is discarded."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def found(directory: Path, **options: Any) -> list[SavedJob]:
 
 
 async def write(directory: Path, jobs: int = 75, *, close: bool = True) -> LogHarness:
-    """A log of several files. Without a close it is left as a killed process leaves it."""
+    """Write a log with several segments. If not closed, it looks like the log of a killed process."""
     async with playing(FILES, SETTINGS, directory) as harness:
         for number in range(jobs):
             await harness.put(b"%d " % number * 40)
@@ -91,7 +91,7 @@ async def test_zeros_in_place_of_records_are_damage(tmp_path: Path) -> None:
 
 
 @pytest.mark.row("tubes:H13")
-async def test_a_torn_end_is_cut_and_reported(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_torn_write_is_discarded_and_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     harness = await write(tmp_path, close=False)
     last = harness.log.used[-1]
     path = tmp_path / f"log.{last.number}"
@@ -132,7 +132,7 @@ async def test_a_missing_file_is_noticed(tmp_path: Path) -> None:
 
 
 @pytest.mark.row("tubes:T7")
-async def test_a_file_of_somebody_else_is_refused(tmp_path: Path) -> None:
+async def test_foreign_segment_is_refused(tmp_path: Path) -> None:
     await write(tmp_path, 5)
 
     def header(change: Callable[[LogHeader], bytes]) -> None:
@@ -155,7 +155,7 @@ async def test_a_file_of_somebody_else_is_refused(tmp_path: Path) -> None:
     assert (error.what, error.found, error.expected) == ("file number", 7, 1)
 
 
-async def test_a_newer_format_is_refused_with_both_numbers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_newer_format_error_reports_both_versions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as newer:
         newer.setattr("actors.tubes._wal._records.LOG_FORMAT", 2)
         await write(tmp_path, 5)
@@ -189,8 +189,8 @@ async def test_an_unknown_kind_of_record_is_refused(tmp_path: Path, monkeypatch:
 
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("data", [b"", bytes(10), bytes(4096), b"tubeslog", b"tubeslog\1\0\0\0" + bytes(4000)])
-async def test_a_file_that_was_being_made_is_nothing(tmp_path: Path, data: bytes) -> None:
-    """A process was killed just then, with no log before it, or with one."""
+async def test_partially_created_segment_is_ignored(tmp_path: Path, data: bytes) -> None:
+    """The process is killed while creating either the first or a later segment."""
     (tmp_path / "log.1").write_bytes(data)
     async with playing(FILES, SETTINGS, tmp_path) as harness:
         await harness.put(b"first")
@@ -207,13 +207,13 @@ async def test_other_files_are_left_alone(tmp_path: Path) -> None:
     assert (tmp_path / "log.txt").read_bytes() == b"b"
 
 
-async def test_a_directory_that_is_not_there_is_an_error_of_the_disk(tmp_path: Path) -> None:
+async def test_missing_directory_is_an_io_error(tmp_path: Path) -> None:
     with pytest.raises(LogFailed) as caught:
         found(tmp_path / "nowhere")
     assert isinstance(caught.value.__cause__, FileNotFoundError)
 
 
-async def test_no_body_can_be_taken_for_the_log(tmp_path: Path) -> None:
+async def test_job_body_cannot_forge_a_record(tmp_path: Path) -> None:
     """A client puts a copy of the log into a job; then the record of that job is torn."""
     await write(tmp_path, 3, close=False)
     copy = (tmp_path / "log.1").read_bytes()[HEADER_SIZE:900]

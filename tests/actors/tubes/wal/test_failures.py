@@ -1,4 +1,4 @@
-"""Whatever call fails, and however far it gets: what was promised is found by the next owner, and stays."""
+"""Committed changes survive a failure at any point of any file operation."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SETTINGS = LogSettings("always", 4096)
 
 
 async def play_until_failure(cut: PowerCut, layer: FailingFiles, plays: list[LogHarness]) -> bool:
-    """Work; true if the log has failed."""
+    """Run a workload and return whether the log failed."""
     cause: BaseException | None = None
     try:
         async with playing(layer, SETTINGS, cut=cut) as harness:
@@ -38,7 +38,7 @@ async def play_until_failure(cut: PowerCut, layer: FailingFiles, plays: list[Log
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("when", ["before", "torn", "after"])
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
-async def test_a_call_that_fails(
+async def test_committed_changes_survive_any_io_failure(
     code: int, when: Literal["before", "torn", "after"], autojump_clock: trio.abc.Clock
 ) -> None:
     failed = number = 0
@@ -65,7 +65,7 @@ async def test_a_call_that_fails(
 
 
 @pytest.mark.row("tubes:H13")
-async def test_a_log_that_has_failed_promises_nothing_more(autojump_clock: trio.abc.Clock) -> None:
+async def test_failed_log_commits_nothing_more(autojump_clock: trio.abc.Clock) -> None:
     layer = FailingFiles(PowerCut().layer(), 3, errno=errno.EIO, only={"write"}, times=None)
     log, saved = open_at(layer, LogSettings("never", 4096))
     harness = LogHarness(log, saved)
@@ -85,7 +85,7 @@ async def test_a_log_that_has_failed_promises_nothing_more(autojump_clock: trio.
 
 
 async def play_on(harness: LogHarness) -> None:
-    """One job is written, the next one is not."""
+    """Write one job successfully and fail on the next."""
     await harness.put(b"good")
     await harness.settled()
     await harness.put(b"bad")

@@ -1,4 +1,4 @@
-"""Logs of format 1 can be read for ever, and are written as they were."""
+"""Log format 1 stays readable and is written byte for byte the same."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ JOBS = [
 
 
 async def write(directory: Path) -> None:
-    """All kinds of records, in two files."""
+    """Write every record kind, across two segments."""
     async with playing(LocalFiles(), LogSettings("always", 4096), directory) as harness:
         store, guest, log = harness.store, harness.guest, harness.log
         store.put(store.get_or_create(b"a"), 2**32 - 1, 0, 1, bytes(range(256)) * 8)
@@ -64,7 +64,7 @@ async def test_a_log_of_format_1_is_read(tmp_path: Path) -> None:
     assert LOG_FORMAT == 1
 
 
-async def test_a_log_is_written_as_it_was(
+async def test_written_bytes_match_format_1(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.abc.Clock
 ) -> None:
     salts = iter(range(0x0123456789ABCDEF, 2**64, 2**60))

@@ -1,4 +1,4 @@
-"""A full disk refuses what is new, loses nothing that was accepted, and never keeps a job from being deleted."""
+"""On a full disk, puts are refused, accepted jobs are kept, and deletes always succeed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SETTINGS = LogSettings("always", 8192)
 
 
 async def fill(harness: LogHarness, size: int) -> int:
-    """Put jobs until one is refused, and return how many there were room for."""
+    """Put jobs until one is refused, and return the number accepted."""
     number = 0
     while await harness.log.wait_for_space(size + 1) or harness.log.admits(size + 1):
         job = harness.store.put(harness.store.get_or_create(b"a"), 5, 0, 60, b"x" * size)
@@ -61,7 +61,7 @@ async def test_a_full_disk(size: int, autojump_clock: trio.abc.Clock) -> None:
 
 
 @pytest.mark.row("tubes:H13")
-async def test_what_cannot_be_written_is_not_done(autojump_clock: trio.abc.Clock) -> None:
+async def test_change_is_refused_without_log_space(autojump_clock: trio.abc.Clock) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 60_000)
     async with playing(disk.layer(), SETTINGS) as harness:
         store, guest = harness.store, harness.guest
@@ -118,8 +118,8 @@ async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.C
     assert accepted > 500
 
 
-async def test_what_is_deleted_makes_room_at_once(autojump_clock: trio.abc.Clock) -> None:
-    """The files that hold it hold other jobs too, which must move first."""
+async def test_deleting_jobs_frees_space_immediately(autojump_clock: trio.abc.Clock) -> None:
+    """The segments also contain live jobs, which compaction must relocate first."""
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 200_000)
     async with playing(disk.layer(), SETTINGS) as harness:
         first = await fill(harness, 500)
@@ -132,7 +132,7 @@ async def test_what_is_deleted_makes_room_at_once(autojump_clock: trio.abc.Clock
     check(disk, harness)
 
 
-async def test_a_log_begins_on_a_full_disk_and_waits_for_room(tmp_path: Path, autojump_clock: trio.abc.Clock) -> None:
+async def test_log_opens_on_a_full_disk_and_waits_for_space(tmp_path: Path, autojump_clock: trio.abc.Clock) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 100)
     async with playing(disk.layer(), SETTINGS) as harness:
         assert not await harness.log.wait_for_space(10)

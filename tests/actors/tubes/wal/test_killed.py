@@ -1,4 +1,4 @@
-"""A process that is killed while it writes, on a real file system, many times over."""
+"""Repeated SIGKILL of a writing process on a real file system."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ._writer import LABEL
 
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("policy", ["always", "seconds", "never"])
-def test_nothing_that_was_told_is_lost(tmp_path: Path, policy: str) -> None:
+def test_acknowledged_changes_survive_sigkill(tmp_path: Path, policy: str) -> None:
     kept: set[int] = set()  # put, and never to be deleted
     gone: set[int] = set()
     for lines in (1, 40, 700, 3000):

@@ -1,4 +1,4 @@
-"""What the log has promised outlives a power cut at any moment, under every policy. And mistakes would be found."""
+"""Power loss at every point under each fsync policy, plus injected bugs that these checks must detect."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ SETTINGS = {
 
 
 def recover(layer: FileLayer) -> frozenset[Kept]:
-    """What the next owner finds."""
+    """Return the jobs that a restarted owner recovers."""
     log, saved = open_at(layer, SETTINGS["always"])
     log._close_files()
     return all_kept(saved)
 
 
 async def work(harness: LogHarness, steps: int, seed: int = 0) -> None:
-    """Random changes of few jobs, so that files come and go."""
+    """Change a few jobs at random, so that segments are created and deleted."""
     dice = Random(seed)
     store, guest = harness.store, harness.guest
     for _ in range(steps):
@@ -71,7 +71,7 @@ async def run(
 
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("policy", SETTINGS)
-async def test_a_power_cut_takes_nothing_that_was_promised(policy: str, autojump_clock: trio.abc.Clock) -> None:
+async def test_power_loss_respects_the_fsync_policy(policy: str, autojump_clock: trio.abc.Clock) -> None:
     cut = PowerCut()
     harness = await run(cut, policy)
     assert recover(cut.layer()) == harness.recorder.history[-1]
@@ -81,7 +81,7 @@ async def test_a_power_cut_takes_nothing_that_was_promised(policy: str, autojump
 
 
 @pytest.mark.row("tubes:H13")
-async def test_what_was_written_outlives_the_process_without_any_sync(autojump_clock: trio.abc.Clock) -> None:
+async def test_writes_survive_a_process_crash_without_fsync(autojump_clock: trio.abc.Clock) -> None:
     for policy in SETTINGS:
         cut = PowerCut()
         async with playing(cut.layer(), SETTINGS[policy]) as harness:
@@ -104,14 +104,12 @@ async def found_out(cut: PowerCut, harness: LogHarness) -> None:
 
 @pytest.mark.parametrize("policy", SETTINGS)
 @pytest.mark.parametrize("forgotten", ["sync", "sync_directory"])
-async def test_a_log_that_forgets_to_sync_is_found_out(
-    policy: str, forgotten: str, autojump_clock: trio.abc.Clock
-) -> None:
+async def test_missing_fsync_is_detected(policy: str, forgotten: str, autojump_clock: trio.abc.Clock) -> None:
     cut = PowerCut()
     await found_out(cut, await run(cut, policy, without(cut.layer(), forgotten)))
 
 
-async def test_a_log_that_tells_before_the_sync_is_found_out(autojump_clock: trio.abc.Clock) -> None:
+async def test_acknowledgment_before_fsync_is_detected(autojump_clock: trio.abc.Clock) -> None:
     cut = PowerCut()
     async with playing(cut.layer(), SETTINGS["never"], cut=cut) as harness:
         harness.log.on_commit = lambda: harness.recorder.promise(harness.log.durable)
@@ -119,7 +117,7 @@ async def test_a_log_that_tells_before_the_sync_is_found_out(autojump_clock: tri
     await found_out(cut, harness)
 
 
-async def test_a_log_that_syncs_only_with_the_next_write_is_found_out(
+async def test_missing_periodic_fsync_is_detected(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.abc.Clock
 ) -> None:
     async def do_nothing(*args: object) -> None:
@@ -131,10 +129,10 @@ async def test_a_log_that_syncs_only_with_the_next_write_is_found_out(
 
 
 @pytest.mark.parametrize("policy", ["seconds", "never"])
-async def test_a_log_that_removes_old_files_too_early_is_found_out(
+async def test_premature_segment_deletion_is_detected(
     policy: str, monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.abc.Clock
 ) -> None:
-    """Before what replaces them is on the disk."""
+    """The bug deletes segments before their relocated jobs are fsynced."""
     make_durable = SlotLog._make_durable
 
     async def later(log: SlotLog, wanted: int) -> bool:

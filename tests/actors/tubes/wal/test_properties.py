@@ -1,4 +1,4 @@
-"""Any changes, any files, any number of restarts: the jobs in the log are those in the store."""
+"""Property test: the replayed log matches the store after any changes and restarts."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ async def step(harness: LogHarness, action: str, number: int, data: bytes) -> No
     size=st.sampled_from([4096, 9000]),
 )
 @settings(max_examples=60, deadline=None)
-def test_what_is_in_the_store_is_in_the_log(
+def test_replayed_log_matches_the_store(
     lives: list[tuple[list[tuple[str, int, bytes]], bool]], policy: float, size: int
 ) -> None:
     options = LogSettings(policy, size)

@@ -1,4 +1,4 @@
-"""Times go on while nobody runs, and what is written is on the disk in time."""
+"""Delays across downtime, and completion of the log's blocking calls."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SETTINGS = LogSettings("always", 4096)
 
 
 @pytest.mark.row("tubes:H13")
-async def test_a_delay_goes_on_while_the_server_is_down(autojump_clock: trio.abc.Clock) -> None:
+async def test_delay_elapses_while_the_server_is_down(autojump_clock: trio.abc.Clock) -> None:
     cut = PowerCut()
     async with playing(cut.layer(), SETTINGS) as harness:
         await trio.sleep(100)
@@ -36,8 +36,8 @@ async def test_a_delay_goes_on_while_the_server_is_down(autojump_clock: trio.abc
     log._close_files()
 
 
-async def test_work_is_waited_for_whatever_the_lane_says(autojump_clock: trio.abc.Clock) -> None:
-    """A lane gives up the wait, and not the closure; one that is full takes it later."""
+async def test_blocking_call_completes_despite_lane_errors(autojump_clock: trio.abc.Clock) -> None:
+    """A lane timeout does not stop the call, and a full lane is retried."""
     refusals = [LaneFull("storage_io", "work", 1), LaneQueueTimedOut("storage_io", "work", 1.0, False)]
 
     async def finish(fn: Callable[..., Any]) -> None:
@@ -58,7 +58,7 @@ async def test_work_is_waited_for_whatever_the_lane_says(autojump_clock: trio.ab
     assert not refusals
 
 
-async def test_work_that_never_began_is_refused() -> None:
+async def test_rejected_blocking_call_raises() -> None:
     async def closed(fn: Callable[..., Any], *args: Any) -> Any:
         raise LaneClosed("storage_io", "work", "owner")
 
@@ -66,7 +66,7 @@ async def test_work_that_never_began_is_refused() -> None:
         await run_to_completion(closed, lambda: None)
 
 
-async def test_work_that_fails_late_fails() -> None:
+async def test_late_failure_of_a_blocking_call_propagates() -> None:
     def fail() -> None:
         raise OSError(5, "broken")
 
