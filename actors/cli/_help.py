@@ -8,6 +8,8 @@ import sys
 from collections.abc import Iterable
 from textwrap import fill, wrap
 
+from actors._command_errors import fail as fail
+
 MAX_WIDTH = 110
 """Maximum width of a help page, in columns."""
 
@@ -53,12 +55,6 @@ def section(title: str, rows: Iterable[tuple[str, str]]) -> str:
 def page(*parts: str) -> str:
     """Join the non-empty parts with blank lines."""
     return "\n\n".join(part for part in parts if part)
-
-
-def fail(command: str, problem: str, status: int) -> int:
-    """Print a one-line error to standard error and return `status`."""
-    print(f"tenure {command}".rstrip() + f": {' '.join(problem.splitlines())}", file=sys.stderr)
-    return status
 
 
 def usage_error(command: str, problem: str) -> int:

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     )
     from ._frontend._frontend import Connect as Connect
     from ._metrics import TubeMetrics as TubeMetrics
+    from ._program._dispatch import run_command_ as run_command_
     from ._server import Drain as Drain, GetAddresses as GetAddresses, TubeServer as TubeServer
     from ._settings import TubeSettings as TubeSettings
     from ._worker import TubeWorker as TubeWorker

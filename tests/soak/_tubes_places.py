@@ -25,7 +25,7 @@ from actors import ActorCrashed, ActorStopped, System
 from actors.testing import FaultPlan, eventually, open_test_system
 from actors.tubes import TubeClient
 from actors.tubes._datadir import _fence
-from actors.tubes._offline._check import survey
+from actors.tubes._offline._check import check_directory
 from actors.tubes._owner import _owner, _slot, _slots
 from lifecycle import FileData, LocalFiles, OpenFile
 from tests.actors.tubes.server._programs import children_of
@@ -225,7 +225,7 @@ class RealPlace:
 
     def check(self) -> None:
         """The directory of a server that has ended well is whole, and has nothing that was finished."""
-        found = survey(LocalFiles(), self.directory)
+        found = check_directory(LocalFiles(), self.directory)
         if found.problem is not None or any(slot.damage or slot.jobs for slot in found.slots):
             self.ledger.wrong(f"the directory is not as the server should have left it: {found}"[:2000])
 

@@ -6,9 +6,15 @@ integer seconds, and tube names are raw bytes.
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from lifecycle._util._struct import Struct
+
+# The error replies that the parser produces.
+BAD_FORMAT: Final = b"BAD_FORMAT\r\n"
+UNKNOWN_COMMAND: Final = b"UNKNOWN_COMMAND\r\n"
+EXPECTED_CRLF: Final = b"EXPECTED_CRLF\r\n"
+JOB_TOO_BIG: Final = b"JOB_TOO_BIG\r\n"
 
 
 class Put(Struct, frozen=True, gc=False, array_like=True, tag=True):

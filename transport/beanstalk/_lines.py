@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Final
 from lifecycle._util._struct import Struct
 
 from ._commands import (
+    BAD_FORMAT,
+    UNKNOWN_COMMAND,
     Bury,
     Delete,
     Ignore,
@@ -39,7 +41,6 @@ from ._commands import (
     Use,
     Watch,
 )
-from ._replies import BAD_FORMAT, UNKNOWN_COMMAND
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

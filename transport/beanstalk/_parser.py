@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from ._commands import Put, Refused, RefusedPut
+from ._commands import BAD_FORMAT, EXPECTED_CRLF, JOB_TOO_BIG, Put, Refused, RefusedPut
 from ._lines import PutHeader, read_line
-from ._replies import BAD_FORMAT, EXPECTED_CRLF, JOB_TOO_BIG
 
 if TYPE_CHECKING:
     from ._commands import Command

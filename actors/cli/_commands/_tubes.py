@@ -1,25 +1,11 @@
-"""`tenure tubes`: parse the options, open the socket and start the server.
-
-The socket listens before Trio is imported, so early clients wait in the backlog until recovery finishes. The data
-directory is validated first, so a server that cannot start never accepts connections.
-"""
+"""Options and help for `tenure tubes`. The implementation is in `actors.tubes`."""
 
 from __future__ import annotations
 
-import os
-import signal
-import sys
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any
 
-from actors.cli._help import fail
 from actors.cli._parser import Parser, integer
-
-if TYPE_CHECKING:
-    import argparse
-    import socket
-
-    from actors.tubes import TubeSettings
-    from actors.tubes._listen import Arrivals
+from actors.tubes import run_command_
 
 DESCRIPTION = """\
 The single-letter options are the same as beanstalkd's."""
@@ -39,11 +25,6 @@ OFFLINE = {
 }
 """Subcommands that need no running server."""
 
-MIN_FILE_SIZE, MAX_FILE_SIZE, MAX_JOB_SIZE = 2**16, 2**31, 2**30
-
-CANNOT_LISTEN = 111
-"""The exit status that beanstalkd uses for this error."""
-
 
 def run(arguments: list[str]) -> int:
     """Run `tenure tubes` and return its exit status."""
@@ -55,113 +36,7 @@ def run(arguments: list[str]) -> int:
     options = command.parse(arguments)
     if options.claim_in is not None and options.directory is None:
         command.error("--claim-in requires -b DIR")
-    _clamp_options(options)
-    if options.directory is not None:
-        status = _check_directory(options)
-        if status:
-            return status
-    from actors.tubes._listen import BACKLOG, Arrivals, close, inherited, listen
-
-    try:
-        backlog = BACKLOG if options.claim_in is None else None  # a standby must not accept connections
-        listeners = inherited() or [listen(options.host, options.port, backlog=backlog)]
-    except OSError as error:
-        problem = error.strerror or error
-        return fail("tubes", f"cannot listen on {options.host} port {options.port}: {problem}", CANNOT_LISTEN)
-    if options.user is not None and (refusal := _drop_privileges(options.user)):
-        for listener in listeners:
-            close(listener)
-        return fail("tubes", f"cannot run as user {options.user!r}: {refusal}", 2)
-    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR1})  # fatal until its handler is installed
-    return _serve(options, listeners, Arrivals(listeners))
-
-
-def _clamp_options(options: argparse.Namespace) -> None:
-    """Accept, with a warning, the values that beanstalkd accepts and this server cannot use."""
-    warnings = ["-c and -n are ignored: the log is always compacted"] if options.obsolete else []
-    if options.max_job_size > MAX_JOB_SIZE:
-        options.max_job_size = MAX_JOB_SIZE
-        warnings.append(f"maximum job size (-z) lowered to {MAX_JOB_SIZE} bytes")
-    if not MIN_FILE_SIZE <= options.file_size <= MAX_FILE_SIZE:
-        options.file_size = min(max(options.file_size, MIN_FILE_SIZE), MAX_FILE_SIZE)
-        warnings.append(f"log file size (-s) set to {options.file_size} bytes")
-    for warning in warnings:
-        sys.stderr.write(f"tenure tubes: {warning}\n")
-
-
-def _serve(options: argparse.Namespace, listeners: list[socket.socket], arrivals: Arrivals) -> NoReturn:
-    import logging
-
-    from ._tubes_server import serve
-
-    verbose: int = options.verbose
-    levels = (logging.WARNING, logging.INFO, logging.DEBUG)
-    logging.basicConfig(level=levels[min(verbose, 2)], format="%(asctime)s %(levelname)s %(message)s")
-    claim = None if options.claim_in is None else (options.claim_in, options.claim_ttl)
-    status = serve(_settings(options), listeners, arrivals, options.processes, claim)
-    # Shutdown is complete. Skip interpreter teardown, which takes longer than starting the next server.
-    logging.shutdown()
-    sys.stdout.flush()
-    os._exit(status)
-
-
-def _check_directory(options: argparse.Namespace) -> int:
-    """Validate the data directory without modifying its data. Return an exit status."""
-    from pathlib import Path
-
-    from actors.tubes import TubesError
-    from actors.tubes._datadir._directory import look, try_directory
-    from lifecycle import LocalFiles
-
-    try:  # no trial lock for a standby, which waits, or before -u, where root would own the lock file
-        check = try_directory if options.claim_in is None and options.user is None else look
-        check(LocalFiles(), Path(options.directory), options.slots)
-    except TubesError as error:
-        return fail("tubes", str(error), 2)
-    return 0
-
-
-def _settings(options: argparse.Namespace) -> TubeSettings:
-    from pathlib import Path
-
-    from actors.tubes import TubeSettings
-
-    sync: Any = options.sync / 1000 if options.sync else "always"
-    return TubeSettings(
-        slots=options.slots,
-        directory=None if options.directory is None else Path(options.directory),
-        sync="never" if options.sync is None else sync,
-        file_size=options.file_size,
-        max_job_size=options.max_job_size,
-        max_connections=options.connections,
-        stall_timeout=options.stall,
-        max_memory=options.max_memory,
-        max_reserves=options.max_reserves,
-        verbosity=min(options.verbose, 2),
-    )
-
-
-def _drop_privileges(user: str) -> str | None:
-    """Drop privileges to a user and its primary group. Returns the reason if the server cannot run as that user."""
-    import pwd
-    from importlib.util import find_spec
-
-    # Python imports modules on demand, so an unreadable installation would fail at an arbitrary later moment.
-    specs = [find_spec(name) for name in ("actors", "leases", "lifecycle", "transport", "trio", "json")]
-    try:
-        entry = pwd.getpwnam(user)
-        if os.geteuid() == 0:
-            os.setgroups([])
-        os.setgid(entry.pw_gid)
-        os.setuid(entry.pw_uid)
-    except KeyError:
-        return "no such user"
-    except OSError as error:
-        return f"{error.strerror}; -u requires root"
-    for spec in specs:
-        if spec is not None and spec.origin is not None and not os.access(spec.origin, os.R_OK):
-            return f"it cannot read {spec.origin}; install Python and Tenure where that user can read them"
-    return None
+    return run_command_("serve", options)
 
 
 def parser() -> Parser:

@@ -15,7 +15,7 @@ from actors.tubes._errors import TubeSettingsInvalid
 from lifecycle import LocalFiles
 from lifecycle._util._background import running
 
-from ._directory import look, open_directory
+from ._directory import inspect_directory, open_directory
 from ._fence import Fence, FencedFiles
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ async def claim_slots(
     directory = settings.directory
     if directory is None:
         raise TubeSettingsInvalid(("directory is required for claim_slots",))
-    topology = await trio.to_thread.run_sync(look, LocalFiles(), directory, settings.slots)
+    topology = await trio.to_thread.run_sync(inspect_directory, LocalFiles(), directory, settings.slots)
     if topology is None:
         async with _hold(leases, "tubes/new", directory, ttl) as fence:
             files = FencedFiles(LocalFiles(), fence)
@@ -67,7 +67,7 @@ async def claim_slots(
 
 def _initialize(files: FencedFiles, directory: Path, slots: int) -> Topology:
     """Initialize the directory unless another server already has. Its cluster ID names the claim."""
-    topology = look(files, directory, slots)
+    topology = inspect_directory(files, directory, slots)
     if topology is None:
         with open_directory(files, directory, slots) as made:
             topology = made.topology

@@ -152,7 +152,7 @@ def lock_for_reading(files: FileLayer, path: Path) -> Generator[None]:
             yield
 
 
-def look(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> Topology | None:
+def inspect_directory(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> Topology | None:
     """Validate a data directory and return its topology, or None if it is empty.
 
     Read-only. Raises the same errors as `open_directory`.
@@ -186,16 +186,16 @@ def look(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> 
 def _inspect_for_open(
     files: FileLayer, path: Path, wanted: int | Topology | None, fill: Callable[[Topology], int] | None
 ) -> Topology | None:
-    topology = look(files, path, wanted)
+    topology = inspect_directory(files, path, wanted)
     if topology is not None and fill is not None:
         raise DirectoryRefused(path, "it is already a data directory; use an empty directory")
     return topology
 
 
-def try_directory(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> None:
+def check_can_open(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> None:
     """Check that `open_directory` would succeed, including its lock, without initializing the directory."""
     with _wrap_io_errors(path):
-        if look(files, path, wanted) is not None:
+        if inspect_directory(files, path, wanted) is not None:
             _lock(files, files.resolve(path), None).release()
 
 

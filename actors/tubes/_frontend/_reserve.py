@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
+from actors.tubes import _replies as protocol
 from actors.tubes._owner._messages import (
     AddWaiter,
     ClaimJob,
@@ -22,7 +23,7 @@ from actors.tubes._owner._messages import (
     RemoveWaiter,
     Served,
 )
-from transport.beanstalk import ReserveWithTimeout, _replies as protocol
+from transport.beanstalk import ReserveWithTimeout
 
 from ._owner_client import CloseConnection
 

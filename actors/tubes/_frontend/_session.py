@@ -10,6 +10,7 @@ import trio
 from actors._core._actor import Actor
 from actors._errors import ActorCrashed, ActorStopped
 from actors._mailbox._settings import Mailbox
+from actors.tubes import _replies as protocol
 from actors.tubes._owner._messages import SessionEvent, StopUsing
 from transport.beanstalk import (
     CommandParser,
@@ -24,7 +25,6 @@ from transport.beanstalk import (
     Stats,
     Use,
     Watch,
-    _replies as protocol,
 )
 
 from ._owner_client import CloseConnection, OwnerClient

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from actors._errors import ActorCrashed
+from actors.tubes import _replies as protocol
 from actors.tubes._owner._messages import GetStats
-from transport.beanstalk import _replies as protocol
 
 if TYPE_CHECKING:
     from actors.tubes._owner._messages import OwnerStats

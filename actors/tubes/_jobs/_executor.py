@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, final
 
+from actors.tubes import _replies as protocol
 from transport.beanstalk import (
     Bury,
     Delete,
@@ -27,7 +28,6 @@ from transport.beanstalk import (
     Touch,
     Use,
     Watch,
-    _replies as protocol,
 )
 
 if TYPE_CHECKING:

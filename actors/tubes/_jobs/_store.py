@@ -6,7 +6,7 @@ across all its watched tubes. A requeued job therefore regains its original posi
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, final
+from typing import TYPE_CHECKING, Literal, Protocol, final
 
 from ._job import ID_MASK, Job, rank
 from ._job_queues import JobQueues
@@ -20,9 +20,31 @@ if TYPE_CHECKING:
     from actors.tubes._datadir._ids import IdSequences
     from actors.tubes._limits import JobMemory
 
-    from ._journal import Journal
     from ._saved_job import SavedJob
     from ._tube import ClientState
+
+
+class Journal(Protocol):
+    """A synchronous recorder of job changes, called after each change. Writes and fsyncs happen later."""
+
+    def admits(self, size: int) -> bool:
+        """Return whether there is space for a new job with `size` bytes of tube name and body.
+
+        A size of 0 asks about a state change. Space for deletions is always available.
+        """
+        ...
+
+    def put(self, job: Job) -> None:
+        """Record a new job."""
+        ...
+
+    def change(self, job: Job) -> None:
+        """Record a change of state or priority."""
+        ...
+
+    def delete(self, job: Job) -> None:
+        """Record a deletion."""
+        ...
 
 
 @final

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, final
 
 import attrs
 
-from actors.tubes._datadir._directory import IDS, SLOTS, lock_for_reading, look, read_topology, slot_path
+from actors.tubes._datadir._directory import IDS, SLOTS, inspect_directory, lock_for_reading, read_topology, slot_path
 from actors.tubes._datadir._ids_file import FIRST_ID, read_ids
 from actors.tubes._errors import DirectoryFailed, DirectoryOfBeanstalkd, DirectoryRefused, TubesError
 from actors.tubes._wal._files import LogDirectory
@@ -55,12 +55,12 @@ class DirectoryReport:
     """The first error that prevents a server from starting, or None."""
     topology: Topology | None
     """None if it cannot be read."""
-    following: int
+    next_id: int
     """The first unused job ID, according to the readable data."""
     slots: list[SlotReport]
 
 
-def survey(files: FileLayer, path: Path) -> DirectoryReport:
+def check_directory(files: FileLayer, path: Path) -> DirectoryReport:
     """Check a data directory and read its jobs. Needs about twice as much memory as serving it.
 
     Raises `DirectoryRefused` if the path is not a data directory, `DirectoryOfBeanstalkd`, `DirectoryTaken` if a server
@@ -69,7 +69,7 @@ def survey(files: FileLayer, path: Path) -> DirectoryReport:
     problem: str | None = None
     topology: Topology | None = None
     try:
-        if look(files, path) is None:
+        if inspect_directory(files, path) is None:
             raise DirectoryRefused(path, "it is empty")
         topology = read_topology(files, path)
     except (DirectoryRefused, DirectoryOfBeanstalkd, DirectoryFailed):
@@ -80,10 +80,10 @@ def survey(files: FileLayer, path: Path) -> DirectoryReport:
         if topology is None:
             topology = _try_topology(files, path)
         slots = [_check_slot(files, path, slot, topology) for slot in _slots(files, path)]
-        following = _following(files, path, topology, slots)
+        next_id = _next_id(files, path, topology, slots)
     if problem is None:
         problem = next((slot.problem for slot in slots if slot.problem is not None), None)
-    return DirectoryReport(path, problem, topology, following, slots)
+    return DirectoryReport(path, problem, topology, next_id, slots)
 
 
 def _try_topology(files: FileLayer, path: Path) -> Topology | None:
@@ -120,12 +120,12 @@ def _check_slot(files: FileLayer, path: Path, slot: int, topology: Topology | No
     return SlotReport(slot, problem, jobs, found.files, found.records, found.damage, lost, found.replay.highest)
 
 
-def _following(files: FileLayer, path: Path, topology: Topology | None, slots: list[SlotReport]) -> int:
+def _next_id(files: FileLayer, path: Path, topology: Topology | None, slots: list[SlotReport]) -> int:
     highest = max((slot.highest for slot in slots), default=0)
     mark = FIRST_ID
     if topology is not None:
         try:
             mark = read_ids(files, path / IDS, topology)
         except (TubesError, OSError):
-            pass  # already reported by `look`
+            pass  # already reported by `inspect_directory`
     return max(mark, highest + 1)

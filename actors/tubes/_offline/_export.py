@@ -50,10 +50,10 @@ class _ExportedJob(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=Tru
     kicks: UInt32 = 0
 
 
-def encode_export(jobs: Collection[SavedJob], following: int) -> Iterator[bytes]:
-    """Yield the export file in chunks. Jobs must have Unix timestamps; `following` is the first unused ID."""
+def encode_export(jobs: Collection[SavedJob], next_id: int) -> Iterator[bytes]:
+    """Yield the export file in chunks. Jobs must have Unix timestamps; `next_id` is the first unused ID."""
     encode = msgspec.json.Encoder().encode
-    piece = bytearray(encode(_ExportHeader(EXPORT_FORMAT, len(jobs), following)) + b"\n")
+    piece = bytearray(encode(_ExportHeader(EXPORT_FORMAT, len(jobs), next_id)) + b"\n")
     for job in jobs:
         piece += encode(
             _ExportedJob(

@@ -46,7 +46,7 @@ class Source:
 
     jobs: Mapping[int, SavedJob]
     """Jobs by ID, with Unix timestamps."""
-    following: int
+    next_id: int
     """The first unused job ID."""
     damage: tuple[Damage, ...] = ()
     """Unreadable regions of the source."""
@@ -85,7 +85,7 @@ def import_jobs(files: FileLayer, path: Path, source: Source, slots: int | None 
         for slot, jobs in enumerate(places):
             if jobs:
                 trio.run(_write_log, files, slot_path(path, slot), LogLabel(topology.fingerprint, slot), jobs)
-        return source.following
+        return source.next_id
 
     with open_directory(files, path, slots, fill=fill) as directory:
         return directory.topology

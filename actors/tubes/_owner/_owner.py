@@ -13,11 +13,11 @@ from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Terminated
 from actors._mailbox._settings import Mailbox
+from actors.tubes import _replies as protocol
 from actors.tubes._jobs._executor import CommandExecutor, reserved
 from actors.tubes._jobs._store import TubeStore
 from actors.tubes._jobs._tube import ClientState
 from lifecycle._lanes._draining import DrainingLane
-from transport.beanstalk import _replies as protocol
 
 from ._admission import WriteAdmission
 from ._messages import (

@@ -55,7 +55,7 @@ def open_header(file: OpenFile, number: int, label: LogLabel) -> LogHeader | Non
         raise LogTooNew(file.path, header, LOG_FORMAT)
     if header.label.fingerprint != label.fingerprint:
         found, wanted = header.label.fingerprint.hex(), label.fingerprint.hex()
-        raise LogForeign(file.path, 0, "topology", found, wanted)
+        raise LogForeign(file.path, 0, "the topology", found, wanted)
     if header.label.slot != label.slot:
         raise LogForeign(file.path, 0, "slot", header.label.slot, label.slot)
     if header.number != number:

@@ -24,7 +24,7 @@ from actors.tubes import (
     TopologyMissing,
     TubesError,
 )
-from actors.tubes._datadir._directory import DataDirectory, lock_slot, look, open_directory
+from actors.tubes._datadir._directory import DataDirectory, inspect_directory, lock_slot, open_directory
 from actors.tubes._datadir._topology import Topology, new_topology
 from actors.tubes._datadir._topology_file import encode_topology
 from lifecycle import FileLayer, LocalFiles
@@ -449,5 +449,5 @@ def test_failed_initialization_can_be_retried(tmp_path: Path, when: Any) -> None
             break
         with open_directory(FILES, path, 2) as directory:
             assert directory.topology.slots == 2
-        assert look(FILES, path) is not None
+        assert inspect_directory(FILES, path) is not None
     assert number > 20

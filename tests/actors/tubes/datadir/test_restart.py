@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from actors.tubes import TubeClient
-from actors.tubes._datadir._directory import look
+from actors.tubes._datadir._directory import inspect_directory
 from actors.tubes._datadir._ids import ID_BLOCK_SIZE
 from lifecycle import LocalFiles
 from tools.conformance import ROOT
@@ -64,7 +64,7 @@ async def test_another_process_has_every_tube_in_the_same_slot(place: Path) -> N
         for name in names:
             await client.use(name)
             await client.put(name.encode())
-    topology = look(LocalFiles(), place / "data")
+    topology = inspect_directory(LocalFiles(), place / "data")
     assert topology is not None
     for slot in range(SLOTS):
         log = (place / "data" / "slots" / str(slot) / "log.1").read_bytes()
@@ -75,7 +75,7 @@ async def test_another_process_has_every_tube_in_the_same_slot(place: Path) -> N
         for name in names:
             await client.watch(name)
         assert [(await client.reserve(0)).body for _ in names] == [name.encode() for name in names]
-    assert look(LocalFiles(), place / "data") == topology
+    assert inspect_directory(LocalFiles(), place / "data") == topology
 
 
 @pytest.mark.row("tubes:H1")

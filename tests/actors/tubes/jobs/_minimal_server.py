@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import trio
 import trio.testing
 
+from actors.tubes import _replies as protocol
 from actors.tubes._jobs._tube import ClientState
 from tests.actors.tubes._invariants import check
 from transport.beanstalk import (
@@ -17,7 +18,6 @@ from transport.beanstalk import (
     ListTubesWatched,
     ListTubeUsed,
     Quit,
-    _replies as protocol,
 )
 
 from ._kit import StoreHarness

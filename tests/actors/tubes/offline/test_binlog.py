@@ -146,7 +146,7 @@ def write(path: Path, number: int, *records: bytes, version: int = 7) -> None:
         (struct.pack("<i", -5) + bytes(100), "invalid tube name length -5"),
         (record(0), "invalid job ID 0 or state 1"),
         (record(3, state=9), "invalid job ID 3 or state 9"),
-        (record(3, name=b"a b"), "b'a b' is no name of a tube"),
+        (record(3, name=b"a b"), "invalid tube name b'a b'"),
         (record(3, b"long" * 500)[:1000], "truncated job body"),
         (record(3)[:-1] + b"\t", "job body does not end with CRLF"),
     ],

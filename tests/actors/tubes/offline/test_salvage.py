@@ -14,7 +14,7 @@ from actors.tubes import DirectoryDamaged, DirectoryOfBeanstalkd, DirectoryRefus
 from actors.tubes._datadir._directory import open_directory
 from actors.tubes._errors import ImportRefused, ImportStopped
 from actors.tubes._jobs._saved_job import SavedJob
-from actors.tubes._offline._check import survey
+from actors.tubes._offline._check import check_directory
 from actors.tubes._offline._export import decode_export, encode_export
 from actors.tubes._offline._import import Source, import_jobs, read_source
 from actors.tubes._offline._salvage import salvage
@@ -53,7 +53,7 @@ def without_file(jobs: dict[int, SavedJob]) -> dict[int, tuple[Any, ...]]:
 
 
 def found_in(path: Path) -> dict[int, SavedJob]:
-    return {number: job for slot in survey(FILES, path).slots for number, job in slot.jobs.items()}
+    return {number: job for slot in check_directory(FILES, path).slots for number, job in slot.jobs.items()}
 
 
 @pytest.fixture
@@ -66,9 +66,9 @@ def imported(tmp_path: Path) -> Path:
 
 def test_import_preserves_jobs_and_the_id_sequence(imported: Path) -> None:
     before = everything(imported)
-    found = survey(FILES, imported)
+    found = check_directory(FILES, imported)
     assert without_file(found_in(imported)) == without_file(make_jobs(300))
-    assert (found.problem, found.following) == (None, 1234)
+    assert (found.problem, found.next_id) == (None, 1234)
     assert all(slot.damage == slot.lost == [] for slot in found.slots)
     assert everything(imported) == before
     with open_directory(FILES, imported, 2) as directory:
@@ -82,7 +82,7 @@ def test_export_round_trip(imported: Path, tmp_path: Path) -> None:
     (tmp_path / "jobs").write_bytes(b"".join(encode_export(jobs.values(), 99)))
     source = read_source(FILES, tmp_path / "jobs")
     assert without_file(dict(source.jobs)) == without_file(jobs)
-    assert source.following == 301
+    assert source.next_id == 301
     (tmp_path / "other").mkdir()
     import_jobs(FILES, tmp_path / "other", source, 7)
     assert without_file(found_in(tmp_path / "other")) == without_file(jobs)
@@ -170,14 +170,14 @@ def damaged(path: Path, changes: dict[int, int], *, cut: int | None = None) -> N
 
 @pytest.mark.row("tubes:C6")
 def test_a_changed_byte_stops_the_server_and_costs_at_most_one_job(imported: Path) -> None:
-    before = survey(FILES, imported).slots[0].jobs
+    before = check_directory(FILES, imported).slots[0].jobs
     log = imported / "slots" / "0" / "log.1"
     good = log.read_bytes()
     used = len(good.rstrip(b"\0"))
     stopped = 0
     for place in random.Random(2).sample(range(used), 25):
         damaged(log, {place: 0x55})
-        found = survey(FILES, imported)
+        found = check_directory(FILES, imported)
         slot = found.slots[0]
         assert len(before.keys() - slot.jobs.keys()) <= 1
         assert slot.jobs.keys() <= before.keys()
@@ -188,14 +188,14 @@ def test_a_changed_byte_stops_the_server_and_costs_at_most_one_job(imported: Pat
         stopped += found.problem is not None
         log.write_bytes(good)
     assert stopped > 20  # what was written last may be taken for unfinished
-    assert survey(FILES, imported).problem is None
+    assert check_directory(FILES, imported).problem is None
 
 
 def test_the_salt_is_found_without_the_header(imported: Path) -> None:
-    before = survey(FILES, imported)
+    before = check_directory(FILES, imported)
     log = imported / "slots" / "1" / "log.1"
     damaged(log, dict.fromkeys(range(HEADER_SIZE), 0xFF))
-    found = survey(FILES, imported)
+    found = check_directory(FILES, imported)
     assert found.slots[1].jobs == before.slots[1].jobs
     assert found.slots[1].damage[0].problem == "corrupt file header"
     assert found.problem is not None
@@ -207,9 +207,9 @@ def test_jobs_can_be_read_without_any_other_file(imported: Path) -> None:
     for name in ("topology.json", "ids"):
         (imported / name).unlink()
         (imported / "slots" / "0" / "label").unlink(missing_ok=True)
-        found = survey(FILES, imported)
+        found = check_directory(FILES, imported)
         assert found.problem is not None
-        assert found.following == 301
+        assert found.next_id == 301
         assert without_file(found_in(imported)) == without_file(jobs)
 
 
@@ -217,7 +217,7 @@ def test_torn_write_is_not_corruption(imported: Path) -> None:
     log = imported / "slots" / "0" / "log.1"
     used = len(log.read_bytes().rstrip(b"\0"))
     damaged(log, {used + 20: 7, used + 30: 9})
-    found = survey(FILES, imported)
+    found = check_directory(FILES, imported)
     assert found.problem is None
     assert [one.file for one in found.slots[0].damage] == [log]
     assert found.slots[0].lost == []
@@ -260,13 +260,13 @@ async def test_a_missing_file_is_named(tmp_path: Path) -> None:
 
 def test_check_requires_an_offline_data_directory(imported: Path, tmp_path: Path) -> None:
     with open_directory(FILES, imported), pytest.raises(DirectoryTaken):
-        survey(FILES, imported)
+        check_directory(FILES, imported)
     shutil.copytree(imported, tmp_path / "copy", ignore=shutil.ignore_patterns(".tenure-lock"))
     with open_directory(FILES, imported):
-        assert survey(FILES, tmp_path / "copy").problem is None
+        assert check_directory(FILES, tmp_path / "copy").problem is None
     (tmp_path / "empty").mkdir()
     with pytest.raises(DirectoryRefused):
-        survey(FILES, tmp_path / "empty")
+        check_directory(FILES, tmp_path / "empty")
     (tmp_path / "empty" / "binlog.1").write_bytes(b"")
     with pytest.raises(DirectoryOfBeanstalkd):
-        survey(FILES, tmp_path / "empty")
+        check_directory(FILES, tmp_path / "empty")

@@ -85,7 +85,7 @@ class Served:
             store = owner._store
             store.advance(trio.current_time())
             check(store, owner._clients.values())
-            owner._settle()
+            owner._notify_clients()
             ids += store.jobs
             for name in store.tubes:
                 assert self.state.slot_of(name) == number, f"{name!r} is at owner {number}, and not its own"

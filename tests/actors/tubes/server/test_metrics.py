@@ -12,7 +12,7 @@ from actors import ActorError
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeClient, TubeMetrics, TubeServer, TubeSettingsInvalid, _metrics
 from lifecycle._metrics._label_limit import REST
-from tests._prometheus import FakeIdSequences, numbers_of
+from tests._prometheus import Numbers, numbers_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from actors import Ref, System
 
 
-def parsed(metrics: TubeMetrics) -> FakeIdSequences:
+def parsed(metrics: TubeMetrics) -> Numbers:
     text = metrics.page()[2]
     assert text == generate_latest(metrics)  # type: ignore[arg-type]  # it only calls `collect`
     return numbers_of(text, "tenure_tubes_", server=metrics._server)

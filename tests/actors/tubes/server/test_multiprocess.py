@@ -25,7 +25,7 @@ from actors.tubes import (
     TubeRefused,
     TubeTimedOut,
 )
-from actors.tubes._datadir._directory import lock_slot, look
+from actors.tubes._datadir._directory import inspect_directory, lock_slot
 from actors.tubes._multiprocess._ipc_connection import IpcConnection
 from lifecycle import LocalFiles
 
@@ -82,7 +82,7 @@ class ProcessGroup:
 
     def names(self) -> list[str]:
         """Return one tube name per slot, other than `default`."""
-        topology = look(LocalFiles(), self.directory)
+        topology = inspect_directory(LocalFiles(), self.directory)
         assert topology is not None
         found = {topology.slot_of(b"t%d" % number): f"t{number}" for number in range(100)}
         return [found[slot] for slot in range(SLOTS)]
@@ -279,7 +279,7 @@ async def test_owners_that_need_many_ids_at_the_same_time_get_them_without_a_gap
 async def test_handshake_rejects_a_different_topology(directory: Path) -> None:
     async with family(directory) as server:
         folder = ipc_directory(server.pid("owner-0"))
-        topology = look(LocalFiles(), server.directory)
+        topology = inspect_directory(LocalFiles(), server.directory)
         assert topology is not None
         for fingerprint, is_right in ((b"another", False), (topology.fingerprint, True)):
             told: list[bytes] = []

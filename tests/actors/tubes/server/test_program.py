@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from actors.cli._commands._tubes import _settings, parser
-from actors.cli._commands._tubes_server import _run
+from actors.cli._commands._tubes import parser
 from actors.testing import eventually
 from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig, TubeServer, TubeSettings
+from actors.tubes._program._serve import _run
+from actors.tubes._program._startup import _settings
 
 from ._programs import running
 from ._servers import outcome, waiting

@@ -27,13 +27,9 @@ NOT_IGNORED: Final = b"NOT_IGNORED\r\n"
 TIMED_OUT: Final = b"TIMED_OUT\r\n"
 DEADLINE_SOON: Final = b"DEADLINE_SOON\r\n"
 
-BAD_FORMAT: Final = b"BAD_FORMAT\r\n"
-UNKNOWN_COMMAND: Final = b"UNKNOWN_COMMAND\r\n"
 EXPECTED_CRLF: Final = b"EXPECTED_CRLF\r\n"
-JOB_TOO_BIG: Final = b"JOB_TOO_BIG\r\n"
 DRAINING: Final = b"DRAINING\r\n"
 OUT_OF_MEMORY: Final = b"OUT_OF_MEMORY\r\n"
-INTERNAL_ERROR: Final = b"INTERNAL_ERROR\r\n"
 
 
 def listing(names: Iterable[bytes]) -> bytes:

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, TypeAlias
 import trio
 
 from actors import StartFailed, open_system
-from actors.cli._help import fail
-from actors.tubes import Drain, TubesError, TubeServer
+from actors._command_errors import fail
+from actors.tubes._errors import TubesError
 from actors.tubes._listen import BACKLOG, close, name_of
+from actors.tubes._server import Drain, TubeServer
 from lifecycle import leaves
 from lifecycle._runtime._watchdog import DeadlineWatchdog
 
@@ -21,9 +22,9 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import AsyncIterator, Callable, Sequence
 
-    from actors.tubes import TubeSettings
     from actors.tubes._listen import Arrivals
     from actors.tubes._multiprocess._server import TubeProcesses
+    from actors.tubes._settings import TubeSettings
 
     ServerFactory: TypeAlias = Callable[[TubeSettings], TubeServer | TubeProcesses]
     Signals: TypeAlias = AsyncIterator[int]
@@ -84,7 +85,7 @@ async def _main(
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
         if claim is None:
             return await _run(partial(make, settings), listeners, signals)
-        from actors.tubes import claim_slots
+        from actors.tubes._datadir._claim import claim_slots
         from leases import open_leases
 
         where, ttl = claim
