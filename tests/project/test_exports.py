@@ -30,6 +30,7 @@ PACKAGES = (
     "leases.etcd",
     "leases.memory",
     "leases.payload",
+    "leases.sqlite",
     "transport",
     "transport.beanstalk",
     "transport.link",
