@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from actors.cli._help import fail
-from actors.cli._parser import Parser, integer
+from actors.cli._parser import Parser, number
 
 if TYPE_CHECKING:
     from ._page_client import ActorTree
@@ -26,7 +26,7 @@ def parser() -> Parser:
     add("actor", nargs="?", metavar="ACTOR", help="Path of an actor to show with its stack, children and watchers.")
     add("--under", default="", metavar="PATH", help="Show only this actor and its descendants.")
     add("--filter", default="", metavar="TEXT", help="Show only actors whose path or class contains TEXT.")
-    add("--limit", type=integer(1, 100_000), default=1000, metavar="N", help="Maximum actors to show (default: 1000).")
+    add("--limit", type=number(1, 100_000), default=1000, metavar="N", help="Maximum actors to show (default: 1000).")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
 
@@ -36,7 +36,7 @@ def run(arguments: list[str]) -> int:
     return _execute(**vars(parser().parse(arguments)))
 
 
-def _execute(*, url: str, actor: str | None, under: str, filter: str, limit: int, as_json: bool) -> int:
+def _execute(*, url: str, actor: str | None, under: str, filter: str, limit: float, as_json: bool) -> int:
     import msgspec
     import trio
 
@@ -45,7 +45,7 @@ def _execute(*, url: str, actor: str | None, under: str, filter: str, limit: int
 
     async def poll() -> ActorTree | ActorDetails:
         page = PageClient(url)
-        return await (page.tree(under=under, filter=filter, limit=limit) if actor is None else page.actor(actor))
+        return await (page.tree(under=under, filter=filter, limit=round(limit)) if actor is None else page.actor(actor))
 
     try:
         found = trio.run(poll)

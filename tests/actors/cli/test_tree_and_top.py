@@ -53,7 +53,7 @@ def test_the_tree_is_drawn(page: FakeDashboard, capsys: pytest.CaptureFixture[st
 
 
 def test_tree_options_become_query_parameters(page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["tree", page.url, "--under", "/shop/till", "--filter", "t", "--limit", "1"]) == 0
+    assert main(["tree", page.url, "--under", "/shop/till", "--filter", "t", "--limit", "1e0"]) == 0
     assert page.queries == [{"sort": "path", "limit": "1", "under": "/shop/till", "filter": "t"}]
     head, _, row = capsys.readouterr().out.splitlines()
     assert head == "shop, up 12 s, 5 actors, 1 of them not shown"

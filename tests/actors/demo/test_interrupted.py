@@ -120,7 +120,7 @@ def test_modified_files_are_recounted(tmp_path: Path) -> None:
 
 
 def counted_before(result: dict[str, Any], files: int) -> int:
-    """How many files the interrupted run had counted, by what the next one had left to do."""
+    """Derive the interrupted run's file count from the work left for the next run."""
     # One file was changed, one is new, one is gone.
     asked_for = result["files"]["counted"] - result["files"]["resumed"]
     return files - (asked_for - 2)
@@ -181,7 +181,7 @@ def test_first_interrupt_finishes_files_in_flight(big: Path, tmp_path: Path) -> 
 def assert_cut_short(process: subprocess.Popen[str], big: Path, file: Path, *statuses: int) -> None:
     """Check that the run aborts promptly, and that the next run counts the large file."""
     status, output, errors = finish(process)
-    if status == 70:  # it met a checkpoint on its way to the disk: nothing ends a thread, and the report says so
+    if status == 70:  # a checkpoint write was in flight, and threads cannot be cancelled
         assert re.search(r"overrun in 0\.\d+ s \(reason: signal\)", errors), errors
         assert re.findall(r"(?m)^  (/\w+\S*): (?:handling Save|stopping)", errors) == ["/pipeline/tally"], errors
         assert len(re.findall(r"(?m)^  /", errors)) == 2, errors  # the other is the program itself, which waits for it
