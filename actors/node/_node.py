@@ -270,7 +270,6 @@ class Node:
                 self._local.open(nursery)
                 self._sessions.open()
                 self._nursery = nursery
-                self.starts += 1
                 self._acceptors.clear()
                 found: list[Address] = []
                 for place in settings.listen:
@@ -280,6 +279,7 @@ class Node:
                     self._acceptors.append(acceptor)
                     found.append(await nursery.start(acceptor.run))
                 self.addresses = tuple(found)
+                self.starts += 1  # Only after binding: a cluster publishes `addresses` when this changes.
                 for seed in settings.seeds:
                     self.dial(seed)
                 self._sessions.notify_change()

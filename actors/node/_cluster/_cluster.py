@@ -193,6 +193,7 @@ class Cluster:
         """Join, and remain a member until another process joins under the same name."""
         while not self.node.is_running:
             await self.node.change.wait()
+        starts = self.node.starts  # Read with the address, because the node may start or restart during the join.
         record = self._record(str(self.node.begin_anew()))
         self._is_open = True
         self._reconcile(seen)
@@ -203,16 +204,16 @@ class Cluster:
                     self._membership = membership
                     self._reconcile(seen)
                     ready()
-                    await self._follow(seen)
+                    await self._follow(seen, starts)
                 finally:
                     unsubscribe()
                     self.fence("the local node left the cluster")
         finally:
             self.fence("the local node has not joined the cluster")
 
-    async def _follow(self, seen: Members) -> None:
+    async def _follow(self, seen: Members, starts: int) -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow_node)
+            nursery.start_soon(self._follow_node, starts)
             while self._successor is None:
                 await seen.__anext__()
                 self._reconcile(seen)
@@ -267,9 +268,8 @@ class Cluster:
         self._members.reconcile(seen, None if self._membership is None else self._membership.member)
         self._notify_change()
 
-    async def _follow_node(self) -> None:
+    async def _follow_node(self, starts: int) -> None:
         """Propagate link changes. After a node restart, redial the members and publish the new address."""
-        starts = self.node.starts
         while True:
             change = self.node.change
             if self.node.is_running and starts != self.node.starts:

@@ -77,7 +77,7 @@ class ClusterPeers:
     def redial_all(self) -> None:
         """Replace the dialers, which ended when the node restarted."""
         for other in self._members.values():
-            other.dialer = None
+            other.stop_dialing()
             self._dial(other)
 
     def forget(self) -> list[str]:

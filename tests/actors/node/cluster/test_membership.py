@@ -16,6 +16,7 @@ from actors.node import Node, NodeKeeper, NodeSettings
 from actors.testing import eventually, open_test_system
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._virtual import TTL, Place
+from transport.link import Acceptor
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -159,3 +160,21 @@ async def test_a_node_that_did_not_join_is_refused_and_a_child_process_is_not(
             assert not a.cluster.has_joined
             assert a.node.others == ("stranger",)
             nursery.cancel_scope.cancel()
+
+
+async def test_new_address_is_published_if_a_peer_is_lost_during_bind(place, autojump_clock, monkeypatch):
+    run = Acceptor.run
+
+    async def slow_run(self, *, task_status):
+        await trio.sleep(2)  # Longer than the reconnect timeout.
+        await run(self, task_status=task_status)
+
+    async with place.members("a", "b") as (a, b):
+        monkeypatch.setattr(Acceptor, "run", slow_run)
+        before, address = b.node.addresses, f"unix:{place.folder}/moved"
+        b.node.settings = attrs.evolve(b.node.settings, listen=[address])
+        b.node._nursery.start_soon(crash)
+        while b.node.addresses == before:
+            await b.node.change.wait()
+        with trio.fail_after(10):
+            await a.cluster.until(lambda members: members[1].address == address)

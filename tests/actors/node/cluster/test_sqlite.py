@@ -1,5 +1,7 @@
 """A cluster of real processes that share a SQLite file."""
 
+from __future__ import annotations
+
 import signal
 
 from actors.testing import eventually
