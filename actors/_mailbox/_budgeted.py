@@ -16,7 +16,7 @@ from actors._errors import MailboxFull, WrongThread
 from lifecycle import BudgetClosed, BudgetExhausted, Permit
 
 from ._queue import BudgetedEnvelope, MessageQueue, TimerEnvelope, TracedEnvelope, key_of, uncharge
-from ._settings import Coalesce, DropStale
+from ._settings import CoalescePolicy, DropStalePolicy
 from ._traced import TracingMixin
 
 if TYPE_CHECKING:
@@ -79,9 +79,9 @@ class BudgetedMessageQueue(MessageQueue):
         if self.abandoned_count and len(self.data) >= self.spec.limit:
             self._reclaim()
         policy = self.spec.policy
-        if isinstance(policy, Coalesce):
+        if isinstance(policy, CoalescePolicy):
             self._coalesce(policy, item)
-        elif isinstance(policy, DropStale):
+        elif isinstance(policy, DropStalePolicy):
             self._put_timed(policy, item)
         elif policy == "wait":
             return self._put_or_wait(item)
@@ -148,7 +148,7 @@ class BudgetedMessageQueue(MessageQueue):
             self._displace(self.data.popleft(), "displaced")
         return _charged(item, permit)
 
-    def _coalesce(self, policy: Coalesce, item: MessageEnvelope) -> None:
+    def _coalesce(self, policy: CoalescePolicy, item: MessageEnvelope) -> None:
         message, _, _ = item
         key = key_of(policy, message)
         place = self._index_of(key)
@@ -163,7 +163,7 @@ class BudgetedMessageQueue(MessageQueue):
         self.data[place] = _charged(item, permit)
         self._displace(old, "displaced")
 
-    def _put_timed(self, policy: DropStale, item: MessageEnvelope) -> None:
+    def _put_timed(self, policy: DropStalePolicy, item: MessageEnvelope) -> None:
         assert self.times is not None
         now = trio.current_time()
         self._drop_stale(policy, now)

@@ -19,7 +19,7 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 from actors._core._deadlock import Wait
 from actors._errors import ActorStopped, MailboxFull, MessageDropped, WrongThread
 
-from ._settings import Coalesce, DropStale
+from ._settings import CoalescePolicy, DropStalePolicy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
@@ -266,9 +266,9 @@ class MessageQueue:
         if self.abandoned_count and len(self.data) >= self.spec.limit:
             self._reclaim()
         policy = self.spec.policy
-        if isinstance(policy, Coalesce):
+        if isinstance(policy, CoalescePolicy):
             self._coalesce(policy, item)
-        elif isinstance(policy, DropStale):
+        elif isinstance(policy, DropStalePolicy):
             self._put_timed(policy, item)
         elif len(self.data) < self.spec.limit:
             self.data.append(item)
@@ -321,7 +321,7 @@ class MessageQueue:
 
     def free(self) -> int:
         """Return the free space in the data lane, after removing stale and abandoned messages."""
-        if isinstance(self.spec.policy, DropStale) and self.times:
+        if isinstance(self.spec.policy, DropStalePolicy) and self.times:
             self._drop_stale(self.spec.policy, trio.current_time())
         if self.abandoned_count:
             self._reclaim()
@@ -366,9 +366,9 @@ class MessageQueue:
         if self.data is not _NO_ITEMS:
             return
         self.data = deque()
-        if isinstance(self.spec.policy, Coalesce):
+        if isinstance(self.spec.policy, CoalescePolicy):
             self.keys = {}
-        elif isinstance(self.spec.policy, DropStale):
+        elif isinstance(self.spec.policy, DropStalePolicy):
             self.times = deque()
         else:
             self.fast_path_limit = self.spec.limit
@@ -384,7 +384,7 @@ class MessageQueue:
 
     # -- coalesce and drop_stale
 
-    def _coalesce(self, policy: Coalesce, item: MessageEnvelope) -> None:
+    def _coalesce(self, policy: CoalescePolicy, item: MessageEnvelope) -> None:
         assert self.keys is not None
         message, _, _ = item
         key = key_of(policy, message)
@@ -417,11 +417,11 @@ class MessageQueue:
     def _reindex(self) -> None:
         """Rebuild the `coalesce` index. Each key maps to its newest message."""
         policy = self.spec.policy
-        if isinstance(policy, Coalesce):
+        if isinstance(policy, CoalescePolicy):
             self.keys = {key_of(policy, message): number for number, (message, _, _) in enumerate(self.data)}
             self.accepted = len(self.data)
 
-    def _put_timed(self, policy: DropStale, item: MessageEnvelope) -> None:
+    def _put_timed(self, policy: DropStalePolicy, item: MessageEnvelope) -> None:
         assert self.times is not None
         now = trio.current_time()
         self._drop_stale(policy, now)
@@ -431,7 +431,7 @@ class MessageQueue:
         self.times.append(now)
         self.wake()
 
-    def _drop_stale(self, policy: DropStale, now: float) -> None:
+    def _drop_stale(self, policy: DropStalePolicy, now: float) -> None:
         assert self.times is not None
         while self.times and now - self.times[0] > policy.age:
             self.times.popleft()
@@ -459,7 +459,7 @@ class MessageQueue:
     def _take_fresh(self) -> MessageEnvelope | None:
         assert self.times is not None
         policy = self.spec.policy
-        assert isinstance(policy, DropStale)
+        assert isinstance(policy, DropStalePolicy)
         self._drop_stale(policy, trio.current_time())
         if not self.data:
             return None
@@ -530,7 +530,7 @@ class MessageQueue:
     def _enqueue(self, item: MessageEnvelope) -> None:
         """Append a message that has waited for space to the data lane."""
         policy = self.spec.policy
-        if isinstance(policy, Coalesce):
+        if isinstance(policy, CoalescePolicy):
             message, _, _ = item
             self._put_keyed(key_of(policy, message), item)
             return
@@ -643,7 +643,7 @@ class MessageQueue:
             return
         if (
             timer_of(item) is not None
-            and not isinstance(self.spec.policy, Coalesce)
+            and not isinstance(self.spec.policy, CoalescePolicy)
             and len(self.control) < self.spec.control_limit // 2  # the other half stays free for control messages
         ):
             self._put_control(item)  # sustained load would otherwise shed every tick
@@ -655,7 +655,7 @@ class MessageQueue:
             self.cell.dead_letter(message, sender, reason)
 
 
-def key_of(policy: Coalesce, message: object) -> Hashable:
+def key_of(policy: CoalescePolicy, message: object) -> Hashable:
     """Return the coalescing key. If the key function fails, return a unique key instead of failing the sender."""
     try:
         key = policy.key(message)

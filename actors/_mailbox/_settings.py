@@ -18,7 +18,7 @@ _NAMED_POLICIES = ("wait", "reject", "drop_newest", "drop_oldest")
 
 
 @attrs.frozen
-class Coalesce:
+class CoalescePolicy:
     """The policy in which a new message replaces the queued message with the same key."""
 
     key: Callable[[Any], Hashable]
@@ -29,7 +29,7 @@ class Coalesce:
 
 
 @attrs.frozen
-class DropStale:
+class DropStalePolicy:
     """The policy that drops messages queued for more than `age` seconds, and rejects new ones when full."""
 
     age: float
@@ -39,20 +39,20 @@ class DropStale:
             raise InvalidMailbox(f"drop_stale(age) must be a finite number of seconds above 0 (got {self.age!r})")
 
 
-def coalesce(key: Callable[[Any], Hashable]) -> Coalesce:
+def coalesce(key: Callable[[Any], Hashable]) -> CoalescePolicy:
     """Return a mailbox policy that keeps only the newest queued message for each `key(message)`.
 
     If `key` raises or returns an unhashable value, the message replaces no other.
     """
-    return Coalesce(key)
+    return CoalescePolicy(key)
 
 
-def drop_stale(age: float) -> DropStale:
+def drop_stale(age: float) -> DropStalePolicy:
     """Return a mailbox policy that drops messages queued for more than `age` seconds."""
-    return DropStale(age)
+    return DropStalePolicy(age)
 
 
-Policy = Literal["wait", "reject", "drop_newest", "drop_oldest"] | Coalesce | DropStale
+Policy = Literal["wait", "reject", "drop_newest", "drop_oldest"] | CoalescePolicy | DropStalePolicy
 
 
 @attrs.frozen
@@ -96,7 +96,7 @@ class Mailbox:
     def __attrs_post_init__(self) -> None:
         _check_limit("limit", self.limit)
         _check_limit("control_limit", self.control_limit)
-        if not isinstance(self.policy, (Coalesce, DropStale)) and self.policy not in _NAMED_POLICIES:
+        if not isinstance(self.policy, (CoalescePolicy, DropStalePolicy)) and self.policy not in _NAMED_POLICIES:
             names = ", ".join(_NAMED_POLICIES)
             raise InvalidMailbox(
                 f"Mailbox policy must be one of {names}, coalesce(key) or drop_stale(age) (got {self.policy!r})"
@@ -107,9 +107,9 @@ class Mailbox:
     @property
     def policy_name(self) -> str:
         """The policy's name in counters and error messages."""
-        if isinstance(self.policy, Coalesce):
+        if isinstance(self.policy, CoalescePolicy):
             return "coalesce"
-        return "drop_stale" if isinstance(self.policy, DropStale) else self.policy
+        return "drop_stale" if isinstance(self.policy, DropStalePolicy) else self.policy
 
 
 def _check_limit(name: str, value: object) -> None:

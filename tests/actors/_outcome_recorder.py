@@ -189,7 +189,7 @@ class Target(Actor[Protocol]):
         self.world.start(msg)
         later = self.context.later(msg)
         if later.abandoned:
-            self.world.complete(msg)  # it was told
+            self.world.complete(msg)  # sent with tell
         self.promises.append((msg, later))
         return later
 

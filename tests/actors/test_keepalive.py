@@ -145,7 +145,7 @@ async def test_leases_lost_during_downtime_are_reported_at_restart() -> None:
         await outcome_of(ref.ask, GetSnapshot())
         await trio.sleep(4)
         await store.revoke(handles["revoked"].lease_id)
-        assert told == []  # nobody is there to tell it
+        assert told == []  # not reported while the actor is down
         with pytest.raises(LeaseLost):
             handles["asked"].check()
         await trio.sleep(20)
@@ -177,7 +177,7 @@ async def test_running_or_closed_manager_fails_the_start() -> None:
     assert system.report.is_healthy()
 
 
-# -- the end
+# -- shutdown
 
 
 @pytest.mark.parametrize("order", ["none", "needs", "supervised"])
@@ -219,7 +219,7 @@ async def test_cancelled_actors_can_still_release_their_claims(end: str) -> None
         if end == "kill":
             system.kill()
     assert (store.state().keys, manager.snapshot().losses) == (0, 0)
-    assert len(store.state().leases) == 1  # that of the claim was revoked, the other goes by its TTL
+    assert len(store.state().leases) == 1  # the claim's lease was revoked; the other expires
     if end == "kill":
         assert ends == ["killed at 5.5"]
         assert system.report.is_healthy()
@@ -254,7 +254,7 @@ async def test_remaining_leases_are_lost_at_termination(end: str) -> None:
                 await trio.sleep_forever()
         assert (lost.value.reason, trio.current_time()) == ("unkept", 5)
         assert isinstance(await outcome_of(manager.grant, store, 2), ManagerClosed)
-    assert store.state().leases == (handle.lease_id,)  # it is given up, and not revoked
+    assert store.state().leases == (handle.lease_id,)  # left to expire, not revoked
     assert system.report.is_healthy()
 
 

@@ -104,7 +104,7 @@ async def test_a_refusal_is_answered_and_crashes_nothing(caplog: pytest.LogCaptu
             with pytest.raises(MetadataWaitersFull):
                 await ref.ask(AwaitDurable(receipt))
             nursery.cancel_scope.cancel()
-        # The place of an asker that has gone is given to the next one.
+        # An abandoned wait frees its slot for the next caller.
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ref.ask, AwaitDurable(receipt))
             await wait_all_tasks_blocked()
@@ -168,13 +168,13 @@ async def test_a_crash_loses_nothing_that_was_accepted(caplog: pytest.LogCapture
             await wait_all_tasks_blocked()
             assert isinstance(await outcome_of(ref.ask, GetSnapshot()), ActorCrashed)
             await eventually(lambda: ref.generation == 2)
-        # Who waited through the actor is told of the crash; the receipts are open, and no place is lost.
+        # Asks fail with the crash, but the receipts stay pending and no waiter slot leaks.
         (told,) = answers
         assert isinstance(told, Exception)
         assert [receipt.outcome for receipt in receipts] == [None] * 5
         snapshot = await ref.ask(GetSnapshot())
         assert (snapshot.accepting, snapshot.pending_operations, snapshot.waiters) == (True, 4, 0)
-        # The thread of the first life goes on, and no second one begins beside it.
+        # The first incarnation's write continues, and no second write overlaps it.
         await wait_all_tasks_blocked()
         assert store.begun == [("a", 1)]
         receipts.append(await submit(ref, "d", 1))
@@ -199,7 +199,7 @@ async def test_write_that_finishes_during_a_restart_keeps_its_outcome() -> None:
         assert isinstance(await outcome_of(ref.ask, GetSnapshot()), ActorCrashed)
         store.let_go()
         await eventually(lambda: all(receipt.outcome is not None for receipt in receipts))
-        assert ref.generation == 1  # nobody runs it yet
+        assert ref.generation == 1  # the writer is not running yet
         assert receipts[0].outcome == Durable(1)
         assert receipts[1].outcome == CommitOutcomeUnknown(1, "sync_parent")
         await eventually(lambda: ref.generation == 2)
@@ -228,7 +228,7 @@ async def test_a_writer_that_breaks_is_a_crash_of_its_actor(monkeypatch: pytest.
         assert await receipt.durable() == 1
 
 
-# -- the end
+# -- shutdown
 
 
 async def test_shutdown_flushes_accepted_writes() -> None:

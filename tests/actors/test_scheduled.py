@@ -50,7 +50,7 @@ async def test_a_schedule_runs_while_its_actor_lives() -> None:
         await trio.sleep(12)
         snapshot = await ref.ask(GetSnapshot())
         assert (snapshot.runs, snapshot.active, snapshot.next_due, snapshot.state) == (1, 1, 8, "running")
-    assert (job.starts, job.ends) == ([0, 10], [3, 13])  # the one in hand has finished
+    assert (job.starts, job.ends) == ([0, 10], [3, 13])  # the in-flight run finished
     assert system.report.is_healthy()
 
 
@@ -70,7 +70,7 @@ async def test_schedule_keeps_timing_and_counters_across_a_restart() -> None:
         await trio.sleep(14)
         snapshot = await ref.ask(GetSnapshot())
         assert job.starts == [0, 10, 20]
-        assert job.ends == [3, 11, 23]  # the crash cancelled the one in hand
+        assert job.ends == [3, 11, 23]  # the crash cancelled the in-flight run
         assert (snapshot.runs, snapshot.cancelled, snapshot.failures, snapshot.skips) == (2, 1, 1, 0)
 
 
@@ -81,7 +81,7 @@ async def test_ticks_that_come_before_the_restart_are_missed_ticks() -> None:
     async with small_system() as system:
         await supervised(system, ScheduledTask, schedule, backoff=Backoff(25))
         await trio.sleep(52)
-    assert job.starts == [0, 10, 35, 35, 40, 50]  # 20 and 30 are made up for
+    assert job.starts == [0, 10, 35, 35, 40, 50]  # catches up on 20 and 30
     assert (schedule.snapshot().failed, schedule.snapshot().runs) == (1, 5)
 
 
@@ -115,7 +115,7 @@ async def test_a_failed_run_is_no_crash_unless_the_schedule_says_so() -> None:
         crashed = await supervised(system, Told, Schedule("loud", loud, FixedRate(10), on_failure="raise"))
         await trio.sleep(25)
         assert (counted.generation, crashed.generation) == (1, 3)
-        assert [type(cause) for cause in causes] == [Crash, Crash]  # itself, in no group
+        assert [type(cause) for cause in causes] == [Crash, Crash]  # not wrapped in a group
         assert (quiet.starts, loud.starts) == ([0, 10, 20], [0, 10, 20])
     assert kinds(system)["failed"] == 4  # the runs: the report says so
 

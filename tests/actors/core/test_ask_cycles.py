@@ -180,7 +180,7 @@ async def test_an_ask_from_a_nursery_around_the_loop_closes_no_cycle(system: Sys
 
     other = await system.spawn(Doer)
     function = await system.spawn(body)
-    release = await busy(function)  # also while a message is in hand
+    release = await busy(function)  # also while processing a message
     until.set()
     await wait_all_tasks_blocked()
     release.set()

@@ -161,14 +161,14 @@ async def test_later_reports_a_cancelled_caller(system: System) -> None:
     target.tell(Ask(2))
     first, told = await target.ask(DoNow(lambda actor: actor.open))
     assert first.abandoned
-    assert told.abandoned  # nobody ever waited
+    assert told.abandoned  # a tell has no caller
     async with trio.open_nursery() as nursery:
         nursery.start_soon(target.ask, Ask(3))
         await wait_all_tasks_blocked()
         (_, _, waited) = await target.ask(DoNow(lambda actor: actor.open))
         assert not waited.abandoned
         for _ in range(3):
-            target.tell(Note(1))  # answers that nobody waits for are dropped
+            target.tell(Note(1))  # replies without a caller are dropped
 
 
 @pytest.mark.actor_system(real_clock=True)

@@ -100,9 +100,9 @@ async def test_a_tell_to_an_ended_actor_is_a_dead_letter(system: System) -> None
     async with trio.open_nursery() as nursery:
         nursery.start_soon(target.stop)
         await wait_all_tasks_blocked()
-        target.tell(Note(1))  # it is ending
+        target.tell(Note(1))  # stopping
         release.set()
-    target.tell(Note(2))  # it has ended
+    target.tell(Note(2))  # terminated
     assert system.dead_letters.recent == (
         DeadLetter(Note(1), None, "/target", "stopped"),
         DeadLetter(Note(2), None, "/target", "stopped"),
@@ -213,7 +213,7 @@ async def test_sibling_restart_keeps_the_mailbox(system: System, as_function: bo
     await trio.sleep(1.5)
     await outcome_of(supervision.child("sibling", Recorder).ask, Break())
     await trio.sleep(10)
-    assert lives == [[0, 1], [2, 3, 4]]  # the message in hand is finished
+    assert lives == [[0, 1], [2, 3, 4]]  # the current message finishes
     assert target.generation == 2
     assert system.dead_letters.count == 0
 

@@ -53,11 +53,11 @@ async def is_inline(ref: Ref[Any]) -> bool:
 
 async def test_an_idle_actor_answers_on_the_askers_stack(system: System) -> None:
     target = await system.spawn(Where)
-    assert not await is_inline(target)  # it is ready, and has not taken its first step
+    assert not await is_inline(target)  # ready, but its task has not run yet
     await wait_all_tasks_blocked()
     assert await is_inline(target)
     target.tell(Note(1))
-    assert not await is_inline(target)  # there is a message before it
+    assert not await is_inline(target)  # another message is queued first
     await wait_all_tasks_blocked()
     assert await is_inline(target)
 

@@ -266,7 +266,7 @@ def test_a_signal_drains_and_a_second_one_ends(seconds: float, within: float, si
         assert process.stdout is not None
         assert process.stdout.readline() == "began\n"
         process.send_signal(signal.SIGTERM)
-        assert process.stdout.readline() == "stopping\n"  # two signals that nobody has taken yet would be one
+        assert process.stdout.readline() == "stopping\n"  # two pending signals would be coalesced
         if signals > 1:
             process.send_signal(signal.SIGTERM)
         assert process.stdout.read().splitlines() == lines

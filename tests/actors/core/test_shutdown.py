@@ -97,7 +97,7 @@ async def test_system_supports_stop_drain_and_kill(end: str, kind: str, log: lis
         await system.wait_stopped()
         await trio.lowlevel.checkpoint()
         body_went_on = True
-    assert not body_went_on  # it is cancelled when all have ended, and leaves in silence
+    assert not body_went_on  # cancelled silently after all actors have stopped
     assert (handled, cell_of(ref).exit) == (log, Exit(kind))  # type: ignore[arg-type]
     assert system.report.reason == end
 
@@ -234,7 +234,7 @@ async def test_a_later_request_moves_the_deadline_only_earlier() -> None:
             system.kill()
             assert (system.deadline.work, system.deadline.end) == (4, 10)
     assert trio.current_time() == 4
-    assert kinds(system) == {"cancelled": 1}  # told to, and not overtaken by the deadline
+    assert kinds(system) == {"cancelled": 1}  # stopped on request, not by the deadline
 
 
 @virtual

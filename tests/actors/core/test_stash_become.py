@@ -96,7 +96,7 @@ async def test_the_stash_holds_as_many_messages_as_the_mailbox(system: System) -
             actor.context.stash()
         return caught.value.limit
 
-    assert await target.ask(DoNow(one_more)) == 2  # it is still in hand, and answered
+    assert await target.ask(DoNow(one_more)) == 2  # still the current message, so it is answered
     assert await target.ask(DoNow(unstash)) == 2
 
 
@@ -198,7 +198,7 @@ async def test_a_function_actor_may_stash(system: System) -> None:
     assert log == [0, 1, 2]
 
 
-# Behaviours
+# Behaviors
 
 
 class Locked(Actor[Ask | DoNow]):

@@ -52,7 +52,7 @@ async def test_stop_finishes_the_current_message(actor_system: System) -> None:
         await settled()
         nursery.start_soon(until_ended, ref, "stop", exits)
         await settled()
-        assert isinstance(outcomes[0], ActorStopped)  # at once, long before the end
+        assert isinstance(outcomes[0], ActorStopped)  # immediately, long before termination
         assert exits == []
         free.set()
     assert exits == [(0, Exit("stopped"))]
@@ -69,7 +69,7 @@ async def test_drain_finishes_the_mailbox(actor_system: System) -> None:
         exits: list[tuple[float, Exit]] = []
         nursery.start_soon(until_ended, ref, "drain", exits)
         await settled()
-        assert isinstance(await outcome_of(ref.ask, Ask(1)), ActorStopped)  # it takes nothing more
+        assert isinstance(await outcome_of(ref.ask, Ask(1)), ActorStopped)  # the mailbox is closed
         free.set()
     assert exits == [(0, Exit("drained"))]
     assert log == list(range(200))
@@ -163,7 +163,7 @@ async def test_stronger_stop_mode_reaches_stopping_children(actor_system: System
         await settled()
         assert state_of(ref) == "stopping"
         nursery.start_soon(until_ended, ref, "stop", exits)
-    assert [exit_.kind for _, exit_ in exits] == ["drained"] * 2  # which it had, before it was told to stop
+    assert [exit_.kind for _, exit_ in exits] == ["drained"] * 2  # received before the stop request
     assert journal[3:5] == ["stopped b", "stopped a"]
     assert trio.current_time() == 2
 
@@ -302,7 +302,7 @@ async def test_a_failure_of_a_child_fails_its_parent() -> None:
             for child, error in zip(children, errors, strict=False):
                 child.tell(raises(error))
             await trio.sleep_forever()
-    assert set(raised.value.exceptions) == set(errors)  # flat, whatever lay between
+    assert set(raised.value.exceptions) == set(errors)  # not nested, at any depth
     assert trio.current_time() == 0
     assert sorted(journal[5:7]) == ["failed a", "failed b"]
     assert journal[7:] == ["killed c", "failed parent", "failed top"]

@@ -254,5 +254,5 @@ async def test_every_actor_is_counted_once_in_the_report() -> None:
         for _ in range(5):
             await (await system.spawn(Doer)).stop()
         assert isinstance(await outcome_of(system.spawn, lambda: 7), Exception)
-    assert system.report.totals().total == 2 + 5 * 3 + 5  # what was never made is not among them
+    assert system.report.totals().total == 2 + 5 * 3 + 5  # actors that were never created are not counted
     assert kinds(system) == {"completed": 10, "cancelled": 12}

@@ -103,7 +103,7 @@ async def test_watching_twice_notifies_once(system: System) -> None:
         actor.context.watch(target)
         actor.context.watch(target, as_=Gone(2))
 
-    await watcher.ask(DoNow(twice))  # it has ended: a new watch, told once
+    await watcher.ask(DoNow(twice))  # a new watch on a terminated actor notifies once
     await wait_all_tasks_blocked()
     assert len(seen) == 2
 
@@ -134,7 +134,7 @@ async def test_unwatch_cancels_the_notification(system: System) -> None:
         for ref in refs:
             await ref.stop()
         assert cell_of(watcher).box.depth == 2
-        context.unwatch(refs[2])  # not even of an end that is unread
+        context.unwatch(refs[2])  # also removes a queued notice
         context.unwatch(refs[0])
 
     await watcher.ask(Do(unwatch))
@@ -182,7 +182,7 @@ async def test_watcher_restart_cancels_its_watches(system: System) -> None:
     await watch(watcher, first, second)
 
     async def crash(_: Watcher) -> None:
-        await first.stop()  # its end is in the mailbox, unread
+        await first.stop()  # its termination notice is queued
         raise Crash
 
     assert await outcome_of(watcher.ask, Do(crash))

@@ -77,7 +77,7 @@ async def test_a_message_is_charged_until_it_has_been_handled(system: System) ->
     root = Budget.root("root", count=10, bytes=100)
     budget = root.child("mailbox")
     target, log, release = await recorder(system, budget)
-    assert held(budget) == (1, 0)  # in hand
+    assert held(budget) == (1, 0)  # being processed
     target.tell(Note(30))
     await target.send(Note(20))
     async with trio.open_nursery() as nursery:
@@ -141,9 +141,9 @@ async def test_send_and_ask_wait_for_the_budget_in_order(system: System) -> None
         for number, call in ((5, target.send), (4, target.ask), (1, target.send)):
             nursery.start_soon(call, Ask(number))
             await wait_all_tasks_blocked()
-        assert (target.depth, root.snapshot().waiting) == (0, 1)  # the first stands in line for the mailbox
+        assert (target.depth, root.snapshot().waiting) == (0, 1)  # only the first waits on the budget
         with pytest.raises(MailboxFull) as caught:
-            target.tell(Note(0))  # would fit, and does not pass those that wait
+            target.tell(Note(0))  # fits, but does not overtake blocked senders
         assert caught.value.budget is not None
         release.set()
         await wait_all_tasks_blocked()
@@ -275,8 +275,8 @@ async def test_drop_oldest_evicts_only_as_needed(system: System) -> None:
     target, log, release = await recorder(system, budget, "drop_oldest", limit=4)
     for number in (1, 2, 3, 4):
         target.tell(Note(number))
-    target.tell(Note(1))  # by the limit: 1 makes room
-    target.tell(Note(5))  # by bytes and limit: 2 and 3 do
+    target.tell(Note(1))  # at the limit: evicts 1
+    target.tell(Note(5))  # over bytes and limit: evicts 2 and 3
     assert (target.depth, held(budget)) == (3, (4, 10))
     with root.reserve(10):
         target.tell(Note(0))
@@ -289,7 +289,7 @@ async def test_drop_oldest_evicts_only_as_needed(system: System) -> None:
     assert log == [1, 5, 0, 0]
     assert nothing_left(root)
     permit = root.reserve(20)
-    target.tell(Note(1))  # nothing is queued that it could take the place of
+    target.tell(Note(1))  # nothing to evict
     await wait_all_tasks_blocked()
     assert log[4:] == []
     permit.release()
@@ -352,7 +352,7 @@ async def test_control_messages_use_the_control_reserve(system: System) -> None:
     assert nothing_left(budget)
 
 
-# ---------------------------------------------------------------- the ways out of hand
+# ---------------------------------------------------------------- releasing permits
 
 
 async def test_a_handler_that_raises_leaves_no_charge(system: System, autojump_clock: MockClock) -> None:
@@ -376,13 +376,13 @@ async def test_abandoned_asks_give_their_charge_back(system: System, autojump_cl
         nursery.start_soon(target.ask, Ask(2))
         await wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
-    target.tell(Note(3))  # there is room again, by what was abandoned
+    target.tell(Note(3))  # the abandoned ask freed space
     assert held(budget) == (2, 3)
     with trio.move_on_after(1):
         await target.ask(AskSlowly(4, 100))
     release.set()
     with trio.move_on_after(1):
-        await target.ask(AskSlowly(5, 100))  # cancelled while it is in hand
+        await target.ask(AskSlowly(5, 100))  # cancelled during its handler
     await wait_all_tasks_blocked()
     assert log == [3, 5]
     assert nothing_left(budget)
@@ -456,7 +456,7 @@ async def test_termination_releases_all_permits(system: System, mode: str) -> No
     async with trio.open_nursery() as nursery:
         nursery.start_soon(note, target.ask)
         await wait_all_tasks_blocked()
-        nursery.start_soon(note, target.ask)  # waits for room
+        nursery.start_soon(note, target.ask)  # blocks
         nursery.start_soon(note, target.send)
         await wait_all_tasks_blocked()
         assert budget.snapshot().waiting == 1
@@ -598,7 +598,7 @@ async def test_a_topic_counts_what_the_budget_refused_as_missed(system: System) 
     topic: Topic[Any] = Topic("news")
     topic.subscribe(target)
     with budget.reserve(count=2):
-        assert topic.publish(Note(1)) == 0  # nothing is queued that it could take the place of
+        assert topic.publish(Note(1)) == 0  # nothing to evict
     assert topic.missed(target) == 1
     assert topic.publish(Note(2)) == 1
     release.set()

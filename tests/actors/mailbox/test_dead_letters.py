@@ -29,7 +29,7 @@ async def test_every_dead_letter_is_counted_by_reason(system: System) -> None:
     ended.tell(Note(1))
     target.tell(Break())
     await wait_all_tasks_blocked()
-    target.tell(DeadLetter(1, None, "/", "stopped"))  # of a class that it does not take
+    target.tell(DeadLetter(1, None, "/", "stopped"))  # an unsupported message class
     release = await busy(target)
     for n in range(4):
         target.tell(Note(n))
@@ -77,7 +77,7 @@ async def test_stop_and_kill_discard_the_mailbox_in_order(system: System) -> Non
             await wait_all_tasks_blocked()
             release.set()
         queued = [letter for letter in system.dead_letters.recent if letter.recipient == f"/{mode}"]
-        if mode == "kill":  # and the message in hand
+        if mode == "kill":  # plus the current message
             held = [letter for letter in queued if isinstance(letter.message, Hold)]
             assert len(held) == 1
             queued.remove(held[0])

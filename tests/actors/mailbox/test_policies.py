@@ -100,7 +100,7 @@ async def test_coalesce_keeps_the_newest_of_each_key_in_the_place_of_the_oldest(
     log: list[object] = []
     until = trio.Event()
     board = await system.spawn(Board, log, until, name="board", mailbox=BY_SYMBOL)
-    for _ in range(3):  # the numbering of what has been taken must not matter
+    for _ in range(3):  # dequeued messages must not affect the key index
         board.tell(Price("x", 0))
         await wait_all_tasks_blocked()
     log.clear()
@@ -128,7 +128,7 @@ async def test_coalesce_holds_after_unstash(system: System) -> None:
     board.tell(Flush())
     board.tell(Urgent(0))
     await wait_all_tasks_blocked()
-    # Now the prices of a, b and c below 0 are aside again, and the ones below are queued.
+    # The negative prices of a, b and c are stashed again, and the following ones are queued.
     board.tell(Price("b", 5))
     board.tell(Price("x", 6))
     cell_of(board).extras.unstash_all()

@@ -31,7 +31,7 @@ async def members(system: System, count: int, **options: Any) -> tuple[Group[Sai
 
 async def test_a_group_keeps_its_members_in_the_order_in_which_they_joined(system: System) -> None:
     group, refs, _ = await members(system, 4)
-    group.join(refs[0])  # twice is once
+    group.join(refs[0])  # idempotent
     assert group.members == tuple(refs)
     assert group.leave(refs[1])
     assert not group.leave(refs[1])
@@ -130,7 +130,7 @@ async def test_round_robin_takes_each_member_in_turn(system: System) -> None:
 async def test_least_loaded_takes_the_member_with_the_fewest_messages(system: System) -> None:
     group, refs, _ = await members(system, 3)
     router = group.least_loaded()
-    release = await busy(refs[0])  # one in hand
+    release = await busy(refs[0])  # one in flight
     refs[1].tell(AskSlowly(1))
     refs[1].tell(Note(2))
     assert router.pick(None) is refs[2]

@@ -117,7 +117,7 @@ async def test_concurrent_failures_leave_children_running_and_asks_answered(syst
                 nursery.start_soon(ask, ref, Work(fails and ref is not refs[1]), outcomes)
     assert outcomes.count(ActorCrashed) == 2
     assert len([outcome for outcome in outcomes if isinstance(outcome, int)]) == 7
-    await wait_all_tasks_blocked()  # who has answered may be restarted yet, for the sake of another
+    await wait_all_tasks_blocked()  # a child that replied may still restart with a sibling
     numbers = [await ref.ask(Work()) for ref in refs]
     assert sorted(lives.now) == list(NAMES)
     assert numbers == [lives.begun[name] for name in NAMES]

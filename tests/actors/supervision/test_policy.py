@@ -172,7 +172,7 @@ def test_a_group_is_as_severe_as_its_leaves(failure: Exception) -> None:
     assert one_for_one(on=choices).directive(failure) == order[worst]
 
 
-# Whom a failure restarts
+# Which children restart
 
 
 def test_one_for_one_restarts_the_child_alone() -> None:
@@ -261,7 +261,7 @@ def test_invalid_policy_calls_raise() -> None:
             call()
 
 
-# How often
+# Restart limits
 
 
 def test_exceeding_the_restart_limit_reports_causes_in_order() -> None:
@@ -306,7 +306,7 @@ def test_no_history_beyond_the_window_is_kept() -> None:
     assert len(policy._restarts) == 0  # pyright: ignore[reportPrivateUsage]
 
 
-# How long to wait
+# Backoff
 
 BACKOFF = Backoff(1.0, max=100.0)
 
@@ -347,7 +347,7 @@ def test_one_for_all_counts_for_the_group() -> None:
     decision = policy.ended("b", ValueError(), now)
     assert delay_of(decision) == 2.0
     now = carry_out(policy, decision, now)
-    # One that joins the group later does not make the group young again.
+    # A child added later does not reset the group's uptime.
     policy.add("c", "permanent")
     policy.started("c", now + 6.0)
     assert delay_of(policy.ended("c", ValueError(), now + 6.0)) == 1.0

@@ -146,7 +146,7 @@ async def follow(model: Model, strategy: Any, script: list[tuple[float, str, int
     except RestartLimitExceeded as error:
         assert gave_up
         assert len(error.exceptions) == model.most + 1
-        assert sorted(line.split()[1] for line in journal) == living  # each was told of its end, once
+        assert sorted(line.split()[1] for line in journal) == living  # each got exactly one final hook
     else:
         assert not gave_up
 

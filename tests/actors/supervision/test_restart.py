@@ -47,7 +47,7 @@ async def test_a_restart_begins_with_fresh_state(actor_system: System) -> None:
 async def test_ref_name_and_mailbox_outlive_a_restart(actor_system: System) -> None:
     log: list[int] = []
     ref = await supervised(actor_system, Recorder, log, backoff=Backoff(1))
-    ref.tell(raises())  # which a Recorder does not take: a dead letter, and no crash
+    ref.tell(raises())  # unsupported: a dead letter, not a crash
     await settled()
     assert ref.generation == 1
     doer = await actor_system.supervise(one_for_one(backoff=Backoff(1)), Child(Doer, name="doer"))
@@ -126,7 +126,7 @@ async def test_a_crash_at_a_restart_counts_like_any_other() -> None:
                 raise Crash(len(starts))
 
         async def stopping(self, reason: Exit) -> None:
-            starts.append(-1)  # never: no object that has started is there at the end
+            starts.append(-1)  # not called: no started instance remains
 
     with pytest.raises(RestartLimitExceeded) as raised:
         async with small_system() as system:
@@ -341,5 +341,5 @@ async def test_stop_while_old_children_stop_prevents_the_restart(actor_system: S
         await crash(ref)
         exit_ = await getattr(ref, mode)()
         assert trio.current_time() == began + 2
-        assert (exit_.failed, ref.generation) == (True, 1)  # nobody had decided about the failure
+        assert (exit_.failed, ref.generation) == (True, 1)  # the supervisor had not handled the failure
         assert journal[2:] == ["killed child", f"failed {mode}"]

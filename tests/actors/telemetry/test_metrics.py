@@ -146,13 +146,17 @@ async def test_many_actors_are_sampled_in_batches() -> None:
         await settled()
         found = parsed(metrics)
         assert of(found, "quiet", "alive") == [len(refs)]
-        assert messages(found, "quiet") == (0, 0, 0)  # it has not been its turn
+        assert messages(found, "quiet") == (0, 0, 0)  # not sampled yet
         await trio.sleep(5.1)
         assert messages(parsed(metrics), "quiet") == (len(refs), 0, 0)
         for ref in refs[: SAMPLE_BATCH + 1]:
             ref.tell(Note(2))
             await ref.drain()
-        assert messages(parsed(metrics), "quiet") == (len(refs) + SAMPLE_BATCH + 1, 0, 0)  # who ends is counted at once
+        assert messages(parsed(metrics), "quiet") == (
+            len(refs) + SAMPLE_BATCH + 1,
+            0,
+            0,
+        )  # terminations are counted immediately
 
 
 @virtual

@@ -79,7 +79,7 @@ async def test_tracer_sees_sender_and_recipient() -> None:
 
         doer = await system.spawn(Doer, name="doer")
         assert await doer.ask(Do(asks)) == [1, 2]
-        one.tell(Note(1))  # which nobody asks for
+        one.tell(Note(1))  # a tell, not an ask
         assert await one.ask(Ask(3)) == 3
     asked = [line for line in tracer.log if "asks" in line]
     assert asked == ["None asks /doer Do", "/doer asks /one Ask", "/doer asks /two More", "None asks /one Ask"]
@@ -184,7 +184,7 @@ async def test_a_span_for_each_ask_and_one_for_its_handler(spans: Any, body: Any
 
         doer = await system.spawn(Doer, name="doer")
         await doer.ask(Do(asks))
-        await target.ask(Ask(2))  # the turn of a function ends with the next one
+        await target.ask(Ask(2))  # the span ends at the next inbox read
     found = ended()
     outer, handler = found["ask Do /doer"], found["handle Do /doer"]
     assert outer.parent is None

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     Program = Callable[[System], Awaitable[None]]
 
-# ---------------------------------------------------------------- a store, and what gives others time
+# ---------------------------------------------------------------- shared actors and helpers
 
 
 @attrs.frozen
@@ -70,7 +70,7 @@ class Adder(Actor[Add]):
     @handles(Add)
     async def add(self, msg: Add) -> None:
         value = await self.store.ask(Get())
-        await self.store.ask(Put(value + msg.amount))  # of what may be old by now
+        await self.store.ask(Put(value + msg.amount))  # based on a possibly stale read
 
 
 async def lost_update(system: System) -> None:
@@ -139,7 +139,7 @@ async def sold_twice(system: System) -> None:
     assert sum(sold) == 1
 
 
-# ---------------------------------------------------------------- a cache that is filled with what is old
+# ---------------------------------------------------------------- stale cache
 
 
 async def stale_cache(system: System) -> None:
@@ -161,7 +161,7 @@ async def stale_cache(system: System) -> None:
     assert cache.get("value") in (None, 2)
 
 
-# ---------------------------------------------------------------- two reads that belong together
+# ---------------------------------------------------------------- torn read
 
 
 async def torn_read(system: System) -> None:
@@ -183,7 +183,7 @@ async def torn_read(system: System) -> None:
         nursery.start_soon(reader)
 
 
-# ---------------------------------------------------------------- the end of the one before
+# ---------------------------------------------------------------- late termination notice
 
 
 @attrs.frozen
@@ -213,7 +213,7 @@ class Directory(Actor[Register | Lookup | Terminated]):
 
     @handles(Terminated)
     def forget(self, _: Terminated) -> None:
-        self.ref = None  # also if it was the one before that has ended
+        self.ref = None  # bug: the notice may be for the predecessor
 
 
 class CarefulDirectory(Directory):
@@ -308,7 +308,7 @@ async def stopped_too_soon(system: System) -> None:
         nursery.start_soon(owner)
 
 
-# ---------------------------------------------------------------- the longer way
+# ---------------------------------------------------------------- overtaken message
 
 
 class Relay(Actor[Add]):

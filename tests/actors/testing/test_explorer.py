@@ -59,7 +59,7 @@ def test_correct_program_passes_every_schedule() -> None:
     assert explore(test) > 150
 
 
-# ---------------------------------------------------------------- repeating
+# ---------------------------------------------------------------- reproducibility
 
 
 def orders(seed: int) -> list[tuple[str, ...]]:
@@ -124,7 +124,7 @@ def test_outdated_replay_fails() -> None:
     explore(lost_update, replay=[])  # first come, first served
 
 
-# ---------------------------------------------------------------- what does not end
+# ---------------------------------------------------------------- deadlocks and livelocks
 
 
 def test_a_wake_up_that_is_lost_is_a_deadlock() -> None:
@@ -171,7 +171,7 @@ def test_spinning_task_does_not_starve_others() -> None:
     assert explore(test, schedules=50) > 1
 
 
-# ---------------------------------------------------------------- the surface
+# ---------------------------------------------------------------- arguments and decorators
 
 
 @pytest.mark.parametrize("amount", [1, 2])

@@ -257,7 +257,7 @@ async def test_ask_cancelled_during_its_delay_is_not_handled(actor_system: Syste
     assert handled == [2]
 
 
-# ---------------------------------------------------------------- what stays
+# ---------------------------------------------------------------- unchanged behavior
 
 
 async def test_names_and_lookups_of_a_class_stay(actor_system: System) -> None:

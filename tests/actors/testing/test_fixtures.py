@@ -36,7 +36,7 @@ class Three(Actor[Get]):
         return 3
 
 
-# ---------------------------------------------------------------- here
+# ---------------------------------------------------------------- in this pytest session
 
 
 async def test_a_test_has_a_system_on_a_virtual_clock(actor_system: System) -> None:
@@ -98,7 +98,7 @@ async def test_fixtures_can_depend_on_actor_system(three: object, actor_system: 
     assert actor_system.find("/three", Three) is three
 
 
-# ---------------------------------------------------------------- in a run of its own
+# ---------------------------------------------------------------- in a separate pytest session
 
 
 def run_pytest(place: Path, *args: str, ini: str = "trio_mode = true") -> subprocess.CompletedProcess[str]:

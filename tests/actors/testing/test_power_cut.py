@@ -349,7 +349,7 @@ def test_small_limit_still_covers_the_last_crash_point() -> None:
     assert states[-1].begun[-1] == 49
 
 
-# -- what was promised
+# -- acknowledged values
 
 
 def test_a_state_knows_what_was_begun_and_acknowledged() -> None:
@@ -422,7 +422,7 @@ def test_recovery_must_be_idempotent() -> None:
         cut.check(counting, lambda state, found: True, again=100)
 
 
-# -- the rest
+# -- other operations
 
 
 def test_a_state_is_written_to_a_real_directory(tmp_path: Path) -> None:
