@@ -54,7 +54,7 @@ class OwnerClient:
         """Ask an owner. `message` is a request class, whose session and generation arguments are filled in here."""
         while True:
             known = self._known[slot] or await self._register(slot)
-            answer = await self._owners[slot].ask(message(self._session, known, *args, **kwargs))
+            answer: OwnerReply = await self._owners[slot].ask(message(self._session, known, *args, **kwargs))
             if answer.kind == "done":
                 if self._is_multiprocess:
                     (self._router.holding.add if answer.holds else self._router.holding.discard)(slot)
@@ -75,7 +75,9 @@ class OwnerClient:
     async def _register(self, slot: int) -> int:
         if self._is_multiprocess and slot in self._router.holding:
             raise CloseConnection
-        answer = await self._owners[slot].ask(Execute(self._session, 0, self._router.registration_commands(slot)))
+        answer: OwnerReply = await self._owners[slot].ask(
+            Execute(self._session, 0, self._router.registration_commands(slot))
+        )
         if answer.kind != "done":
             raise CloseConnection
         self._known[slot] = answer.generation

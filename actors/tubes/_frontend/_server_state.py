@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from actors._core._ref import Ref
-    from actors.tubes._owner._messages import OwnerMessage, SessionEvent
+    from actors.tubes._owner._messages import OwnerRef, SessionEvent
     from actors.tubes._settings import TubeSettings
 
     from ._router import CommandRouter
@@ -30,14 +30,14 @@ class ServerState:
     def __init__(
         self,
         settings: TubeSettings,
-        owners: tuple[Ref[OwnerMessage], ...],
+        owners: tuple[OwnerRef, ...],
         slot_of: Callable[[bytes], int],
         arrivals: deque[float] | None = None,
     ) -> None:
         self.arrivals: deque[float] = deque() if arrivals is None else arrivals
         """Connection times of the clients that arrived during startup."""
         self.settings: TubeSettings = settings
-        self.owners: tuple[Ref[OwnerMessage], ...] = owners
+        self.owners: tuple[OwnerRef, ...] = owners
         self.slot_of: Callable[[bytes], int] = slot_of
         """Maps a tube name to its slot."""
         self.counters: ConnectionCounters = ConnectionCounters()

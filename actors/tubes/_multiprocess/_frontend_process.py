@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 import socket
 import time
-from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
+from typing import TYPE_CHECKING, ClassVar, Final, cast, final
 
 import attrs
 import trio
@@ -25,10 +25,9 @@ from ._shared_memory import DRAINED, DRAINING, SharedConnectionCounters, SharedC
 from ._worker_config import WorkerConfig
 
 if TYPE_CHECKING:
-    from actors._core._ref import Ref
     from actors.tubes._frontend._connection_counters import ConnectionCounters
     from actors.tubes._frontend._router import CommandRouter
-    from actors.tubes._owner._messages import SessionEvent
+    from actors.tubes._owner._messages import SessionRef
 
 LISTENERS: Final = "listeners"
 """The name of the Unix socket over which the main process passes its listeners to frontends."""
@@ -47,26 +46,24 @@ class MultiprocessServerState(ServerState):
     ) -> None:
         self._shared = shared
         self._proxies = proxies
-        super().__init__(
-            config.settings(shared.fence(config.token)), cast("Any", proxies), config.read_topology().slot_of
-        )
+        super().__init__(config.settings(shared.fence(config.token)), proxies, config.read_topology().slot_of)
         counters = SharedConnectionCounters(shared.frontend(number))
         counters.begin()
         self.counters = cast("ConnectionCounters", counters)
         self.opened_at -= time.monotonic() - config.begun
         self.id = config.id
         self.pid = config.pid
-        self._routers: dict[Ref[SessionEvent], CommandRouter] = {}
+        self._routers: dict[SessionRef, CommandRouter] = {}
         for proxy in proxies:
             proxy.routers = self._routers
 
     def total_counters(self) -> ConnectionCounters:
         return cast("ConnectionCounters", self._shared.total_counters())
 
-    def join(self, session: Ref[SessionEvent], router: CommandRouter) -> None:
+    def join(self, session: SessionRef, router: CommandRouter) -> None:
         self._routers[session] = router
 
-    def leave(self, session: Ref[SessionEvent]) -> None:
+    def leave(self, session: SessionRef) -> None:
         self._routers.pop(session, None)
         for proxy in self._proxies:
             proxy.leave(session)

@@ -27,8 +27,7 @@ from actors.tubes._owner._messages import (
 from transport.beanstalk import Command, RefusedPut
 
 if TYPE_CHECKING:
-    from actors._core._ref import Ref
-    from actors.tubes._owner._messages import OwnerMessage, ReplyKind, SessionEvent, SessionRequest
+    from actors.tubes._owner._messages import OwnerMessage, ReplyKind, SessionEvent, SessionRef, SessionRequest
 
 
 HEAD: Final = struct.Struct("<QQ")
@@ -76,7 +75,7 @@ def pack_message(message: OwnerMessage) -> bytes:
     return _pack((_CODES[type(message)], message.generation, content))
 
 
-def unpack_message(data: bytes, session: Ref[SessionEvent]) -> OwnerMessage:
+def unpack_message(data: bytes, session: SessionRef) -> OwnerMessage:
     """Decode a request, with `session` as its sender."""
     code, generation, content = _read_head(data)
     if code == _GET_STATS:

@@ -13,7 +13,7 @@ import trio
 
 from actors._core._actor import Actor
 from actors._core._handlers import handles
-from actors._core._message import Exit, Request, Terminated
+from actors._core._message import Request
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
@@ -38,12 +38,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-    from actors._core._ref import AnyRef, Ref
     from actors._core._reply import Later
     from actors.tubes._datadir._ids import IdSequences
     from actors.tubes._datadir._topology import Topology
     from actors.tubes._jobs._tube import ClientState
-    from actors.tubes._owner._messages import SessionEvent
+    from actors.tubes._owner._messages import SessionEvent, SessionRef
     from lifecycle import DirectoryLock, FileLayer
     from transport.beanstalk import Command
 
@@ -155,10 +154,10 @@ class IpcOwner(Owner):
             session = SessionProxy(ipc, number)
             if number:
                 sessions[number] = session
-        asked = unpack_message(frame[HEAD.size :], cast("Ref[SessionEvent]", session))
+        asked = unpack_message(frame[HEAD.size :], session)
 
         def reply(answer: OwnerReply | OwnerStats) -> None:
-            client = self._clients.get(cast("AnyRef", session))
+            client = self._clients.get(session)
             ipc.post(HEAD.pack(serial, 0), pack_reply(answer, holds=client is not None and bool(client.reserved)))
 
         self._reply = reply
@@ -175,9 +174,9 @@ class IpcOwner(Owner):
 
     def _remove_session(self, session: SessionProxy) -> None:
         session.alive = False
-        self.session_ended(Terminated(cast("AnyRef", session), Exit("stopped")))
+        self._remove_client(session)
 
-    def watch(self, session: Ref[SessionEvent]) -> None:
+    def watch(self, session: SessionRef) -> None:
         """Do nothing: the IPC connection reports when a session ends."""
 
     def defer(self, msg: Request[Any]) -> Any:

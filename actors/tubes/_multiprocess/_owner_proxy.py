@@ -20,9 +20,8 @@ from ._ipc_connection import IpcConnection
 from ._worker_config import owner_name
 
 if TYPE_CHECKING:
-    from actors._core._ref import Ref
     from actors.tubes._frontend._router import CommandRouter
-    from actors.tubes._owner._messages import OwnerMessage, OwnerReply, OwnerStats, SessionEvent
+    from actors.tubes._owner._messages import OwnerMessage, OwnerReply, OwnerStats, SessionRef
 
     from ._worker_config import WorkerConfig
 
@@ -41,7 +40,7 @@ class OwnerProxy:
         self._socket_path = str(config.place / owner_name(slot))
         self._fingerprint = config.read_topology().fingerprint
         self._slot = slot
-        self.routers: dict[Ref[SessionEvent], CommandRouter] = {}
+        self.routers: dict[SessionRef, CommandRouter] = {}
         """The sessions of this frontend, with the tubes that they use and watch."""
         self._ipc: IpcConnection | None = None
         """None until the handshake completes."""
@@ -50,8 +49,8 @@ class OwnerProxy:
         self._serial = 0
         self._waiting: dict[int, tuple[trio.lowlevel.Task, int]] = {}
         """By request ID: the waiting task and the sequence number of its frame."""
-        self._numbers: dict[Ref[SessionEvent], int] = {}
-        self._sessions: dict[int, Ref[SessionEvent]] = {}
+        self._numbers: dict[SessionRef, int] = {}
+        self._sessions: dict[int, SessionRef] = {}
         """By session number: the sessions that the owner may know."""
 
     def __repr__(self) -> str:
@@ -132,7 +131,7 @@ class OwnerProxy:
             if not isinstance(frame, bool):  # a bool means a disconnect: True if the request may have been sent
                 return self._read(message, frame[HEAD.size :])
 
-    def _number_of(self, session: Ref[SessionEvent]) -> int:
+    def _number_of(self, session: SessionRef) -> int:
         number = self._numbers.get(session)
         if number is None:
             self._serial = number = self._serial + 1
@@ -140,7 +139,7 @@ class OwnerProxy:
             self._sessions[number] = session
         return number
 
-    def leave(self, session: Ref[SessionEvent]) -> None:
+    def leave(self, session: SessionRef) -> None:
         """Notify the owner that a session has ended, so that it releases the session's jobs and tubes."""
         number = self._numbers.pop(session, None)
         if number is not None:

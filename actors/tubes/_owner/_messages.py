@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, Protocol, TypeAlias
 
 import attrs
 
@@ -12,9 +12,8 @@ from lifecycle._util._released_name import released_as
 from lifecycle._util._struct import Struct
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Sequence
 
-    from actors._core._ref import Ref
     from transport.beanstalk import Command
 
 ReplyKind = Literal["done", "stranger", "dismissed"]
@@ -49,7 +48,7 @@ class SessionRequest(Request[OwnerReply]):
 
     shield: ClassVar[bool] = True
 
-    session: Ref[SessionEvent]
+    session: SessionRef
     generation: int
     """The owner incarnation that the session is registered with, or 0 to register."""
 
@@ -167,3 +166,24 @@ class HungUp:
 
 
 SessionEvent: TypeAlias = Served | Offered | OwnerLost | HungUp
+
+
+class SessionRef(Protocol):
+    """An owner's handle to a session: a `Ref`, or a `SessionProxy` across processes."""
+
+    @property
+    def alive(self) -> bool:
+        """Whether the session is still running."""
+        ...
+
+    def tell_quietly_(self, event: SessionEvent, /) -> bool:
+        """See `Ref.tell_quietly_`."""
+        ...
+
+
+class OwnerRef(Protocol):
+    """A session's handle to an owner: a `Ref`, or an `OwnerProxy` across processes."""
+
+    def ask(self, message: Any, /) -> Awaitable[Any]:
+        """Send an `OwnerMessage` and return its reply. See `Ref.ask`."""
+        ...

@@ -5,13 +5,14 @@ from __future__ import annotations
 import logging
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, ClassVar, Final, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar
 
 import trio
 
 from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Terminated
+from actors._core._ref import Ref
 from actors._mailbox._settings import Mailbox
 from actors.tubes import _replies as protocol
 from actors.tubes._jobs._executor import CommandExecutor, reserved
@@ -40,13 +41,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from actors._core._message import Exit, Request
-    from actors._core._ref import AnyRef, Ref
     from actors._core._reply import Later
     from actors.tubes._jobs._tube import Tube
     from actors.tubes._wal._log import SlotLog
     from transport.beanstalk import Command
 
-    from ._messages import SessionEvent, SessionRequest
+    from ._messages import SessionEvent, SessionRef, SessionRequest
     from ._slot import Slot
 
 R = TypeVar("R")
@@ -73,7 +73,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         self._executor = CommandExecutor(self._store)
         self._log: SlotLog | None = None
         self._admission: WriteAdmission | None = None
-        self._clients: dict[AnyRef, ClientState] = {}
+        self._clients: dict[SessionRef, ClientState] = {}
         self._generation = 0
         self._timer_scope = trio.CancelScope()
         self._waiting_for_space: set[Later[OwnerReply]] = set()
@@ -113,7 +113,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         clients, self._slot.clients = self._slot.clients, []
         for session, used, watched in clients:
             if session.alive:
-                self.context.watch(session)
+                self.watch(session)
                 client = self._clients[session] = ClientState(session)
                 self._store.use(client, used)
                 for name in watched:
@@ -128,7 +128,7 @@ class Owner(Actor[OwnerMessage | Terminated]):
         self._slot.save_after_crash(self._store, self._clients)
         lost = OwnerLost(self._slot.number, self._generation)
         for session in self._clients:
-            session.tell_quietly_(lost)  # type: ignore[arg-type]
+            session.tell_quietly_(lost)
         if self._log is not None:
             await self._log.abort()
 
@@ -248,7 +248,11 @@ class Owner(Actor[OwnerMessage | Terminated]):
     @handles(Terminated)
     def session_ended(self, msg: Terminated) -> None:
         """Release the jobs and tubes of a session that has exited."""
-        client = self._clients.pop(msg.ref, None)
+        session: Ref[Any] = msg.ref
+        self._remove_client(session)
+
+    def _remove_client(self, session: SessionRef) -> None:
+        client = self._clients.pop(session, None)
         if client is not None:
             self._store.advance(trio.current_time())
             self._store.leave(client)
@@ -272,8 +276,9 @@ class Owner(Actor[OwnerMessage | Terminated]):
             client = self._clients[msg.session] = ClientState(msg.session)
         return client
 
-    def watch(self, session: Ref[SessionEvent]) -> None:
+    def watch(self, session: SessionRef) -> None:
         """Subscribe to the session's exit."""
+        assert isinstance(session, Ref), "only IpcOwner has proxies"
         self.context.watch(session)
 
     def _advance_and_get_client(self, msg: SessionRequest) -> ClientState | None:

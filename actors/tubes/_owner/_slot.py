@@ -17,7 +17,6 @@ from actors.tubes._wal._settings import LogLabel
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from actors._core._ref import AnyRef
     from actors.tubes._datadir._directory import DataDirectory
     from actors.tubes._datadir._ids import IdSequences
     from actors.tubes._jobs._saved_job import SavedJob
@@ -27,6 +26,8 @@ if TYPE_CHECKING:
     from actors.tubes._wal._log import SlotLog
     from actors.tubes._wal._settings import LogSettings
     from lifecycle import DirectoryLock, RunBlocking
+
+    from ._messages import SessionRef
 
 
 @final
@@ -109,10 +110,10 @@ class Slot:
         self.memory: JobMemory | None = memory
         self.max_reserves: int | None = max_reserves
         self.pauses: Pauses = Pauses() if pauses is None else pauses
-        self.clients: list[tuple[AnyRef, bytes | None, list[bytes]]] = []
+        self.clients: list[tuple[SessionRef, bytes | None, list[bytes]]] = []
         """The sessions of a crashed owner, each with its used and watched tubes."""
         self._kept: list[SavedJob] = []
-        self._dismissed: set[AnyRef] = set()
+        self._dismissed: set[SessionRef] = set()
 
     def __repr__(self) -> str:
         return f"<Slot {self.number}>"
@@ -122,7 +123,7 @@ class Slot:
         """Whether another server may have taken over the log. See `Fence`."""
         return self.log is not None and self.log.is_lost
 
-    def save_after_crash(self, store: TubeStore, clients: Mapping[AnyRef, ClientState]) -> None:
+    def save_after_crash(self, store: TubeStore, clients: Mapping[SessionRef, ClientState]) -> None:
         """Save the clients of a crashed owner and, without a log, its jobs. Dismiss sessions with reservations."""
         if self.log is None:
             self._kept = in_order(save(job) for job in store.jobs.values())
@@ -139,6 +140,6 @@ class Slot:
         kept, self._kept = self._kept, []
         return kept
 
-    def is_dismissed(self, session: AnyRef) -> bool:
+    def is_dismissed(self, session: SessionRef) -> bool:
         """Return whether a session lost its reservations in an owner crash."""
         return session in self._dismissed
