@@ -190,7 +190,7 @@ class Machine(RuleBasedStateMachine):
         self.watch(guest, b"a")
 
     @rule(guest=guests)
-    def abort(self, guest: str) -> None:
+    def cancel_wait(self, guest: str) -> None:
         """Cancel a wait, as after a timeout or a job from another owner."""
         self.tick()
         waits = guest in self.model.waiting or self.model.offer(guest) is not None
@@ -289,8 +289,8 @@ TestAgainstModel.settings = settings(stateful_step_count=40, max_examples=25)
 # Hypothesis finds short ones, and shows the shortest. What takes many workers and much time comes up in long ones.
 OFTEN = {
     "put": 6, "reserve": 12, "delete": 5, "release": 3, "bury": 2, "touch": 4, "kick": 2, "look_at_a_job": 1,
-    "look_at_tubes": 1, "use": 1, "watch": 1, "ignore": 1, "pause": 2, "finish_what_is_ready": 2, "give_up": 1,
-    "stand": 3, "claim": 3, "sleep": 5, "oversleep": 0.2, "leave_and_come_back": 0.5, "reserve_job": 1, "kick_job": 1,
+    "look_at_tubes": 1, "use": 1, "watch": 1, "ignore": 1, "pause": 2, "finish_what_is_ready": 2, "cancel_wait": 1,
+    "add_waiter": 3, "claim": 3, "sleep": 5, "oversleep": 0.2, "leave_and_come_back": 0.5, "reserve_job": 1, "kick_job": 1,
     "restart": 0.2, "fill": 0.3,
 }  # fmt: skip
 CHOICES: dict[str, Sequence[object]] = {
