@@ -11,8 +11,7 @@ from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
 from actors._core._shutdown_order import wait_for_other_actors
-from transport import HttpFile, HttpSettings, HttpSite, HttpSurface, SocketClosed
-from transport._http._probes import Probes
+from transport import HttpFile, HttpSettings, HttpSite, HttpSurface, ProbeServer, SocketClosed
 
 from ._api import JsonApi
 from ._panels import PageSources, Panels
@@ -89,7 +88,7 @@ class LivePage(Actor[GetAddress]):
             hosts=settings.hosts,
         )
         service = self._sources.service
-        probes = None if service is None else Probes(service)
+        probes = None if service is None else ProbeServer.handlers_(service)
         surface = self._surface = HttpSurface(
             HttpSettings(host=settings.host, port=settings.port, request_bytes=MAX_REQUEST_BYTES),
             pages={**(self._pages or {}), **({} if probes is None else probes.pages)},

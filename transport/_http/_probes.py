@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 @final
-class Probes:
+class ProbeHandlers:
     """The probe handlers of one service, for use with any `HttpSurface`."""
 
     def __init__(self, lifecycle: ServiceLifecycle) -> None:
@@ -65,7 +65,7 @@ class ProbeServer(HttpSurface):
         pages: Mapping[str, HttpPage] | None = None,
         name: str = "probe-server",
     ) -> None:
-        probes = Probes(lifecycle)
+        probes = ProbeHandlers(lifecycle)
         super().__init__(
             settings,
             pages={**(pages or {}), **probes.pages},
@@ -73,6 +73,11 @@ class ProbeServer(HttpSurface):
             admin_token_file=admin_token_file,
             name=name,
         )
+
+    @staticmethod
+    def handlers_(lifecycle: ServiceLifecycle) -> ProbeHandlers:
+        """Return the probe handlers, for serving them on another server such as the dashboard."""
+        return ProbeHandlers(lifecycle)
 
     @classmethod
     def from_environment(

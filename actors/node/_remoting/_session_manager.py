@@ -30,14 +30,14 @@ MAX_INVALID_FRAMES: Final = 100
 """The number of invalid frames at which a link is aborted."""
 
 
-class Resume(Struct, frozen=True):
+class SessionOffer(Struct, frozen=True):
     """The first frame of each side: the session ID that it remembers (or 0), and a nonce for a new session."""
 
     session: int
     fresh: int
 
 
-_read_resume = msgspec.msgpack.Decoder(Resume).decode
+_read_resume = msgspec.msgpack.Decoder(SessionOffer).decode
 
 
 @final
@@ -67,7 +67,7 @@ class SessionManager:
         self._until = 0.0
         """The time after which the admission policy must be checked again before accepting input."""
         self._negotiating: dict[Link, tuple[PeerSession | None, int]] = {}
-        """Links that are waiting for the peer's `Resume`."""
+        """Links that are waiting for the peer's `SessionOffer`."""
         self._by_link: dict[Link, PeerSession] = {}
         self._next: dict[PeerSession, tuple[Link, list[Frame]]] = {}
         """Replacement links that are waiting for the old link to close, with their buffered frames."""
@@ -150,7 +150,7 @@ class SessionManager:
             session = None
         fresh = secrets.randbits(62) + 1
         self._negotiating[link] = session, fresh
-        link.press(Frame(Operation.SESSION, meta=pack(Resume(session.id if session else 0, fresh))))
+        link.press(Frame(Operation.SESSION, meta=pack(SessionOffer(session.id if session else 0, fresh))))
 
     def _receive(self, link: Link, data: bytes, lane: Lane) -> None:
         try:
@@ -183,7 +183,7 @@ class SessionManager:
         if refused >= MAX_INVALID_FRAMES:
             link.cut(Why.VIOLATION)
 
-    def _negotiate(self, link: Link, theirs: Resume) -> None:
+    def _negotiate(self, link: Link, theirs: SessionOffer) -> None:
         """Resume the session if both sides remember the same one, or start a new one."""
         assert link.peer is not None
         mine, fresh = self._negotiating.pop(link)

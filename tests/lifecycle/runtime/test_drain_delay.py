@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from lifecycle import ConfigInvalid, Runtime, RuntimeConfig, ServiceLifecycle, open_runtime
-from transport._http._probes import Probes
+from transport import ProbeServer
 
 
 @pytest.mark.parametrize("reason", ["signal", "pre_stop"])
@@ -18,7 +18,7 @@ async def test_readiness_fails_before_the_drain_starts(autojump_clock, reason):
         await service.start(context)
         service.mark_ready()
         if reason == "pre_stop":
-            Probes(service).actions["/drainz"]()
+            ProbeServer.handlers_(service).actions["/drainz"]()
             await trio.sleep(100)
         signal.raise_signal(signal.SIGTERM)  # after /drainz, it neither restarts nor skips the delay
         await trio.sleep(100)

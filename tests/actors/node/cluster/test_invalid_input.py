@@ -16,7 +16,7 @@ from actors import Child, one_for_one, open_system
 from actors.node import Node, NodeKeeper, NodeSettings, NotGranted
 from actors.node._remoting._control import Find, Found
 from actors.node._remoting._error_codec import pack, read_error
-from actors.node._remoting._session_manager import MAX_INVALID_FRAMES, Resume
+from actors.node._remoting._session_manager import MAX_INVALID_FRAMES, SessionOffer
 from actors.node._snapshot import take_snapshot
 from actors.testing import eventually
 from tests.actors.node.cluster._actors import Echo, Speaker
@@ -208,7 +208,7 @@ class Rogue:
     async def link(self) -> Link:
         """A link with a session."""
         link: Link = await eventually(lambda: self.links.to("bank"), WITHIN)
-        link.press(Frame(Operation.SESSION, meta=pack(Resume(0, 7))))
+        link.press(Frame(Operation.SESSION, meta=pack(SessionOffer(0, 7))))
         await self.answer(Operation.SESSION)
         return link
 
