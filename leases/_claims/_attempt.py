@@ -25,7 +25,17 @@ from leases._store._values import KeyValue
 from lifecycle._util._backoff import backoff_delay
 
 from ._record import ClaimRecord
-from ._wait_queue import Behind, ClaimOrder, First, Gone, Standing, Unseen, key_of, places, prefix_of
+from ._wait_queue import (
+    AtHead,
+    Evicted,
+    NotYetVisible,
+    PositionTracker,
+    Queued,
+    QueuePosition,
+    contenders,
+    key_of,
+    prefix_of,
+)
 
 if TYPE_CHECKING:
     from collections import deque
@@ -38,12 +48,12 @@ if TYPE_CHECKING:
     from leases._watch._view import PrefixView
     from lifecycle._util._rate_limited_log import RateLimitedLog
 
-    from ._wait_queue import LossReason, Place
+    from ._wait_queue import ClaimLossReason, Contender
 
-LEAVE_WITHIN = 1.0
+RELEASE_TIMEOUT = 1.0
 """Timeout in seconds for deleting a claim's key and revoking its lease."""
 
-_PATIENCE = (0.05, 1.0)
+_RETRY_DELAYS = (0.05, 1.0)
 """Initial and maximum retry delay, in seconds."""
 
 
@@ -70,7 +80,7 @@ class Attempt:
         self.key: str = key_of(name, lease.lease_id)
         self.token: int = 0
         self.lost: trio.Event = trio.Event()
-        self.reason: LossReason | None = None
+        self.reason: ClaimLossReason | None = None
         self.scope: trio.CancelScope = trio.CancelScope()
         self.leaving: bool = False
         self._cause: Exception | None = None
@@ -78,29 +88,29 @@ class Attempt:
         self._hub: WatchHub = hub
         self._lease: LeaseHandle = lease
         self._record: ClaimRecord = ClaimRecord.new(value)
-        self._left: deque[bytes] = left
+        self._abandoned_nonces: deque[bytes] = left
         self._log: RateLimitedLog = log
-        self._open: int = 0  # Create requests that may still take effect.
-        self._full: bool = False  # The last create raised StoreFull: it either took effect already or never will.
+        self._unconfirmed_creates: int = 0  # Create requests that may still take effect.
+        self._store_full: bool = False  # The last create raised StoreFull: it either took effect already or never will.
         self._prefix: str = prefix_of(name)
-        self._written: int = 0
-        self._writing: trio.Lock = trio.Lock()
-        self._order: ClaimOrder = ClaimOrder(self._prefix, self.key, lease.lease_id, 0)
+        self._mod_revision: int = 0
+        self._write_lock: trio.Lock = trio.Lock()
+        self._tracker: PositionTracker = PositionTracker(self._prefix, self.key, lease.lease_id, 0)
         self._moved: trio.Event = trio.Event()
-        self._standing: Standing = Unseen()
+        self._position: QueuePosition = NotYetVisible()
         self._failure: Exception | None = None
-        self._random: Random = Random(self._record.mark)
+        self._random: Random = Random(self._record.nonce)
 
     # Loss detection
 
-    def lose(self, reason: LossReason, cause: Exception | None = None) -> None:
+    def lose(self, reason: ClaimLossReason, cause: Exception | None = None) -> None:
         """Mark the claim as lost and cancel its scope. Only the first reason is recorded."""
         if self.reason is None and not self.leaving:
             self.reason, self._cause = reason, cause
             self.lost.set()
             self.scope.cancel()
 
-    def look_at_lease(self) -> None:
+    def check_lease(self) -> None:
         """Mark the claim as lost if its lease is lost or past its deadline."""
         if self.reason is None and not self.leaving:
             try:
@@ -110,7 +120,7 @@ class Attempt:
 
     def check(self) -> None:
         """Raise ClaimLost if the claim or its lease is lost, or NotHolding after a release."""
-        self.look_at_lease()
+        self.check_lease()
         if self.reason is not None:
             raise ClaimLost(self.name, self.token, self.reason) from self._cause
         if self.leaving:
@@ -136,7 +146,7 @@ class Attempt:
             except OutcomeUnknown:
                 pass
             except (StoreUnavailable, StoreBusy):
-                if not self._open:
+                if not self._unconfirmed_creates:
                     raise
             except LeaseNotFound as exc:
                 self.lose("lease", exc)
@@ -145,11 +155,11 @@ class Attempt:
                 if first is not None:
                     return first
             tries += 1
-            await self._pause(tries)
+            await self._back_off(tries)
 
     async def _write(self) -> bool | None:
         put = Put(self.key, self._record.pack(), lease=self._lease.lease_id)
-        self._open += 1
+        self._unconfirmed_creates += 1
         try:
             result = await self._store.transact(
                 [Compare.absent(self.key)], [List(self._prefix, limit=1, keys_only=True), put], [Get(self.key)]
@@ -157,26 +167,26 @@ class Attempt:
         except OutcomeUnknown:
             raise
         except StoreFull:  # The write that hit the quota may have been applied.
-            self._full = True
+            self._store_full = True
             raise
         except LeasesError:
-            self._open -= 1
+            self._unconfirmed_creates -= 1
             raise
-        self._open -= 1
+        self._unconfirmed_creates -= 1
         if result.succeeded:
-            self._placed(result.revision, result.revision)
+            self._set_token(result.revision, result.revision)
             return listed(result.answers[0]).count == 0
         return await self._read_back(result.answers[0])
 
     async def _read_back(self, item: Answer) -> bool | None:
         if not isinstance(item, KeyValue):
             return None
-        mark = ClaimRecord.of(self._store.uid, item).mark
-        if mark == self._record.mark:
-            self._open -= 1
-            self._placed(item.create_revision, item.mod_revision)
+        nonce = ClaimRecord.of(self._store.uid, item).nonce
+        if nonce == self._record.nonce:
+            self._unconfirmed_creates -= 1
+            self._set_token(item.create_revision, item.mod_revision)
             return False
-        if mark not in self._left:
+        if nonce not in self._abandoned_nonces:
             raise ClaimRefused(
                 self.name,
                 f"lease {self._lease.lease_id} is already in the wait queue with token {item.create_revision}; a "
@@ -185,9 +195,9 @@ class Attempt:
         await self._store.delete(self.key, created_at=item.create_revision)
         return None
 
-    def _placed(self, token: int, written: int) -> None:
-        self.token, self._written = token, written
-        self._order = ClaimOrder(self._prefix, self.key, self._lease.lease_id, token)
+    def _set_token(self, token: int, written: int) -> None:
+        self.token, self._mod_revision = token, written
+        self._tracker = PositionTracker(self._prefix, self.key, self._lease.lease_id, token)
 
     # Waiting
 
@@ -196,13 +206,13 @@ class Attempt:
         try:
             async with self._hub.view(self._prefix) as view:
                 while True:
-                    self._stand(self._order.look(view.items, view.revision))
-                    if isinstance(self._standing, Gone):
+                    self._set_position(self._tracker.update(view.items, view.revision))
+                    if isinstance(self._position, Evicted):
                         return
-                    await self._stirred(view)
+                    await self._wait_for_change(view)
         except LeasesError as exc:
             self._failure = exc
-            self._stand(self._standing)
+            self._set_position(self._position)
             self._log.warning(
                 "follow",
                 "Cannot watch the wait queue of claim %r, so the holder will not notice if it is unseated: %s",
@@ -212,28 +222,28 @@ class Attempt:
                 error=type(exc).__name__,
             )
 
-    async def _stirred(self, view: PrefixView) -> None:
+    async def _wait_for_change(self, view: PrefixView) -> None:
         """Wait for a change that affects this contender. Filtering in the listener avoids a thundering herd."""
-        stirred = trio.Event()
+        affected = trio.Event()
 
         def changed(_changes: object, _resynced: object) -> None:
-            if self._order.stirred(view.items, view.revision):
-                stirred.set()
+            if self._tracker.is_affected(view.items, view.revision):
+                affected.set()
 
-        take_back = view.on_change(changed)
+        unsubscribe = view.on_change(changed)
         try:
-            await stirred.wait()
+            await affected.wait()
         finally:
-            take_back()
+            unsubscribe()
 
-    def _stand(self, standing: Standing) -> None:
-        self._standing = standing
+    def _set_position(self, position: QueuePosition) -> None:
+        self._position = position
         self._moved.set()
         self._moved = trio.Event()
-        if isinstance(standing, Gone):
-            self.lose(standing.reason)
+        if isinstance(position, Evicted):
+            self.lose(position.reason)
 
-    async def turn(self) -> None:
+    async def wait_until_first(self) -> None:
         """Wait until the store confirms that this contender is first.
 
         Confirmation takes one call. The next contender in line also polls once per TTL, in case the watch missed an
@@ -244,14 +254,14 @@ class Attempt:
             self.check()
             if self._failure is not None:
                 raise self._failure
-            moved, standing = self._moved, self._standing
-            if isinstance(standing, First):
+            moved, position = self._moved, self._position
+            if isinstance(position, AtHead):
                 if await self._confirmed():
                     return
                 tries += 1
-                await self._pause(tries)
+                await self._back_off(tries)
                 continue
-            is_next = isinstance(standing, Behind) and standing.ahead == 1
+            is_next = isinstance(position, Queued) and position.ahead == 1
             with trio.move_on_after(self._lease.ttl if is_next else float("inf")) as waited:
                 await moved.wait()
             if waited.cancelled_caught and await self._confirmed():
@@ -263,7 +273,7 @@ class Attempt:
         except (StoreUnavailable, StoreBusy, OutcomeUnknown):
             return False
 
-    async def confirm(self) -> Place | None:
+    async def confirm(self) -> Contender | None:
         """Read the queue and return the holder, or None if it is this contender. Raises ClaimLost or a store error."""
         result = await self._store.transact(
             [Compare.created_at(self.key, self.token)], [List(self._prefix, keys_only=True)]
@@ -271,15 +281,15 @@ class Attempt:
         if not result.succeeded:
             self.lose("unseated")
             self.check()
-        queue = places(self._prefix, listed(result.answers[0]).items)
-        mine = next(place for place in queue if place.key == self.key)
+        queue = contenders(self._prefix, listed(result.answers[0]).items)
+        mine = next(contender for contender in queue if contender.key == self.key)
         if mine.lease != self._lease.lease_id:
             self.lose("rebound")
         self.check()
         return None if queue[0] is mine else queue[0]
 
-    async def _pause(self, tries: int) -> None:
-        await trio.sleep(backoff_delay(tries + 1, *_PATIENCE) * self._random.uniform(0.5, 1.0))
+    async def _back_off(self, tries: int) -> None:
+        await trio.sleep(backoff_delay(tries + 1, *_RETRY_DELAYS) * self._random.uniform(0.5, 1.0))
 
     # Holding the claim
 
@@ -288,16 +298,16 @@ class Attempt:
 
         Raises ClaimLost or a store error. The revision guard keeps a delayed earlier write from overwriting this one.
         """
-        async with self._writing:
+        async with self._write_lock:
             self.check()
-            record = ClaimRecord(self._record.mark, value)
+            record = ClaimRecord(self._record.nonce, value)
             compares = [Compare.created_at(self.key, self.token), Compare.leased_by(self.key, self._lease.lease_id)]
             put = Put(self.key, record.pack(), lease=self._lease.lease_id)
             while True:
-                guard = Compare.unmodified(self.key, self._written)
+                guard = Compare.unmodified(self.key, self._mod_revision)
                 result = await self._store.transact([*compares, guard], [put], [Get(self.key)])
                 if result.succeeded:
-                    self._written = result.revision
+                    self._mod_revision = result.revision
                     return
                 item = result.answers[0]
                 if not isinstance(item, KeyValue) or item.create_revision != self.token:
@@ -306,16 +316,16 @@ class Attempt:
                     self.lose("rebound")
                 self.check()
                 assert isinstance(item, KeyValue)
-                self._written = item.mod_revision
+                self._mod_revision = item.mod_revision
 
     # Cleanup
 
     async def leave(self) -> str:
         """Try once to delete this contender's key. Return why it may remain, or an empty string on success."""
-        if not self.token and not self._open:
+        if not self.token and not self._unconfirmed_creates:
             return ""
-        mark = self._record.mark
-        self._left.append(mark)
+        nonce = self._record.nonce
+        self._abandoned_nonces.append(nonce)
         mine = Compare.value_is(self.key, self._record.pack())
         if self.token:
             mine = Compare.created_at(self.key, self.token)
@@ -323,17 +333,17 @@ class Attempt:
             result = await self._store.transact([mine], [Delete(self.key)])
         except LeasesError as exc:
             return str(exc)
-        if (result.succeeded or self._full) and not self.token:
-            self._open -= 1
-        if self._open:
+        if (result.succeeded or self._store_full) and not self.token:
+            self._unconfirmed_creates -= 1
+        if self._unconfirmed_creates:
             return "the request to create it got no reply and may still take effect"
-        if mark in self._left:
-            self._left.remove(mark)
+        if nonce in self._abandoned_nonces:
+            self._abandoned_nonces.remove(nonce)
         return ""
 
-    def leave_to(self, leftovers: CleanupQueue) -> None:
+    def defer_cleanup(self, leftovers: CleanupQueue) -> None:
         """Schedule background deletion after a failed `leave`, including for a key that appears late."""
         if self.token:
             leftovers.delete(self._store, Compare.created_at(self.key, self.token))
-        if self._open:
+        if self._unconfirmed_creates:
             leftovers.delete(self._store, Compare.value_is(self.key, self._record.pack()), late=True)

@@ -12,10 +12,10 @@ from leases._errors import ClaimLost, ClaimRefused, ClaimTaken, HoldingError, Le
 from leases._store._validation import check_key, check_ttl, check_value, clamp_ttl
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
-from ._attempt import LEAVE_WITHIN, Attempt
+from ._attempt import RELEASE_TIMEOUT, Attempt
 from ._held import HeldClaim
 from ._record import ClaimRecord
-from ._wait_queue import key_of, places, prefix_of
+from ._wait_queue import contenders, key_of, prefix_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -148,13 +148,13 @@ class Claim:
     async def _contend(self, *, wait: bool) -> AsyncGenerator[HeldClaim, None]:
         if not wait and (holder := await self.holder()) is not None:
             raise ClaimTaken(self._name, holder.token, holder.lease_id, holder.value)
-        lease = await self._contribute()
-        left = self._manager.leftovers.marks
+        lease = await self._acquire_lease()
+        left = self._manager.leftovers.abandoned_nonces
         attempt = Attempt(self._store, self._hub, self._name, lease, value=self._value, left=left, log=self._log)
-        take_back = lease.on_lost(attempt.look_at_lease)
+        unsubscribe = lease.on_lost(attempt.check_lease)
 
-        async def give_up() -> None:
-            take_back()
+        async def release() -> None:
+            unsubscribe()
             await self._leave(attempt, lease)
 
         failure: BaseException | None = None
@@ -162,7 +162,7 @@ class Claim:
             async with trio.open_nursery() as nursery:
                 try:
                     with attempt.scope:
-                        held = HeldClaim(attempt, give_up)
+                        held = HeldClaim(attempt, release)
                         await self._acquire(attempt, nursery, wait=wait)
                         yield held
                         if not attempt.leaving:
@@ -174,11 +174,11 @@ class Claim:
             if failure is None and attempt.reason is not None:
                 attempt.check()  # Turn the absorbed cancellation into ClaimLost.
         finally:
-            await give_up()  # noqa: ASYNC102  # Shielded, with a timeout.
+            await release()  # noqa: ASYNC102  # Shielded, with a timeout.
         if failure is not None:
             raise failure
 
-    async def _contribute(self) -> LeaseHandle:
+    async def _acquire_lease(self) -> LeaseHandle:
         """Return a separate lease handle, so that the lease is renewed while the claim is held."""
         label, given = f"claim {self._name}", self._lease
         if given is None:
@@ -195,7 +195,7 @@ class Claim:
         if first:
             pass
         elif wait:
-            await attempt.turn()
+            await attempt.wait_until_first()
         elif (before := await attempt.confirm()) is not None:
             item = await self._store.get(before.key)
             value = b"" if item is None else ClaimRecord.of(self._store.uid, item).value
@@ -210,15 +210,15 @@ class Claim:
         granted = self._lease is None
         problem = ""
         if not granted or attempt.reason != "lease":  # Otherwise the key expires with the lost lease.
-            problem = f"no reply within {LEAVE_WITHIN:g} s"
-            with trio.move_on_after(LEAVE_WITHIN, shield=True):
+            problem = f"no reply within {RELEASE_TIMEOUT:g} s"
+            with trio.move_on_after(RELEASE_TIMEOUT, shield=True):
                 problem = await attempt.leave()
-                if granted and await self._revoked(lease):
+                if granted and await self._try_revoke(lease):
                     problem = ""
         lease.release()
         if problem:
             if not granted:  # The caller may renew the lease forever, which would block all other contenders.
-                attempt.leave_to(self._manager.leftovers)
+                attempt.defer_cleanup(self._manager.leftovers)
             self._log.warning(
                 "leave",
                 "Could not delete claim key %r from %s; it may remain until its lease expires: %s",
@@ -230,7 +230,7 @@ class Claim:
                 token=attempt.token,
             )
 
-    async def _revoked(self, lease: LeaseHandle) -> bool:
+    async def _try_revoke(self, lease: LeaseHandle) -> bool:
         lease.release()  # Release first, or the next renewal would report a loss.
         try:
             await self._store.revoke(lease.lease_id)
@@ -246,7 +246,7 @@ class Claim:
         """Return the current holder, or None, without queueing. Raises NewerFormat or another store error."""
         while True:
             page = await self._store.range(prefix_of(self._name), keys_only=True)
-            queue = places(prefix_of(self._name), page.items)
+            queue = contenders(prefix_of(self._name), page.items)
             if not queue:
                 return None
             item = await self._store.get(queue[0].key)
@@ -264,9 +264,9 @@ class Claim:
         Raises store errors. Retrying after OutcomeUnknown is safe, because the token matches only one contender.
         """
         page = await self._store.range(prefix_of(self._name), keys_only=True)
-        for place in places(prefix_of(self._name), page.items):
-            if place.token == token:
-                return await self._store.delete(place.key, created_at=token)
+        for contender in contenders(prefix_of(self._name), page.items):
+            if contender.token == token:
+                return await self._store.delete(contender.key, created_at=token)
         return False
 
 

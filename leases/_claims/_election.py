@@ -9,7 +9,7 @@ import attrs
 
 from ._claim import Claim
 from ._record import ClaimRecord
-from ._wait_queue import places, prefix_of
+from ._wait_queue import contenders, prefix_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -81,13 +81,13 @@ class Leaders:
         self._view: PrefixView = view
         self._prefix: str = prefix
         self._store: str = store
-        self._given: Leader | None = None
-        self._begun: bool = False
+        self._last_returned: Leader | None = None
+        self._started: bool = False
 
     @property
     def current(self) -> Leader | None:
         """The last known leader, or None if there is none. Raises NewerFormat."""
-        queue = places(self._prefix, self._view.items.values())
+        queue = contenders(self._prefix, self._view.items.values())
         if not queue:
             return None
         record = ClaimRecord.of(self._store, self._view.items[queue[0].key])
@@ -107,9 +107,9 @@ class Leaders:
         None means that there is no leader. A slow reader gets only the latest state, and iteration never ends. This is
         a checkpoint, and cancellation loses nothing.
         """
-        await self._view.until(lambda _: not self._begun or self.current != self._given)
-        self._given, self._begun = self.current, True
-        return self._given
+        await self._view.until(lambda _: not self._started or self.current != self._last_returned)
+        self._last_returned, self._started = self.current, True
+        return self._last_returned
 
 
 class Election:

@@ -23,7 +23,7 @@ class HeldClaim:
 
     def __init__(self, attempt: Attempt, give_up: Callable[[], Awaitable[None]]) -> None:
         self._attempt: Attempt = attempt
-        self._give_up: Callable[[], Awaitable[None]] = give_up
+        self._release: Callable[[], Awaitable[None]] = give_up
 
     def __repr__(self) -> str:
         return f"<HeldClaim on {self.name!r} with token {self.token}>"
@@ -91,4 +91,4 @@ class HeldClaim:
         This is idempotent, shielded from cancellation, and takes at most one second. It raises nothing: a key that
         cannot be deleted is logged and expires with its lease.
         """
-        await self._give_up()
+        await self._release()

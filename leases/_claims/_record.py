@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 FORMAT = 1
 """The format version that is written, and the newest that can be read."""
 
-_HEAD = re.compile(rb"claim/([0-9]{1,9}) ([0-9a-f]{16})\n")
+_HEADER = re.compile(rb"claim/([0-9]{1,9}) ([0-9a-f]{16})\n")
 
 
 @attrs.frozen
@@ -27,7 +27,7 @@ class ClaimRecord:
     process on the same lease. The header is text so that store tools can display it.
     """
 
-    mark: bytes
+    nonce: bytes
     value: bytes = attrs.field(repr=False)
 
     @classmethod
@@ -38,7 +38,7 @@ class ClaimRecord:
     @classmethod
     def of(cls, store: str, item: KeyValue) -> ClaimRecord:
         """Parse a stored record. Data without a header is a value with no nonce. Raises NewerFormat."""
-        head = _HEAD.match(item.value)
+        head = _HEADER.match(item.value)
         if head is None:
             return cls(b"", item.value)
         if int(head[1]) > FORMAT:
@@ -47,4 +47,4 @@ class ClaimRecord:
 
     def pack(self) -> bytes:
         """Serialize to the stored format."""
-        return b"claim/%d %b\n%b" % (FORMAT, self.mark, self.value)
+        return b"claim/%d %b\n%b" % (FORMAT, self.nonce, self.value)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _LEASE = re.compile(r"[0-9a-f]{16}")
 
-LossReason = Literal["lease", "unseated", "rebound"]
+ClaimLossReason = Literal["lease", "unseated", "rebound"]
 """Why a queue entry was lost; see `ClaimLost`."""
 
 
@@ -33,7 +33,7 @@ def key_of(name: str, lease: int) -> str:
 
 
 @attrs.frozen
-class Place:
+class Contender:
     """A contender's key, its creation revision (`token`) and its current lease."""
 
     key: str
@@ -41,47 +41,47 @@ class Place:
     lease: int
 
 
-def places(prefix: str, items: Iterable[KeyValue]) -> list[Place]:
+def contenders(prefix: str, items: Iterable[KeyValue]) -> list[Contender]:
     """Return the contenders, holder first. Keys of nested claims, such as `a/b` under `a`, are skipped."""
     found = [
-        Place(item.key, item.create_revision, item.lease)
+        Contender(item.key, item.create_revision, item.lease)
         for item in items
         if _LEASE.fullmatch(item.key, len(prefix)) is not None and item.key.startswith(prefix)
     ]
-    found.sort(key=lambda place: (place.token, place.key))
+    found.sort(key=lambda contender: (contender.token, contender.key))
     return found
 
 
 @attrs.frozen
-class First:
+class AtHead:
     """Position: at the head of the queue."""
 
 
 @attrs.frozen
-class Behind:
+class Queued:
     """Position: behind `ahead` contenders, of which `predecessor` is the nearest."""
 
     ahead: int
-    predecessor: Place
+    predecessor: Contender
 
 
 @attrs.frozen
-class Unseen:
+class NotYetVisible:
     """Position: unknown, because the view predates this contender's key."""
 
 
 @attrs.frozen
-class Gone:
+class Evicted:
     """Position: none, because the key was deleted or rebound."""
 
-    reason: LossReason
+    reason: ClaimLossReason
 
 
-Standing = First | Behind | Unseen | Gone
+QueuePosition = AtHead | Queued | NotYetVisible | Evicted
 """A contender's position in the wait queue, according to a view that may lag behind the store."""
 
 
-class ClaimOrder:
+class PositionTracker:
     """A contender's position in the wait queue, according to a view that may lag behind the store."""
 
     def __init__(self, prefix: str, key: str, lease: int, token: int) -> None:
@@ -90,36 +90,36 @@ class ClaimOrder:
         self._lease: int = lease
         self.token: int = token
         self._seen: bool = False
-        self.last: Standing = Unseen()
+        self.last: QueuePosition = NotYetVisible()
 
-    def look(self, items: Mapping[str, KeyValue], revision: int) -> Standing:
+    def update(self, items: Mapping[str, KeyValue], revision: int) -> QueuePosition:
         """Recompute and return the position. This is O(n), so call it only if `is_affected` is true."""
-        self.last = self._own(items, revision) or self._among(items)
+        self.last = self._check_own_key(items, revision) or self._rank(items)
         return self.last
 
-    def stirred(self, items: Mapping[str, KeyValue], revision: int) -> bool:
+    def is_affected(self, items: Mapping[str, KeyValue], revision: int) -> bool:
         """Return whether the position needs recomputing. This is O(1), so every waiter can call it on each change."""
-        own = self._own(items, revision)
+        own = self._check_own_key(items, revision)
         last = self.last
-        if own is not None or not isinstance(last, Behind):
-            return own != last and not (own is None and isinstance(last, First))
+        if own is not None or not isinstance(last, Queued):
+            return own != last and not (own is None and isinstance(last, AtHead))
         before = items.get(last.predecessor.key)
         return before is None or before.create_revision != last.predecessor.token
 
-    def _own(self, items: Mapping[str, KeyValue], revision: int) -> Unseen | Gone | None:
+    def _check_own_key(self, items: Mapping[str, KeyValue], revision: int) -> NotYetVisible | Evicted | None:
         item = items.get(self._key)
         if item is not None and item.create_revision == self.token:
             self._seen = True
-            return None if item.lease == self._lease else Gone("rebound")
+            return None if item.lease == self._lease else Evicted("rebound")
         if self._seen or revision >= self.token:
-            return Gone("unseated")
-        return Unseen()
+            return Evicted("unseated")
+        return NotYetVisible()
 
-    def _among(self, items: Mapping[str, KeyValue]) -> First | Behind:
+    def _rank(self, items: Mapping[str, KeyValue]) -> AtHead | Queued:
         ahead, last, start = 0, None, len(self._prefix)
         for item in items.values():  # Avoid sorting: every local waiter may scan the queue.
             if item.create_revision < self.token and _LEASE.fullmatch(item.key, start) is not None:
                 ahead += 1
                 if last is None or last.create_revision < item.create_revision:
                     last = item
-        return First() if last is None else Behind(ahead, Place(last.key, last.create_revision, last.lease))
+        return AtHead() if last is None else Queued(ahead, Contender(last.key, last.create_revision, last.lease))

@@ -16,8 +16,8 @@ from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._validation import is_integer
 
-from ._block import IdBlocks, KeptIds
-from ._counter import LARGEST_ID, CounterPlace, counter_key
+from ._block import AllocatorState, CachedIds
+from ._counter import MAX_ID, CounterLocation, counter_key
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -25,22 +25,22 @@ if TYPE_CHECKING:
 
     from leases._store._protocol import CoordinationStore
 
-    from ._block import IdBlock, IdRewind, Reservation
+    from ._block import IdBlock, IdReservation, IdRewind
     from ._cache import BlockCache
 
-MOST_IDS: Final = 65_536
+MAX_IDS: Final = 65_536
 """Maximum IDs per reservation or `take` call."""
 
-ATTEMPTS: Final = 32
+MAX_ATTEMPTS: Final = 32
 """Maximum attempts for a reservation that conflicts with other allocators."""
 
-READ_BACKS: Final = 4
+MAX_READ_BACKS: Final = 4
 """Retries after a lost reply before OutcomeUnknown is raised."""
 
-CLOSE_WITHIN: Final = 2.0
+CLOSE_TIMEOUT: Final = 2.0
 """Timeout in seconds for saving unused IDs on close."""
 
-_PAUSE: Final = (0.005, 0.5)
+_RETRY_DELAYS: Final = (0.005, 0.5)
 
 
 @attrs.frozen
@@ -107,17 +107,17 @@ class IdAllocator:
         key = counter_key(name)
         check_key(key, store.limits)
         check_binding(lease)
-        _check("block", block, 1, MOST_IDS)
-        _check("start", start, 0, LARGEST_ID)
+        _check("block", block, 1, MAX_IDS)
+        _check("start", start, 0, MAX_ID)
         self._store: CoordinationStore = store
         self._name: str = name
-        self._place: CounterPlace = CounterPlace(store.uid, key, lease)
+        self._location: CounterLocation = CounterLocation(store.uid, key, lease)
         self._block: int = block
         self._cache: BlockCache | None = cache
         self._random: Random = Random(seed)
-        self._blocks: IdBlocks = IdBlocks(self._place, start)
-        self._turn: trio.Lock = trio.Lock()
-        self._asking: trio.CancelScope = trio.CancelScope()
+        self._blocks: AllocatorState = AllocatorState(self._location, start)
+        self._lock: trio.Lock = trio.Lock()
+        self._request_scope: trio.CancelScope = trio.CancelScope()
         self._wanted: int = 0
         self._conflicts: int = 0
         self._spent: tuple[IdBlock, ...] | None = None  # Blocks to remove from the cache; None if it is up to date.
@@ -136,7 +136,7 @@ class IdAllocator:
     @property
     def key(self) -> str:
         """The counter's key in the store."""
-        return self._place.key
+        return self._location.key
 
     @property
     def rewind(self) -> IdRewind | None:
@@ -164,14 +164,14 @@ class IdAllocator:
         LeaseNotFound or another store error. After OutcomeUnknown, the next call finds out whether the reservation
         succeeded.
         """
-        _check("number of ids", count, 1, MOST_IDS)
+        _check("number of ids", count, 1, MAX_IDS)
         self._wanted += count
         try:
-            async with self._turn:
+            async with self._lock:
                 if not self._closed:
-                    with trio.CancelScope() as self._asking:  # Canceled by aclose().
+                    with trio.CancelScope() as self._request_scope:  # Canceled by aclose().
                         return await self._take(count)
-                raise IdsClosed(self._place.key)
+                raise IdsClosed(self._location.key)
         finally:
             self._wanted -= count
 
@@ -190,17 +190,17 @@ class IdAllocator:
         This is an idempotent checkpoint and makes no store call. Saving is shielded and is abandoned after two seconds.
         """
         self._closed = True
-        self._asking.cancel()
-        with trio.CancelScope(shield=True, deadline=trio.current_time() + CLOSE_WITHIN):
-            async with self._turn:
-                await self._keep(closing=True)
+        self._request_scope.cancel()
+        with trio.CancelScope(shield=True, deadline=trio.current_time() + CLOSE_TIMEOUT):
+            async with self._lock:
+                await self._update_cache(closing=True)
         await trio.lowlevel.checkpoint_if_cancelled()
 
     # Reservation
 
     async def _take(self, count: int) -> tuple[int, ...]:
         while True:
-            await self._keep()  # Persist the high-water mark before using a new block.
+            await self._update_cache()  # Persist the high-water mark before using a new block.
             ids = self._blocks.take(count)
             if ids is not None:
                 return ids
@@ -211,28 +211,28 @@ class IdAllocator:
         conflicts = unknown = 0
         while True:
             if self._cache is not None:  # Reread each time: the winner of a conflict has updated the cache.
-                self._blocks.learn(await self._cache.read(self._place))
-            reservation = self._blocks.reserve(min(max(self._block, self._wanted), MOST_IDS), need)
+                self._blocks.merge_cached(await self._cache.read(self._location))
+            reservation = self._blocks.reserve(min(max(self._block, self._wanted), MAX_IDS), need)
             try:
-                if await self._make(reservation):
+                if await self._try_reserve(reservation):
                     break
             except OutcomeUnknown:
                 unknown += 1
-                if unknown > READ_BACKS:
+                if unknown > MAX_READ_BACKS:
                     raise
-                await self._pause(unknown)
+                await self._back_off(unknown)
                 continue
             conflicts += 1
             self._conflicts += 1
-            if conflicts >= ATTEMPTS:
-                raise IdsContended(self._place.store, self._place.key, conflicts)
+            if conflicts >= MAX_ATTEMPTS:
+                raise IdsContended(self._location.store, self._location.key, conflicts)
             if conflicts > 1:  # The first conflict may only mean that the counter had not been read yet.
-                await self._pause(conflicts)
+                await self._back_off(conflicts)
         self._spent = self._blocks.spent()
 
-    async def _make(self, reservation: Reservation) -> bool:
+    async def _try_reserve(self, reservation: IdReservation) -> bool:
         """Send the reservation, and return whether this or an earlier attempt succeeded."""
-        key, lease = self._place.key, self._place.lease
+        key, lease = self._location.key, self._location.lease
         put = Put(key, reservation.counter.pack(), lease=lease)
         try:
             result = await self._store.transact((reservation.compare,), (put,), (Get(key),))
@@ -250,14 +250,14 @@ class IdAllocator:
             self._warn(reservation.rewind)
         return True
 
-    async def _pause(self, attempt: int) -> None:
-        await trio.sleep(self._random.uniform(0.0, backoff_delay(attempt + 1, *_PAUSE)))
+    async def _back_off(self, attempt: int) -> None:
+        await trio.sleep(self._random.uniform(0.0, backoff_delay(attempt + 1, *_RETRY_DELAYS)))
 
-    async def _keep(self, *, closing: bool = False) -> None:
+    async def _update_cache(self, *, closing: bool = False) -> None:
         """Save the high-water mark to the cache, and the unused IDs too if `closing`."""
-        kept = self._blocks.rest() if closing else KeptIds(self._blocks.high)
+        kept = self._blocks.take_unused() if closing else CachedIds(self._blocks.high)
         if self._cache is not None and (self._spent is not None or kept.blocks):
-            await self._cache.keep(self._place, kept, self._spent or ())
+            await self._cache.keep(self._location, kept, self._spent or ())
             self._spent = None
 
     def _warn(self, rewind: IdRewind) -> None:
@@ -265,13 +265,13 @@ class IdAllocator:
             rewind.reason,
             "Counter %r in %s was rewound (%s): found %s, but IDs up to %d were already reserved. This "
             "allocator skips them; other processes may allocate duplicates.",
-            self._place.key,
-            self._place.store,
+            self._location.key,
+            self._location.store,
             rewind.reason,
             "nothing" if rewind.found is None else rewind.found,
             rewind.known,
-            key=self._place.key,
-            store=self._place.store,
+            key=self._location.key,
+            store=self._location.store,
             reason=rewind.reason,
         )
 

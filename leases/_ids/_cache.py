@@ -10,7 +10,7 @@ import trio
 
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
-from ._block import KeptIds
+from ._block import CachedIds
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from lifecycle import FileLayer
 
     from ._block import IdBlock
-    from ._counter import CounterPlace
+    from ._counter import CounterLocation
 
 T = TypeVar("T")
 
-_PAUSE = (0.002, 0.02)
+_LOCK_RETRY_DELAYS = (0.002, 0.02)
 
 
 class BlockCache:
@@ -44,7 +44,7 @@ class BlockCache:
     def __init__(self, directory: str | Path, *, layer: FileLayer | None = None, patience: float = 1.0) -> None:
         self._directory: Path = Path(directory)
         self._layer: FileLayer | None = layer
-        self._patience: float = patience
+        self._lock_timeout: float = patience
         self._limiter: trio.CapacityLimiter = trio.CapacityLimiter(2)
         self._random: Random = Random()
         self._log: RateLimitedLog = RateLimitedLog("tenure.leases.ids")
@@ -76,23 +76,23 @@ class BlockCache:
 
     # Called by the allocator
 
-    async def read(self, place: CounterPlace) -> KeptIds:
+    async def read(self, place: CounterLocation) -> CachedIds:
         """Return a counter's cached state, which is empty if it cannot be read. This is a checkpoint."""
-        from ._cache_file import read_kept
+        from ._cache_file import read_cache
 
-        return await self._use(lambda layer: read_kept(layer, self._directory, place)) or KeptIds()
+        return await self._use(lambda layer: read_cache(layer, self._directory, place)) or CachedIds()
 
-    async def keep(self, place: CounterPlace, kept: KeptIds, spent: Collection[IdBlock] = ()) -> None:
+    async def keep(self, place: CounterLocation, kept: CachedIds, spent: Collection[IdBlock] = ()) -> None:
         """Try to merge `kept` into the cache and remove the `spent` blocks. A canceled call has no effect."""
         from lifecycle import sweep_temporaries
 
-        from ._cache_file import write_kept
+        from ._cache_file import write_cache
 
         def write(layer: FileLayer) -> None:
             if not self._swept:  # Remove temporary files left by crashed writers.
                 self._swept = True
                 sweep_temporaries(layer, self._directory)
-            write_kept(layer, self._directory, place, kept, spent)
+            write_cache(layer, self._directory, place, kept, spent)
 
         await self._use(write)
 
@@ -100,7 +100,7 @@ class BlockCache:
         from lifecycle import DirectoryInUse, LifecycleError, LocalFiles
 
         layer = self._layer or LocalFiles()
-        give_up = trio.current_time() + self._patience
+        give_up = trio.current_time() + self._lock_timeout
         while True:
             try:
                 done = await trio.to_thread.run_sync(work, layer, limiter=self._limiter)
@@ -111,7 +111,7 @@ class BlockCache:
                 return done
             if not isinstance(self._problem, DirectoryInUse) or trio.current_time() >= give_up:
                 break
-            await trio.sleep(self._random.uniform(*_PAUSE))
+            await trio.sleep(self._random.uniform(*_LOCK_RETRY_DELAYS))
         cause = type(self._problem).__name__
         self._log.warning(cause, "Cannot use the ID cache, so IDs are reserved from the store: %s", self._problem)
         return None

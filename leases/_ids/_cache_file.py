@@ -18,8 +18,8 @@ from lifecycle import (
     seal_envelope,
 )
 
-from ._block import IdBlock, KeptIds
-from ._counter import CounterPlace
+from ._block import CachedIds, IdBlock
+from ._counter import CounterLocation
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -32,17 +32,17 @@ _log = logging.getLogger("tenure.leases.ids")
 CACHE_FORMAT: Final = 1
 """The format version that is written, and the newest that can be read."""
 
-MOST_BLOCKS: Final = 64
+MAX_BLOCKS: Final = 64
 """Maximum blocks per file. Beyond this the lowest are dropped, and their IDs are never used."""
 
 
-class _Head(msgspec.Struct):
+class _CacheHeader(msgspec.Struct):
     """The field common to all format versions."""
 
     format: Annotated[int, msgspec.Meta(ge=1)]
 
 
-class _Content(msgspec.Struct):
+class _CacheContent(msgspec.Struct):
     """Format 1."""
 
     format: int
@@ -59,7 +59,7 @@ def cache_path(directory: Path, store: str, key: str) -> Path:
     return directory / f"{digest}.ids"
 
 
-def read_kept(layer: FileLayer, directory: Path, place: CounterPlace) -> KeptIds:
+def read_cache(layer: FileLayer, directory: Path, place: CounterLocation) -> CachedIds:
     """Read a counter's cached state, ignoring unknown fields.
 
     The state is empty if the file is missing or belongs to another counter, such as one with an earlier lease. Raises
@@ -68,17 +68,17 @@ def read_kept(layer: FileLayer, directory: Path, place: CounterPlace) -> KeptIds
     path = cache_path(directory, place.store, place.key)
     try:
         _, data = read_envelope(layer, path)
-        found = msgspec.json.decode(data, type=_Head).format
+        found = msgspec.json.decode(data, type=_CacheHeader).format
         if found > CACHE_FORMAT:
             raise FormatTooNew(f"file {str(path)!r}", found, CACHE_FORMAT)
-        content = msgspec.json.decode(data, type=_Content)
+        content = msgspec.json.decode(data, type=_CacheContent)
     except EnvelopeMissing:
-        return KeptIds()
+        return CachedIds()
     except msgspec.MsgspecError as error:
         raise EnvelopeCorrupt(path, "the content is not a valid ID cache") from error
-    if CounterPlace(content.store, content.key, content.lease) != place:
-        return KeptIds()
-    return KeptIds(content.high, content.blocks)
+    if CounterLocation(content.store, content.key, content.lease) != place:
+        return CachedIds()
+    return CachedIds(content.high, content.blocks)
 
 
 def _quarantine_path(layer: FileLayer, path: Path) -> Path:
@@ -90,8 +90,8 @@ def _quarantine_path(layer: FileLayer, path: Path) -> Path:
     return target
 
 
-def write_kept(
-    layer: FileLayer, directory: Path, place: CounterPlace, kept: KeptIds, spent: Collection[IdBlock] = ()
+def write_cache(
+    layer: FileLayer, directory: Path, place: CounterLocation, kept: CachedIds, spent: Collection[IdBlock] = ()
 ) -> None:
     """Durably merge `kept` into the cache file and remove the `spent` blocks, under the directory lock.
 
@@ -101,15 +101,15 @@ def write_kept(
     with lock_directory(layer, directory):
         path = cache_path(directory, place.store, place.key)
         try:
-            old = read_kept(layer, directory, place)
+            old = read_cache(layer, directory, place)
         except EnvelopeCorrupt:
             target = _quarantine_path(layer, path)
             layer.rename(path, target)
             _log.warning("The id cache file %s is damaged and was renamed to %s", path, target.name)
-            old = KeptIds()
+            old = CachedIds()
         together = {*old.blocks, *kept.blocks}.difference(spent)
-        blocks = tuple(sorted(together, key=lambda block: block.first)[-MOST_BLOCKS:])
+        blocks = tuple(sorted(together, key=lambda block: block.first)[-MAX_BLOCKS:])
         high = max(old.high, kept.high)
         if (high, blocks) != (old.high, old.blocks):
-            content = _Content(CACHE_FORMAT, place.store, place.key, place.lease, high, blocks)
+            content = _CacheContent(CACHE_FORMAT, place.store, place.key, place.lease, high, blocks)
             persist(layer, path, seal_envelope(0, msgspec.json.encode(content)))

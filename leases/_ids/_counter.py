@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 COUNTER_FORMAT: Final = 1
 """The format version that is written, and the newest that can be read."""
 
-LARGEST_ID: Final = 2**63 - 1
+MAX_ID: Final = 2**63 - 1
 
-MOST_MARKS: Final = 32
+MAX_NONCES: Final = 32
 """Maximum nonces per counter. An allocator whose nonce was evicted discards its unused IDs."""
 
 _VALUE: Final = re.compile(rb"ids/1 (0|[1-9][0-9]{0,18})((?: [0-9a-f]{16}){0,64})")
@@ -34,7 +34,7 @@ _FORMAT: Final = re.compile(rb"ids/([1-9][0-9]{0,8}) ")
 
 
 @attrs.frozen
-class CounterPlace:
+class CounterLocation:
     """A counter's store UID, key and lease."""
 
     store: str
@@ -43,14 +43,14 @@ class CounterPlace:
 
 
 @attrs.frozen
-class Counter:
+class IdCounter:
     """A counter value. No ID up to `last` is available for a new block."""
 
     last: int
-    marks: tuple[str, ...] = ()
+    nonces: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, place: CounterPlace, item: KeyValue) -> Counter:
+    def of(cls, place: CounterLocation, item: KeyValue) -> IdCounter:
         """Parse a stored counter. Raises IdCounterBound, IdCounterDamaged or NewerFormat."""
         if item.lease != place.lease:
             raise IdCounterBound(place.store, place.key, item.lease, place.lease)
@@ -63,13 +63,13 @@ class Counter:
             raise NewerFormat(place.store, place.key, int(found[1]), COUNTER_FORMAT)
         else:
             raise IdCounterDamaged(place.store, place.key, "its value is not a valid ID")
-        if counter.last > LARGEST_ID:
-            raise IdCounterDamaged(place.store, place.key, f"its value exceeds {LARGEST_ID}")
+        if counter.last > MAX_ID:
+            raise IdCounterDamaged(place.store, place.key, f"its value exceeds {MAX_ID}")
         return counter
 
     def pack(self) -> bytes:
         """Serialize to the stored format."""
-        return b"ids/%d %d" % (COUNTER_FORMAT, self.last) + b"".join(b" " + mark.encode() for mark in self.marks)
+        return b"ids/%d %d" % (COUNTER_FORMAT, self.last) + b"".join(b" " + mark.encode() for mark in self.nonces)
 
 
 def counter_key(name: object) -> str:
@@ -79,6 +79,6 @@ def counter_key(name: object) -> str:
     return f"ids/{name}"
 
 
-def new_mark() -> str:
+def new_nonce() -> str:
     """Return a random nonce for a reservation."""
     return secrets.token_hex(8)

@@ -18,33 +18,33 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("tenure.leases.leftovers")
 
-MOST_PENDING = 1024
+MAX_PENDING = 1024
 """Maximum queued cleanups. Beyond this the oldest are dropped and left to expire."""
 
-EVERY = 1.0
+RETRY_INTERVAL = 1.0
 """Seconds between attempts."""
 
-LIMIT = 3.0
+ATTEMPT_TIMEOUT = 3.0
 """Timeout for one attempt, in seconds."""
 
-LATE = 30.0
+LATE_WRITE_WINDOW = 30.0
 """Seconds during which an unanswered create request may still take effect."""
 
 
-class _Leftover(Protocol):
-    async def take_back(self) -> bool:
+class _Cleanup(Protocol):
+    async def attempt(self) -> bool:
         """Attempt the cleanup and return whether it is finished."""
         ...
 
 
 @attrs.frozen
-class _Lease:
+class _RevokeLease:
     """A lease without a handle. One attempt is enough, because it expires anyway."""
 
     store: LeaseStore
     lease_id: int
 
-    async def take_back(self) -> bool:
+    async def attempt(self) -> bool:
         try:
             await self.store.revoke(self.lease_id)
         except LeasesError as error:
@@ -58,19 +58,19 @@ class _Lease:
 
 
 @attrs.frozen
-class _Key:
+class _DeleteKey:
     """An abandoned key on a lease that is still renewed.
 
     It would block a claim or show a departed member forever, so deletion is retried indefinitely.
     """
 
     store: CoordinationStore
-    mine: Compare
+    condition: Compare
     until: float
 
-    async def take_back(self) -> bool:
+    async def attempt(self) -> bool:
         try:
-            result = await self.store.transact([self.mine], [Delete(self.mine.key)])
+            result = await self.store.transact([self.condition], [Delete(self.condition.key)])
         except StoreClosed:
             return True
         except LeasesError:
@@ -82,36 +82,36 @@ class _Key:
 class CleanupQueue:
     """A queue of pending cleanups, run by its lease manager."""
 
-    __slots__ = ("_lot", "_pending", "marks")
+    __slots__ = ("_lot", "_pending", "abandoned_nonces")
 
     def __init__(self) -> None:
-        self.marks: deque[bytes] = deque(maxlen=MOST_PENDING)
+        self.abandoned_nonces: deque[bytes] = deque(maxlen=MAX_PENDING)
         """Nonces of abandoned claim keys. A contender that finds one at its own key may delete it."""
         self._lot = trio.lowlevel.ParkingLot()
-        self._pending: deque[_Leftover] = deque(maxlen=MOST_PENDING)
+        self._pending: deque[_Cleanup] = deque(maxlen=MAX_PENDING)
 
     def revoke(self, store: LeaseStore, lease_id: int) -> None:
         """Schedule revocation of a lease that may have been granted."""
-        self._put(_Lease(store, lease_id))
+        self._put(_RevokeLease(store, lease_id))
 
-    def delete(self, store: CoordinationStore, mine: Compare, *, late: bool = False) -> None:
-        """Schedule deletion of `mine.key` on the condition `mine`. With `late`, the key may not exist yet."""
-        self._put(_Key(store, mine, trio.current_time() + LATE if late else 0.0))
+    def delete(self, store: CoordinationStore, condition: Compare, *, late: bool = False) -> None:
+        """Schedule deletion of `condition.key` if `condition` holds. With `late`, the key may not exist yet."""
+        self._put(_DeleteKey(store, condition, trio.current_time() + LATE_WRITE_WINDOW if late else 0.0))
 
     async def run(self) -> None:
         """Process cleanups until canceled. Unfinished ones stay queued for the next run."""
         while True:
             for _ in range(len(self._pending)):
-                leftover, done = self._pending.popleft(), False
+                cleanup, done = self._pending.popleft(), False
                 try:
-                    with trio.move_on_after(LIMIT):
-                        done = await leftover.take_back()
+                    with trio.move_on_after(ATTEMPT_TIMEOUT):
+                        done = await cleanup.attempt()
                 finally:
                     if not done:
-                        self._pending.append(leftover)
-            with trio.move_on_after(EVERY if self._pending else float("inf")):
+                        self._pending.append(cleanup)
+            with trio.move_on_after(RETRY_INTERVAL if self._pending else float("inf")):
                 await self._lot.park()
 
-    def _put(self, leftover: _Leftover) -> None:
-        self._pending.append(leftover)
+    def _put(self, cleanup: _Cleanup) -> None:
+        self._pending.append(cleanup)
         self._lot.unpark_all()

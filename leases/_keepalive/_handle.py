@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from ._loop import LeaseClock
     from ._registry import Registry
-    from ._registry_entry import Contribution, LossReason
+    from ._registry_entry import HandleState, LossReason
 
 
 @final
@@ -36,48 +36,48 @@ class LeaseHandle:
     Only `release` is thread-safe.
     """
 
-    __slots__ = ("__weakref__", "_block", "_clock", "_contribution", "_registry", "_release")
+    __slots__ = ("__weakref__", "_block", "_clock", "_registry", "_release", "_state")
 
     def __init__(
         self,
-        contribution: Contribution,
+        handle_state: HandleState,
         registry: Registry,
         clock: LeaseClock,
-        release: Callable[[Contribution], None],
+        release: Callable[[HandleState], None],
         /,
     ) -> None:
-        self._contribution = contribution
+        self._state = handle_state
         self._registry = registry
         self._clock = clock
         self._block: Holding | None = None
-        self._release = weakref.finalize(self, release, contribution)
+        self._release = weakref.finalize(self, release, handle_state)
         self._release.atexit = False
 
     def __repr__(self) -> str:
-        contribution = self._contribution
-        state = contribution.reason or ("released" if contribution.released else "held")
-        label = f" {contribution.label!r}" if contribution.label else ""
+        handle_state = self._state
+        state = handle_state.reason or ("released" if handle_state.released else "held")
+        label = f" {handle_state.label!r}" if handle_state.label else ""
         return f"<LeaseHandle {self.lease_id}{label} of {self.backend}, {state}>"
 
     @property
     def lease_id(self) -> int:
         """The lease's ID in its backend."""
-        return self._contribution.entry.lease_id
+        return self._state.entry.lease_id
 
     @property
     def ttl(self) -> int:
         """The granted TTL in seconds."""
-        return self._contribution.entry.ttl
+        return self._state.entry.ttl
 
     @property
     def backend(self) -> str:
         """The UID of the backend."""
-        return self._contribution.entry.line.uid
+        return self._state.entry.state.uid
 
     @property
     def label(self) -> str:
         """The holder's label, shown in errors and snapshots."""
-        return self._contribution.label
+        return self._state.label
 
     @property
     def deadline(self) -> float:
@@ -86,14 +86,14 @@ class LeaseHandle:
         It is the send time of the last successful renewal, plus the TTL, minus the margin. It remains readable after a
         release or loss.
         """
-        return self._clock.on_trio(self._contribution.entry.deadline)
+        return self._clock.to_trio_time(self._state.entry.deadline)
 
     def remaining(self) -> float:
         """Return the seconds until `deadline`, or 0 if the lease is lost or the handle released."""
-        contribution = self._contribution
-        if contribution.reason is not None or contribution.released:
+        handle_state = self._state
+        if handle_state.reason is not None or handle_state.released:
             return 0.0
-        return max(0.0, contribution.entry.deadline - self._clock())
+        return max(0.0, handle_state.entry.deadline - self._clock())
 
     @property
     def lost(self) -> LossEvent:
@@ -103,7 +103,7 @@ class LeaseHandle:
     @property
     def reason(self) -> LossReason | None:
         """The reason for the loss (*gone*, *expired* or *unkept*; see `LeaseLost`), or None."""
-        return self._contribution.reason
+        return self._state.reason
 
     def check(self) -> None:
         """Raise LeaseLost or LeaseReleased if the lease is no longer held.
@@ -111,7 +111,7 @@ class LeaseHandle:
         This does no I/O. It reads the clock, including time spent suspended, and reports any overdue loss to all
         holders.
         """
-        error = self._ended()
+        error = self._loss_error()
         if error is not None:
             raise error
 
@@ -159,29 +159,29 @@ class LeaseHandle:
         It runs once in the Trio thread, after blocks are canceled, or immediately if the lease is already lost. It must
         not block, and its exceptions are logged. A callback that references the handle prevents its garbage collection.
         """
-        contribution = self._contribution
-        if contribution.reason is not None:
+        handle_state = self._state
+        if handle_state.reason is not None:
             call_safely(callback)
-            return _nothing
+            return _noop
         key = object()
-        if not contribution.released:
-            contribution.watchers[key] = callback
+        if not handle_state.released:
+            handle_state.loss_callbacks[key] = callback
 
-        def take_back() -> None:
-            contribution.watchers.pop(key, None)
+        def unsubscribe() -> None:
+            handle_state.loss_callbacks.pop(key, None)
 
-        return take_back
+        return unsubscribe
 
-    def _ended(self) -> LeaseLost | LeaseReleased | None:
-        contribution = self._contribution
-        if contribution.reason is None and not contribution.released:
+    def _loss_error(self) -> LeaseLost | LeaseReleased | None:
+        handle_state = self._state
+        if handle_state.reason is None and not handle_state.released:
             now = self._clock()
-            if now < contribution.entry.deadline:
+            if now < handle_state.entry.deadline:
                 return None
             self._registry.expire(now)
-        if contribution.reason is not None:
-            return LeaseLost(self.backend, self.lease_id, self.label, contribution.reason)
-        if contribution.released:
+        if handle_state.reason is not None:
+            return LeaseLost(self.backend, self.lease_id, self.label, handle_state.reason)
+        if handle_state.released:
             return LeaseReleased(self.backend, self.lease_id, self.label)
         return None
 
@@ -202,11 +202,11 @@ class LossEvent:
     async def wait(self) -> None:
         """Wait until the lease is lost. This is a checkpoint; cancellation does not affect the lease."""
         event = trio.Event()
-        take_back = self._handle.on_lost(event.set)
+        unsubscribe = self._handle.on_lost(event.set)
         try:
             await event.wait()
         finally:
-            take_back()
+            unsubscribe()
 
 
 @final
@@ -228,30 +228,30 @@ class Holding:
     def __enter__(self) -> None:
         self._handle.check()
         self._scope.__enter__()
-        self._handle._contribution.ends[self._scope] = self._scope.cancel  # pyright: ignore[reportPrivateUsage]
+        self._handle._state.cancel_callbacks[self._scope] = self._scope.cancel  # pyright: ignore[reportPrivateUsage]
 
     def __exit__(
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> bool:
         handle = self._handle
-        handle._contribution.ends.pop(self._scope, None)  # pyright: ignore[reportPrivateUsage]
+        handle._state.cancel_callbacks.pop(self._scope, None)  # pyright: ignore[reportPrivateUsage]
         try:
             over = self._scope.__exit__(exc_type, exc, traceback)
         except BaseException as left:
-            _explain(left, handle)
+            _chain_loss(left, handle)
             raise
         if exc is not None and not over:
-            _explain(exc, handle)
+            _chain_loss(exc, handle)
             return False
         handle.check()
         return over
 
 
-def _explain(left: BaseException, handle: LeaseHandle) -> None:
+def _chain_loss(left: BaseException, handle: LeaseHandle) -> None:
     """Append the lease's loss, if any, to an exception's `__context__` chain."""
     if isinstance(left, (trio.Cancelled, LeaseLost, LeaseReleased)):
         return
-    error = handle._ended()  # pyright: ignore[reportPrivateUsage]
+    error = handle._loss_error()  # pyright: ignore[reportPrivateUsage]
     if error is not None:
         seen = {id(left)}
         while left.__context__ is not None and id(left.__context__) not in seen:
@@ -260,5 +260,5 @@ def _explain(left: BaseException, handle: LeaseHandle) -> None:
         left.__context__ = error
 
 
-def _nothing() -> None:
+def _noop() -> None:
     pass

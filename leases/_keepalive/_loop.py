@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from ._registry import Registry
     from ._registry_entry import Renewal
 
-_NOTHING: Mapping[int, float] = {}
+_NO_REPLIES: Mapping[int, float] = {}
 
 
 @final
@@ -32,22 +32,22 @@ class LeaseClock:
     def __call__(self) -> float:
         return trio.current_time() + self.suspended()
 
-    def on_trio(self, time: float) -> float:
+    def to_trio_time(self, time: float) -> float:
         """Convert to Trio time, assuming no further suspension."""
         return time - self.suspended()
 
 
 @final
-class Keepalive:
+class RenewalLoop:
     """The renewal loop. Each request has its own task, so a hung request cannot delay loss detection."""
 
-    __slots__ = ("_clock", "_log", "_look_every", "_lot", "_registry")
+    __slots__ = ("_clock", "_log", "_lot", "_poll_interval", "_registry")
 
     def __init__(self, registry: Registry, clock: LeaseClock, log: RateLimitedLog, *, look_every: float) -> None:
         self._registry = registry
         self._clock = clock
         self._log = log
-        self._look_every = look_every
+        self._poll_interval = look_every
         self._lot = trio.lowlevel.ParkingLot()
 
     def wake(self) -> None:
@@ -63,16 +63,16 @@ class Keepalive:
                 registry.expire(self._clock())
                 for renewal in registry.due(self._clock()):
                     nursery.start_soon(self._renew, renewal)
-                with trio.CancelScope(deadline=self._until()):
+                with trio.CancelScope(deadline=self._next_wakeup()):
                     await self._lot.park()
 
-    def _until(self) -> float:
+    def _next_wakeup(self) -> float:
         """Return the next wake-up time, capped so that a system suspend is detected promptly."""
         now = self._clock()
         soonest = self._registry.next_time(now)
         if soonest == inf:
             return inf
-        return self._clock.on_trio(min(soonest, now + self._look_every))
+        return self._clock.to_trio_time(min(soonest, now + self._poll_interval))
 
     async def _renew(self, renewal: Renewal) -> None:
         registry = self._registry
@@ -89,13 +89,13 @@ class Keepalive:
             raise
         now = self._clock()
         if answers is None and error is None:
-            error = StoreUnavailable(renewal.line.uid, "keep_alive", f"no reply within {renewal.limit:g} s")
+            error = StoreUnavailable(renewal.state.uid, "keep_alive", f"no reply within {renewal.limit:g} s")
         if error is not None:
             self._warn(renewal, error)
-        registry.finished(renewal, answers or _NOTHING, error, sent_at, now)
+        registry.finished(renewal, answers or _NO_REPLIES, error, sent_at, now)
         self.wake()
 
     def _warn(self, renewal: Renewal, error: Exception) -> None:
-        uid, kind, leases = renewal.line.uid, type(error).__name__, len(renewal.entries)
+        uid, kind, leases = renewal.state.uid, type(error).__name__, len(renewal.entries)
         message = "Failed to renew %d lease(s) of %s; retrying: %s"
         self._log.warning(f"{kind} {uid}", message, leases, uid, error, backend=uid, error=kind, leases=leases)

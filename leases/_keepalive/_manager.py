@@ -22,10 +22,9 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._cleanup import CleanupQueue
 from ._handle import LeaseHandle
-from ._loop import Keepalive, LeaseClock
-from ._probe import Probes
+from ._loop import LeaseClock, RenewalLoop
+from ._probe import LeaseProber
 from ._registry import Registry
-from ._releases import Releases
 from ._settings import KeepaliveSettings
 from ._suspend_clock import SuspendMeter
 
@@ -35,10 +34,10 @@ if TYPE_CHECKING:
     from leases._store._protocol import LeaseBackend, LeaseStore
     from leases._store._values import LeaseGrant
 
-    from ._registry_entry import LeaseEntry, LossReason
+    from ._registry_entry import HandleState, LeaseEntry, LossReason
     from ._snapshot import LeaseManagerSnapshot
 
-MOST_ID_TRIES = 3
+MAX_ID_ATTEMPTS = 3
 
 
 @final
@@ -75,9 +74,9 @@ class LeaseManager:
         self._log = RateLimitedLog("tenure.leases.keepalive", manager=name)
         jitter = Random(seed)
         self._registry = Registry(self.settings, jitter, name=name, on_lost=self._lost)
-        self._releases = Releases(self._registry, self._registry.collect)
-        self._probes = Probes(self.settings, self._registry.pace, self._clock)
-        self._keepalive = Keepalive(self._registry, self._clock, self._log, look_every=self.settings.look_every)
+        self._releases = _ReleaseBridge(self._registry, self._registry.collect)
+        self._probes = LeaseProber(self.settings, self._registry.timing, self._clock)
+        self._keepalive = RenewalLoop(self._registry, self._clock, self._log, look_every=self.settings.look_every)
         self.leftovers: CleanupQueue = CleanupQueue()
         """Pending cleanups, including those of claims and memberships that use this manager."""
         self._started = trio.Event()
@@ -145,12 +144,12 @@ class LeaseManager:
         check_lease_id(lease_id)
         check_ttl(ttl, backend.limits)
         self._registry.admit(backend.uid, lease_id, ttl)
-        await self._running()
+        await self._wait_running()
         if probe:
-            return await self._probed(lease_id, ttl, backend, label)
+            return await self._probe_and_add(lease_id, ttl, backend, label)
         now = self._clock()
         sent_at = now if since is None else min(now, since + self._clock.suspended())
-        return self._added(lease_id, ttl, backend, label, sent_at, float(ttl), proven=False)
+        return self._add_handle(lease_id, ttl, backend, label, sent_at, float(ttl), proven=False)
 
     async def grant(self, store: LeaseStore, ttl: int, *, label: str = "") -> LeaseHandle:
         """Create a lease of `ttl` seconds and return a handle that keeps it alive.
@@ -163,16 +162,16 @@ class LeaseManager:
         background or else expires.
         """
         check_ttl(ttl, store.limits)
-        await self._running()
+        await self._wait_running()
         self._registry.admit(store.uid, 0, ttl)
         sent_at = self._clock()
-        grant = await self._granted(store, ttl)
+        grant = await self._grant_with_random_id(store, ttl)
         now = self._clock()
-        if now >= sent_at + grant.ttl - self._registry.pace.margin(grant.ttl) or self._closed:
+        if now >= sent_at + grant.ttl - self._registry.timing.margin(grant.ttl) or self._closed:
             self.leftovers.revoke(store, grant.id)
             raise StoreUnavailable(store.uid, "grant", "the reply arrived too late to use the lease; revoking it")
         try:
-            return self._added(grant.id, grant.ttl, store, label, sent_at, float(grant.ttl))
+            return self._add_handle(grant.id, grant.ttl, store, label, sent_at, float(grant.ttl))
         except BaseException:
             self.leftovers.revoke(store, grant.id)
             raise
@@ -183,7 +182,7 @@ class LeaseManager:
 
     # Registration
 
-    async def _running(self) -> None:
+    async def _wait_running(self) -> None:
         """Wait briefly for `run`, which may be starting or restarting. Always a checkpoint."""
         if not self._closed and not self.running:
             with trio.move_on_after(self.settings.start_within):
@@ -195,18 +194,18 @@ class LeaseManager:
         if not self.running:
             raise ManagerNotRunning(self.name)
 
-    async def _probed(self, lease_id: int, ttl: int, backend: LeaseBackend, label: str) -> LeaseHandle:
-        budget = self._probes.budget(ttl)
+    async def _probe_and_add(self, lease_id: int, ttl: int, backend: LeaseBackend, label: str) -> LeaseHandle:
+        budget = self._probes.timeout(ttl)
         with trio.move_on_after(budget):
-            async with self._probes.turn(backend.uid, lease_id):
+            async with self._probes.exclusive(backend.uid, lease_id):
                 if self._registry.is_proven(backend, lease_id, self._clock()):
-                    return self._added(lease_id, ttl, backend, label, self._clock(), float(ttl), proven=False)
+                    return self._add_handle(lease_id, ttl, backend, label, self._clock(), float(ttl), proven=False)
                 self._registry.admit(backend.uid, lease_id, ttl)
-                sent_at, answered = await self._first_answer(lease_id, ttl, backend)
-                return self._added(lease_id, ttl, backend, label, sent_at, answered)
+                sent_at, answered = await self._probe(lease_id, ttl, backend)
+                return self._add_handle(lease_id, ttl, backend, label, sent_at, answered)
         raise StoreUnavailable(backend.uid, "keep_alive", f"lease {lease_id} was not renewed within {budget:g} s")
 
-    async def _first_answer(self, lease_id: int, ttl: int, backend: LeaseBackend) -> tuple[float, float]:
+    async def _probe(self, lease_id: int, ttl: int, backend: LeaseBackend) -> tuple[float, float]:
         entry = self._registry.find(backend.uid, lease_id)
         sent_at = self._clock()
         try:
@@ -216,7 +215,7 @@ class LeaseManager:
                 self._registry.gone(entry, sent_at, self._clock())
             raise
 
-    def _added(
+    def _add_handle(
         self,
         lease_id: int,
         ttl: int,
@@ -229,20 +228,20 @@ class LeaseManager:
     ) -> LeaseHandle:
         if self._closed:
             raise ManagerClosed(self.name)
-        contribution = self._registry.add(
+        handle_state = self._registry.add(
             backend, lease_id, ttl, label=label, sent_at=sent_at, answered=answered, now=self._clock(), proven=proven
         )
-        if len(contribution.entry.contributions) == 1:
+        if len(handle_state.entry.contributions) == 1:
             self._keepalive.wake()  # The new lease may be due before the next wake-up.
-        return LeaseHandle(contribution, self._registry, self._clock, self._releases.put)
+        return LeaseHandle(handle_state, self._registry, self._clock, self._releases.put)
 
-    async def _granted(self, store: LeaseStore, ttl: int) -> LeaseGrant:
-        for attempt in range(1, MOST_ID_TRIES + 1):
+    async def _grant_with_random_id(self, store: LeaseStore, ttl: int) -> LeaseGrant:
+        for attempt in range(1, MAX_ID_ATTEMPTS + 1):
             lease_id = self._random.getrandbits(62) + 1
             try:
                 return await store.grant(ttl, lease_id=lease_id)
             except LeaseExists:
-                if attempt == MOST_ID_TRIES:
+                if attempt == MAX_ID_ATTEMPTS:
                     raise
             except (OutcomeUnknown, StoreFull, trio.Cancelled):
                 self.leftovers.revoke(store, lease_id)
@@ -250,10 +249,35 @@ class LeaseManager:
         raise AssertionError("unreachable: the last attempt returns or raises")
 
     def _lost(self, entry: LeaseEntry, reason: LossReason) -> None:
-        uid, lease_id, since = entry.line.uid, entry.lease_id, self._clock() - entry.sent_at
+        uid, lease_id, since = entry.state.uid, entry.lease_id, self._clock() - entry.sent_at
         self._log.warning(
             f"{reason} {uid}",
             "Lease %d of %s was lost (%s) %.1f s after its last renewal was sent",
             lease_id, uid, reason, since,
             backend=uid, lease_id=lease_id, reason=reason,
         )  # fmt: skip
+
+
+@final
+class _ReleaseBridge:
+    """A bridge that passes handle releases from any thread or finalizer to Trio, without I/O."""
+
+    __slots__ = ("_collect", "_registry", "_token")
+
+    def __init__(self, registry: Registry, collect: Callable[[], None]) -> None:
+        self._registry = registry
+        self._collect = collect
+        self._token: trio.lowlevel.TrioToken | None = None
+
+    def attach(self) -> None:
+        """Bind to the current Trio run."""
+        self._token = trio.lowlevel.current_trio_token()
+
+    def put(self, handle_state: HandleState) -> None:
+        """Release a handle and schedule its removal in the Trio thread."""
+        self._registry.release(handle_state)
+        if self._token is not None:
+            try:
+                self._token.run_sync_soon(self._collect, idempotent=True)
+            except trio.RunFinishedError:
+                pass  # The run is over, so renewals have already stopped.

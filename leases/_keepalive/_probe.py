@@ -25,28 +25,28 @@ if TYPE_CHECKING:
     from ._settings import KeepaliveSettings
     from ._timing import RenewalTiming
 
-FINAL = (CertificateRefused, LoginRefused, NotAStore, PermissionRefused)
+PERMANENT_ERRORS = (CertificateRefused, LoginRefused, NotAStore, PermissionRefused)
 """Store errors that are not retried."""
 
 
 @final
-class Probes:
+class LeaseProber:
     """A manager's probes, serialized per lease so that concurrent registrations need only one."""
 
-    __slots__ = ("_clock", "_in_flight", "_pace", "_settings")
+    __slots__ = ("_clock", "_in_flight", "_settings", "_timing")
 
-    def __init__(self, settings: KeepaliveSettings, pace: RenewalTiming, clock: LeaseClock) -> None:
+    def __init__(self, settings: KeepaliveSettings, timing: RenewalTiming, clock: LeaseClock) -> None:
         self._settings = settings
-        self._pace = pace
+        self._timing = timing
         self._clock = clock
         self._in_flight: dict[tuple[str, int], trio.Event] = {}
 
-    def budget(self, ttl: int) -> float:
+    def timeout(self, ttl: int) -> float:
         """Return the registration timeout in seconds."""
         return min(ttl / 2, self._settings.probe_within)
 
     @asynccontextmanager
-    async def turn(self, uid: str, lease_id: int) -> AsyncGenerator[None, None]:
+    async def exclusive(self, uid: str, lease_id: int) -> AsyncGenerator[None, None]:
         """Wait until no other task is probing the lease.
 
         All waiters wake together, since after a successful probe none of them needs another. A lock would admit one
@@ -67,10 +67,10 @@ class Probes:
         Raises LeaseNotFound, a permanent store error, or StoreUnavailable after all attempts fail.
         """
         last: StoreError = StoreUnavailable(backend.uid, "keep_alive", "timed out before the first attempt")
-        limit = min(self._pace.limit(ttl), self.budget(ttl) / self._settings.probe_attempts)
+        limit = min(self._timing.limit(ttl), self.timeout(ttl) / self._settings.probe_attempts)
         for attempt in range(1, self._settings.probe_attempts + 1):
             if attempt > 1:
-                await trio.sleep(self._pace.retry(attempt - 1, ttl))
+                await trio.sleep(self._timing.retry(attempt - 1, ttl))
             sent_at = self._clock()
             last = StoreUnavailable(backend.uid, "keep_alive", f"no reply for lease {lease_id} within {limit:g} s")
             try:
@@ -80,7 +80,7 @@ class Probes:
                         return sent_at, answered
                     if answered is not None and answered <= 0:
                         raise LeaseNotFound(backend.uid, lease_id)
-            except (LeaseNotFound, *FINAL):
+            except (LeaseNotFound, *PERMANENT_ERRORS):
                 raise
             except StoreError as error:
                 last = error

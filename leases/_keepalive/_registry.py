@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, final
 
 from leases._errors import HandlesExhausted, StoreUnavailable, TtlMismatch
 
-from ._registry_entry import Contribution, LeaseEntry
-from ._scheduler import SLACK, RenewalScheduler
-from ._snapshot import MOST_LABELS, KeptLease, LeaseManagerSnapshot
+from ._registry_entry import HandleState, LeaseEntry
+from ._scheduler import TIMER_TOLERANCE, RenewalScheduler
+from ._snapshot import MAX_LABELS, KeptLease, LeaseManagerSnapshot
 from ._timing import RenewalTiming
 
 if TYPE_CHECKING:
@@ -40,13 +40,13 @@ class Registry:
         name: str = "leases",
         on_lost: Callable[[LeaseEntry, LossReason], None] = lambda entry, reason: None,
     ) -> None:
-        self.pace: RenewalTiming = RenewalTiming(settings, random)
+        self.timing: RenewalTiming = RenewalTiming(settings, random)
         self.name: str = name
         self._settings = settings
         self._on_lost = on_lost
         self._entries: dict[tuple[str, int], LeaseEntry] = {}
-        self._lines: RenewalScheduler = RenewalScheduler(settings, self.pace)
-        self._released: deque[Contribution] = deque()
+        self._scheduler: RenewalScheduler = RenewalScheduler(settings, self.timing)
+        self._released: deque[HandleState] = deque()
         self._generation = 0
         self._handles = 0
         self._renewals = 0
@@ -76,7 +76,7 @@ class Registry:
         """Return whether probing is unnecessary: `backend` is in use and the lease's last renewal succeeded."""
         self.expire(now)
         entry = self.find(backend.uid, lease_id)
-        return entry is not None and not entry.failing and entry.line.find(backend) is not None
+        return entry is not None and not entry.consecutive_failures and entry.state.find(backend) is not None
 
     def add(
         self,
@@ -89,7 +89,7 @@ class Registry:
         answered: float,
         now: float,
         proven: bool = True,
-    ) -> Contribution:
+    ) -> HandleState:
         """Add a handle to a lease that had `answered` seconds left at `sent_at`. See `admit` for errors.
 
         A new entry is first renewed after one interval. An existing entry's deadline changes only if `proven` is true.
@@ -99,32 +99,32 @@ class Registry:
         self.admit(uid, lease_id, ttl)
         entry = self._entries.get((uid, lease_id))
         if entry is None:
-            entry = self._enter(uid, lease_id, ttl, sent_at, answered)
+            entry = self._create_entry(uid, lease_id, ttl, sent_at, answered)
         elif proven:
-            self.proved(entry, sent_at, answered, now)
-        source = entry.line.source_of(backend)
-        source.contributions += 1
-        contribution = Contribution(entry, source, label)
-        entry.contributions[contribution] = None
+            self.confirm(entry, sent_at, answered, now)
+        client = entry.state.client_for(backend)
+        client.contributions += 1
+        handle_state = HandleState(entry, client, label)
+        entry.contributions[handle_state] = None
         self._handles += 1
-        return contribution
+        return handle_state
 
-    def release(self, contribution: Contribution) -> None:
+    def release(self, handle_state: HandleState) -> None:
         """Mark a handle as released. This may run in any thread or a finalizer, so removal is deferred to `collect`."""
-        contribution.released = True
-        self._released.append(contribution)
+        handle_state.released = True
+        self._released.append(handle_state)
 
     def collect(self) -> None:
         """Remove released handles, and entries that have none left."""
         while self._released:
-            contribution = self._released.popleft()
-            entry = contribution.entry
-            if contribution in entry.contributions:
-                self._take_back(contribution)
+            handle_state = self._released.popleft()
+            entry = handle_state.entry
+            if handle_state in entry.contributions:
+                self._remove_handle(handle_state)
                 if not entry.contributions:
                     self._remove(entry)
-            contribution.watchers.clear()
-            contribution.end()
+            handle_state.loss_callbacks.clear()
+            handle_state.end()
 
     # Scheduling
 
@@ -132,8 +132,8 @@ class Registry:
         """Report every lease that is past its deadline as lost."""
         self.collect()
         while True:
-            entry = self._lines.first_lost()
-            if entry is None or entry.deadline > now + SLACK:
+            entry = self._scheduler.next_to_expire()
+            if entry is None or entry.deadline > now + TIMER_TOLERANCE:
                 return
             self._lose(entry, "expired")
 
@@ -141,24 +141,24 @@ class Registry:
         """Return the renewals to send now. The caller must pass each to `finished` or `abandoned`."""
         self.collect()
         renewals: list[Renewal] = []
-        while (renewal := self._lines.take(now)) is not None:
+        while (renewal := self._scheduler.take(now)) is not None:
             renewals.append(renewal)
         return renewals
 
     def next_time(self, now: float) -> float:
         """Return the time of the next renewal or deadline."""
         self.collect()
-        entry = self._lines.first_lost()
-        soonest = self._lines.next_time(now)
+        entry = self._scheduler.next_to_expire()
+        soonest = self._scheduler.next_time(now)
         return soonest if entry is None else min(soonest, entry.deadline)
 
     def resumed(self, now: float) -> None:
         """Reschedule the renewals that were in flight when the previous loop stopped."""
-        self._lines.reset()
+        self._scheduler.reset()
         for entry in self._entries.values():
             entry.in_flight = False
             if not entry.stamp:
-                entry.line.waiting.put(entry, now)
+                entry.state.waiting.put(entry, now)
 
     # Renewal results
 
@@ -167,21 +167,21 @@ class Registry:
     ) -> None:
         """Record a renewal's reply or error. A partial reply does not count as a backend failure."""
         if error is None and not answers:
-            error = StoreUnavailable(renewal.line.uid, "keep_alive", "the reply contained none of the leases")
+            error = StoreUnavailable(renewal.state.uid, "keep_alive", "the reply contained none of the leases")
         if error is None:
-            self._lines.answered(renewal, complete=self._answered(renewal, answers, sent_at, now))
+            self._scheduler.answered(renewal, complete=self._apply_reply(renewal, answers, sent_at, now))
         else:
-            self._lines.failed(renewal, error, now)
+            self._scheduler.failed(renewal, error, now)
             for entry in renewal.entries:
                 self.failed(entry, error, now)
-        self._lines.landed(renewal)
+        self._scheduler.free_slot(renewal)
 
     def abandoned(self, renewal: Renewal, now: float) -> None:
         """Reschedule the leases of a canceled renewal immediately."""
         for entry in renewal.entries:
             if entry.live:
                 self._wait(entry, now)
-        self._lines.landed(renewal)
+        self._scheduler.free_slot(renewal)
 
     def succeeded(self, entry: LeaseEntry, sent_at: float, ttl: float, now: float) -> None:
         """Record a successful renewal.
@@ -193,17 +193,17 @@ class Registry:
         entry.renewals += 1
         self._renewals += 1
         entry.in_flight = False
-        self.proved(entry, sent_at, ttl, now)
+        self.confirm(entry, sent_at, ttl, now)
 
-    def proved(self, entry: LeaseEntry, sent_at: float, ttl: float, now: float) -> None:
+    def confirm(self, entry: LeaseEntry, sent_at: float, ttl: float, now: float) -> None:
         """Extend the deadline after a renewal or probe, and schedule the next renewal."""
         if not entry.live:
             return
-        entry.failing = 0
+        entry.consecutive_failures = 0
         if sent_at >= entry.sent_at:
-            self._prolong(entry, sent_at, ttl)
+            self._extend_deadline(entry, sent_at, ttl)
         if not entry.in_flight:
-            self._wait(entry, max(now, entry.sent_at + self.pace.interval(entry.kept_for)))
+            self._wait(entry, max(now, entry.sent_at + self.timing.interval(entry.effective_ttl)))
 
     def failed(self, entry: LeaseEntry, error: Exception, now: float) -> None:
         """Record a failed renewal. The lease is retried after its backend's backoff delay."""
@@ -215,7 +215,9 @@ class Registry:
         """Schedule a retry for a lease that was missing from a reply."""
         if entry.live:
             self._count_failure(entry)
-            self._wait(entry, now + self.pace.retry(entry.failing, entry.kept_for, entry.deadline - now))
+            self._wait(
+                entry, now + self.timing.retry(entry.consecutive_failures, entry.effective_ttl, entry.deadline - now)
+            )
 
     def gone(self, entry: LeaseEntry, sent_at: float, now: float) -> None:
         """Mark a lease that the store did not find as lost, unless a newer request found it alive."""
@@ -238,17 +240,17 @@ class Registry:
     def snapshot(self, now: float, *, running: bool, most: int) -> LeaseManagerSnapshot:
         """Return statistics and the `most` leases with the nearest deadlines."""
         self.collect()
-        first = self._lines.first_lost()
+        first = self._scheduler.next_to_expire()
         entries = nsmallest(most, self._entries.values(), key=lambda entry: entry.deadline)
         return LeaseManagerSnapshot(
             self.name,
             running,
-            tuple(_kept(entry, now) for entry in entries),
+            tuple(_lease_snapshot(entry, now) for entry in entries),
             len(self._entries) - len(entries),
-            self._lines.snapshot(now, most),
+            self._scheduler.snapshot(now, most),
             self._handles,
-            self._lines.in_flight,
-            self._lines.calls,
+            self._scheduler.in_flight,
+            self._scheduler.calls,
             self._renewals,
             self._failures,
             self._losses,
@@ -257,37 +259,43 @@ class Registry:
 
     # Entries
 
-    def _enter(self, uid: str, lease_id: int, ttl: int, sent_at: float, answered: float) -> LeaseEntry:
-        line = self._lines.get(uid)
+    def _create_entry(self, uid: str, lease_id: int, ttl: int, sent_at: float, answered: float) -> LeaseEntry:
+        state = self._scheduler.get(uid)
         self._generation += 1
-        kept_for = min(float(ttl), answered)
+        effective_ttl = min(float(ttl), answered)
         entry = LeaseEntry(
-            line, lease_id, ttl, self._generation, sent_at, kept_for, sent_at + kept_for - self.pace.margin(kept_for)
+            state,
+            lease_id,
+            ttl,
+            self._generation,
+            sent_at,
+            effective_ttl,
+            sent_at + effective_ttl - self.timing.margin(effective_ttl),
         )
-        entry.early = self.pace.early(kept_for)
+        entry.early = self.timing.early(effective_ttl)
         self._entries[entry.key] = entry
-        line.leases += 1
-        line.deadlines.add(entry)
-        due = sent_at + self.pace.interval(kept_for)
-        line.waiting.put(entry, due)
-        line.not_before = min(line.not_before, due)  # The current backoff may be too long for this lease's TTL.
+        state.leases += 1
+        state.deadlines.add(entry)
+        due = sent_at + self.timing.interval(effective_ttl)
+        state.waiting.put(entry, due)
+        state.not_before = min(state.not_before, due)  # The current backoff may be too long for this lease's TTL.
         return entry
 
-    def _prolong(self, entry: LeaseEntry, sent_at: float, ttl: float) -> None:
-        kept_for = min(float(entry.ttl), ttl)
+    def _extend_deadline(self, entry: LeaseEntry, sent_at: float, ttl: float) -> None:
+        effective_ttl = min(float(entry.ttl), ttl)
         entry.sent_at = sent_at
-        if kept_for != entry.kept_for:
-            entry.kept_for = kept_for
-            entry.early = self.pace.early(kept_for)
-        entry.deadline = sent_at + kept_for - self.pace.margin(kept_for)
-        entry.line.deadlines.moved(entry)
+        if effective_ttl != entry.effective_ttl:
+            entry.effective_ttl = effective_ttl
+            entry.early = self.timing.early(effective_ttl)
+        entry.deadline = sent_at + effective_ttl - self.timing.margin(effective_ttl)
+        entry.state.deadlines.moved(entry)
 
     def _wait(self, entry: LeaseEntry, due: float) -> None:
         entry.in_flight = False
-        entry.line.waiting.put(entry, due)
+        entry.state.waiting.put(entry, due)
 
     def _count_failure(self, entry: LeaseEntry) -> None:
-        entry.failing += 1
+        entry.consecutive_failures += 1
         entry.failures += 1
         self._failures += 1
 
@@ -295,30 +303,30 @@ class Registry:
         contributions = list(entry.contributions)
         self._remove(entry)
         self._losses += 1
-        lost = [contribution for contribution in contributions if contribution.lose(reason)]
-        for contribution in contributions:
-            self._take_back(contribution)
-        for contribution in lost:
-            contribution.tell()
+        lost = [handle_state for handle_state in contributions if handle_state.lose(reason)]
+        for handle_state in contributions:
+            self._remove_handle(handle_state)
+        for handle_state in lost:
+            handle_state.notify()
         self._on_lost(entry, reason)
 
     def _remove(self, entry: LeaseEntry) -> None:
         entry.live = False
         del self._entries[entry.key]
-        entry.line.waiting.drop(entry)
-        entry.line.deadlines.drop()
-        entry.line.leases -= 1
-        self._lines.drop(entry.line)
+        entry.state.waiting.drop(entry)
+        entry.state.deadlines.drop()
+        entry.state.leases -= 1
+        self._scheduler.drop(entry.state)
 
-    def _take_back(self, contribution: Contribution) -> None:
-        source = contribution.source
-        del contribution.entry.contributions[contribution]
+    def _remove_handle(self, handle_state: HandleState) -> None:
+        client = handle_state.client
+        del handle_state.entry.contributions[handle_state]
         self._handles -= 1
-        source.contributions -= 1
-        if not source.contributions:
-            contribution.entry.line.sources.remove(source)
+        client.contributions -= 1
+        if not client.contributions:
+            handle_state.entry.state.clients.remove(client)
 
-    def _answered(self, renewal: Renewal, answers: Mapping[int, float], sent_at: float, now: float) -> bool:
+    def _apply_reply(self, renewal: Renewal, answers: Mapping[int, float], sent_at: float, now: float) -> bool:
         """Apply a reply and return whether it covered every lease."""
         complete = True
         for entry in renewal.entries:
@@ -333,15 +341,15 @@ class Registry:
         return complete
 
 
-def _kept(entry: LeaseEntry, now: float) -> KeptLease:
-    labels = dict.fromkeys(contribution.label for contribution in entry.contributions if contribution.label)
+def _lease_snapshot(entry: LeaseEntry, now: float) -> KeptLease:
+    labels = dict.fromkeys(handle_state.label for handle_state in entry.contributions if handle_state.label)
     return KeptLease(
-        backend=entry.line.uid,
+        backend=entry.state.uid,
         lease_id=entry.lease_id,
         ttl=entry.ttl,
-        labels=tuple(labels)[:MOST_LABELS],
+        labels=tuple(labels)[:MAX_LABELS],
         contributions=len(entry.contributions),
-        state="retrying" if entry.failing else "kept",
+        state="retrying" if entry.consecutive_failures else "kept",
         last_success=now - entry.sent_at,
         deadline_in=entry.deadline - now,
         due_in=entry.due - now if entry.stamp else None,

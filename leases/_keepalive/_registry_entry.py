@@ -42,7 +42,7 @@ class BackendState:
 
     uid: str
     batch: int
-    sources: list[BackendClient] = attrs.field(factory=list[BackendClient])
+    clients: list[BackendClient] = attrs.field(factory=list[BackendClient])
     waiting: DueHeap[LeaseEntry] = attrs.field(factory=lambda: DueHeap[LeaseEntry]())
     deadlines: DeadlineHeap[LeaseEntry] = attrs.field(factory=lambda: DeadlineHeap[LeaseEntry]())
     leases: int = 0
@@ -51,18 +51,18 @@ class BackendState:
     not_before: float = -inf
 
     def find(self, backend: LeaseBackend) -> BackendClient | None:
-        for source in self.sources:
-            if source.backend is backend:
-                return source
+        for client in self.clients:
+            if client.backend is backend:
+                return client
         return None
 
-    def source_of(self, backend: LeaseBackend) -> BackendClient:
+    def client_for(self, backend: LeaseBackend) -> BackendClient:
         """Return the record for this client object, creating it if necessary."""
-        source = self.find(backend)
-        if source is None:
-            source = BackendClient(backend)
-            self.sources.append(source)
-        return source
+        client = self.find(backend)
+        if client is None:
+            client = BackendClient(backend)
+            self.clients.append(client)
+        return client
 
     def left(self, now: float) -> float:
         """Return the seconds until the earliest deadline."""
@@ -71,17 +71,17 @@ class BackendState:
 
     def current(self) -> BackendClient:
         """Return the client to use next, preferring an open one."""
-        return next((source for source in self.sources if not source.closed), self.sources[0])
+        return next((client for client in self.clients if not client.closed), self.clients[0])
 
-    def blame(self, source: BackendClient, error: Exception) -> bool:
+    def demote(self, client: BackendClient, error: Exception) -> bool:
         """Move a failed client to the back. Return True to skip the backoff: it was closed, and another one is open."""
-        if source in self.sources and len(self.sources) > 1:
-            self.sources.remove(source)
-            self.sources.append(source)
-        if not isinstance(error, StoreClosed) or source.closed:
+        if client in self.clients and len(self.clients) > 1:
+            self.clients.remove(client)
+            self.clients.append(client)
+        if not isinstance(error, StoreClosed) or client.closed:
             return False
-        source.closed = True
-        return any(not other.closed for other in self.sources)
+        client.closed = True
+        return any(not other.closed for other in self.clients)
 
 
 @attrs.define(eq=False)
@@ -92,17 +92,17 @@ class LeaseEntry:
     ignored. Times are on the caller's clock. `effective_ttl` is the smaller of the granted and the reported TTL.
     """
 
-    line: BackendState
+    state: BackendState
     lease_id: int
     ttl: int
     generation: int
     sent_at: float
-    kept_for: float
+    effective_ttl: float
     deadline: float
-    contributions: dict[Contribution, None] = attrs.field(factory=dict["Contribution", None])
+    contributions: dict[HandleState, None] = attrs.field(factory=dict["HandleState", None])
     live: bool = True
     in_flight: bool = False
-    failing: int = 0
+    consecutive_failures: int = 0
     renewals: int = 0
     failures: int = 0
     calls: int = 0
@@ -110,25 +110,25 @@ class LeaseEntry:
     early: float = 0.0
     due: float = inf
     stamp: int = 0
-    noted: float = inf
+    heap_deadline: float = inf
 
     @property
     def key(self) -> tuple[str, int]:
         """The identity of a lease: backend and id."""
-        return self.line.uid, self.lease_id
+        return self.state.uid, self.lease_id
 
 
 @attrs.define(eq=False)
-class Contribution:
+class HandleState:
     """The registry's state for one handle. It has no reference to the handle, which can therefore be collected."""
 
     entry: LeaseEntry
-    source: BackendClient
+    client: BackendClient
     label: str
     reason: LossReason | None = None
     released: bool = False
-    ends: dict[object, Callable[[], None]] = attrs.field(factory=dict[object, "Callable[[], None]"])
-    watchers: dict[object, Callable[[], None]] = attrs.field(factory=dict[object, "Callable[[], None]"])
+    cancel_callbacks: dict[object, Callable[[], None]] = attrs.field(factory=dict[object, "Callable[[], None]"])
+    loss_callbacks: dict[object, Callable[[], None]] = attrs.field(factory=dict[object, "Callable[[], None]"])
 
     def lose(self, reason: LossReason) -> bool:
         """Mark the handle as lost. Return False if it was already lost or released."""
@@ -140,13 +140,13 @@ class Contribution:
 
     def end(self) -> None:
         """Cancel the handle's open blocks."""
-        ends, self.ends = self.ends, {}
+        ends, self.cancel_callbacks = self.cancel_callbacks, {}
         for end in ends.values():
             end()
 
-    def tell(self) -> None:
+    def notify(self) -> None:
         """Run the `on_lost` callbacks."""
-        watchers, self.watchers = self.watchers, {}
+        watchers, self.loss_callbacks = self.loss_callbacks, {}
         for watcher in watchers.values():
             call_safely(watcher)
 
@@ -163,15 +163,15 @@ def call_safely(callback: Callable[[], None]) -> None:
 class Renewal:
     """One keepalive request with a timeout of `limit` seconds. It is `degraded` if the backend's last one failed."""
 
-    line: BackendState
-    source: BackendClient
+    state: BackendState
+    client: BackendClient
     entries: tuple[LeaseEntry, ...]
     limit: float
-    troubled: bool = False
+    degraded: bool = False
 
     @property
     def backend(self) -> LeaseBackend:
-        return self.source.backend
+        return self.client.backend
 
     def lease_ids(self) -> list[int]:
         return [entry.lease_id for entry in self.entries]

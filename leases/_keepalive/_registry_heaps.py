@@ -5,27 +5,27 @@ from __future__ import annotations
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import Generic, Protocol, TypeVar
 
-SPARE = 64
+REBUILD_SLACK = 64
 """A heap is rebuilt when its size exceeds twice its live entries by this many nodes."""
 
 
-class Due(Protocol):
+class DueEntry(Protocol):
     """An entry of `DueHeap`. `stamp` identifies its current node, and is 0 if it is not scheduled."""
 
     due: float
     stamp: int
 
 
-class Ending(Protocol):
+class DeadlineEntry(Protocol):
     """An entry of `DeadlineHeap`. `heap_deadline` is its node's key, which is never later than `deadline`."""
 
     deadline: float
-    noted: float
+    heap_deadline: float
     live: bool
 
 
-D = TypeVar("D", bound=Due)
-E = TypeVar("E", bound=Ending)
+D = TypeVar("D", bound=DueEntry)
+E = TypeVar("E", bound=DeadlineEntry)
 
 
 class DueHeap(Generic[D]):
@@ -76,7 +76,7 @@ class DueHeap(Generic[D]):
         self._waiting -= 1
 
     def _shrink(self) -> None:
-        if len(self._heap) > 2 * self._waiting + SPARE:
+        if len(self._heap) > 2 * self._waiting + REBUILD_SLACK:
             self._heap = [node for node in self._heap if node[1] == node[2].stamp]
             heapify(self._heap)
 
@@ -101,12 +101,12 @@ class DeadlineHeap(Generic[E]):
 
     def add(self, entry: E) -> None:
         self._live += 1
-        self._note(entry)
+        self._push(entry)
 
     def moved(self, entry: E) -> None:
         """Handle a changed deadline. Only an earlier one needs a new node."""
-        if entry.deadline < entry.noted:
-            self._note(entry)
+        if entry.deadline < entry.heap_deadline:
+            self._push(entry)
             self._shrink()
 
     def drop(self) -> None:
@@ -118,22 +118,22 @@ class DeadlineHeap(Generic[E]):
         heap = self._heap
         while heap:
             time, _, entry = heap[0]
-            if not entry.live or entry.noted != time:
+            if not entry.live or entry.heap_deadline != time:
                 heappop(heap)
             elif entry.deadline > time:
                 self._number += 1
-                entry.noted = entry.deadline
+                entry.heap_deadline = entry.deadline
                 heapreplace(heap, (entry.deadline, self._number, entry))
             else:
                 return entry
         return None
 
-    def _note(self, entry: E) -> None:
+    def _push(self, entry: E) -> None:
         self._number += 1
-        entry.noted = entry.deadline
+        entry.heap_deadline = entry.deadline
         heappush(self._heap, (entry.deadline, self._number, entry))
 
     def _shrink(self) -> None:
-        if len(self._heap) > 2 * self._live + SPARE:
-            self._heap = [node for node in self._heap if node[2].live and node[2].noted == node[0]]
+        if len(self._heap) > 2 * self._live + REBUILD_SLACK:
+            self._heap = [node for node in self._heap if node[2].live and node[2].heap_deadline == node[0]]
             heapify(self._heap)

@@ -6,7 +6,7 @@ from typing import Literal
 
 import attrs
 
-MOST_LABELS = 8
+MAX_LABELS = 8
 """Maximum labels reported per lease."""
 
 

@@ -7,13 +7,13 @@ from typing import Annotated
 import msgspec
 
 
-class Head(msgspec.Struct):
+class MemberJsonHeader(msgspec.Struct):
     """The field common to all format versions."""
 
     format: Annotated[int, msgspec.Meta(ge=1)]
 
 
-class Record(msgspec.Struct):
+class MemberJson(msgspec.Struct):
     """Format 1."""
 
     name: str

@@ -127,13 +127,13 @@ def unpack_member(store: str, cluster: str, item: KeyValue) -> Member:
     """Parse a member record, ignoring unknown fields. Raises NewerFormat or RecordDamaged."""
     import msgspec
 
-    from ._json import Head, Record
+    from ._json import MemberJson, MemberJsonHeader
 
     try:
-        found = msgspec.json.decode(item.value, type=Head).format
+        found = msgspec.json.decode(item.value, type=MemberJsonHeader).format
         if found > MEMBER_FORMAT:
             raise NewerFormat(store, item.key, found, MEMBER_FORMAT)
-        record = msgspec.json.decode(item.value, type=Record)
+        record = msgspec.json.decode(item.value, type=MemberJson)
     except msgspec.MsgspecError as error:
         raise RecordDamaged(store, item.key, "it is not a valid JSON member record") from error
     if item.key != f"members/{cluster}/{record.name}/{item.lease:016x}":

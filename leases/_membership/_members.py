@@ -37,20 +37,20 @@ class Members(Mapping[str, Member]):
             size, f"the member list of {cluster!r}", lambda: (view.revision, view.cluster)
         )
         self._roster.replace(view.items)
-        self._look()
-        view.on_change(self._tell)
+        self._log_unreadable()
+        view.on_change(self._on_change)
 
     def __repr__(self) -> str:
-        return f"<Members of {self.cluster!r}: {', '.join(sorted(self._roster.now)) or 'nobody'}>"
+        return f"<Members of {self.cluster!r}: {', '.join(sorted(self._roster.current)) or 'nobody'}>"
 
     def __getitem__(self, name: str) -> Member:
-        return self._roster.now[name]
+        return self._roster.current[name]
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._roster.now)
+        return iter(self._roster.current)
 
     def __len__(self) -> int:
-        return len(self._roster.now)
+        return len(self._roster.current)
 
     @property
     def revision(self) -> int:
@@ -100,16 +100,16 @@ class Members(Mapping[str, Member]):
         """Stop delivering events. Current and future readers get ViewClosed."""
         self._queue.close()
 
-    def _tell(self, changes: tuple[Change, ...], resynced: bool | None) -> None:
+    def _on_change(self, changes: tuple[Change, ...], resynced: bool | None) -> None:
         if resynced:
             self._queue.add(self._roster.replace(self._view.items, anew=True))
         else:
             self._queue.add(self._roster.apply(changes))
         if resynced is not None:
             self._queue.mark(anew=resynced)
-        self._look()
+        self._log_unreadable()
 
-    def _look(self) -> None:
+    def _log_unreadable(self) -> None:
         for error in self._roster.unreadable.values():
             self._log.warning(type(error).__name__, "Ignoring an unreadable member record: %s", error, key=error.key)
 

@@ -25,7 +25,7 @@ from leases._store._validation import clamp_ttl
 from lifecycle._util._backoff import backoff_delay
 
 from ._member import Member, MemberInfo, cluster_prefix, member_key, pack_member
-from ._publish import LEAVE_WITHIN, PAUSE, TRIES, publish
+from ._publish import INITIAL_RETRY_DELAY, LEAVE_TIMEOUT, MAX_RETRIES, publish
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable, Mapping
@@ -54,12 +54,12 @@ class Membership:
         self._store = store
         self._handle = handle
         self._member = Member(cluster, info, created, handle.lease_id, key, created)
-        self._sent: deque[bytes] = deque(maxlen=16)  # Writes whose outcome is unknown.
-        self._writing = trio.Lock()
+        self._unconfirmed: deque[bytes] = deque(maxlen=16)  # Writes whose outcome is unknown.
+        self._write_lock = trio.Lock()
         self._scope = trio.CancelScope()
         self._reason: str | None = None
         self._ended = False
-        self._left_behind: StoreError | str | None = None
+        self._delete_error: StoreError | str | None = None
 
     def __repr__(self) -> str:
         state = "ended" if self._ended else self._reason or "held"
@@ -106,9 +106,9 @@ class Membership:
                 self._handle.check()
             except HoldingError as error:
                 self._lose("lease")
-                raise self._lost() from error
+                raise self._loss_error() from error
         if self._reason is not None:
-            raise self._lost()
+            raise self._loss_error()
 
     async def update(
         self,
@@ -125,7 +125,7 @@ class Membership:
         This is a checkpoint. After cancellation or OutcomeUnknown, the store has either the old or the new record, and
         the next update handles both.
         """
-        async with self._writing:
+        async with self._write_lock:
             self.check()
             info = self._member.info
             if address is not None:
@@ -135,7 +135,7 @@ class Membership:
             if metadata is not None:
                 info = attrs.evolve(info, metadata=metadata)
             revision = await self._write(pack_member(self._member.key, info))
-            self._sent.clear()
+            self._unconfirmed.clear()
             self._member = attrs.evolve(self._member, info=info, revision=revision)
             return self._member
 
@@ -145,23 +145,23 @@ class Membership:
         for tries in count():
             compares = (self.compare(), Compare.unmodified(key, self._member.revision))
             failure: CompareFailed | None = None
-            self._sent.append(record)
+            self._unconfirmed.append(record)
             try:
                 result = await self._store.commit(compares, (Put(key, record, lease=self._handle.lease_id),))
                 return result.revision
             except CompareFailed as error:
                 failure = error
             except OutcomeUnknown:
-                if tries == TRIES:
+                if tries == MAX_RETRIES:
                     raise
             if failure is None:
-                await trio.sleep(backoff_delay(tries + 1, PAUSE))
-            elif await self._written(record, failure):
+                await trio.sleep(backoff_delay(tries + 1, INITIAL_RETRY_DELAY))
+            elif await self._read_back(record, failure):
                 return self._member.revision
             self.check()
         raise AssertionError("unreachable")
 
-    async def _written(self, record: bytes, failure: CompareFailed) -> bool:
+    async def _read_back(self, record: bytes, failure: CompareFailed) -> bool:
         """Return whether `record` was stored despite a failed compare.
 
         Raise `failure` if another client wrote the key.
@@ -169,10 +169,10 @@ class Membership:
         item = await self._store.get(self._member.key)
         if item is None or item.create_revision != self.incarnation:
             self._lose("deleted" if item is None else "replaced")
-            raise self._lost() from failure
+            raise self._loss_error() from failure
         self._member = attrs.evolve(self._member, revision=item.mod_revision)
-        if item.value not in self._sent:
-            self._sent.clear()
+        if item.value not in self._unconfirmed:
+            self._unconfirmed.clear()
             raise failure
         return item.value == record and item.lease == self._handle.lease_id
 
@@ -200,26 +200,26 @@ class Membership:
         self._ended = True
         if self._reason is not None:
             return
-        self._left_behind = f"no reply within {LEAVE_WITHIN:g} s"
+        self._delete_error = f"no reply within {LEAVE_TIMEOUT:g} s"
         try:
             await self._store.delete(self._member.key, created_at=self.incarnation)
-            self._left_behind = None
+            self._delete_error = None
         except StoreError as error:
-            self._left_behind = error
+            self._delete_error = error
 
     @property
     def may_be_seen(self) -> bool:
         """Whether the record may still exist after leaving."""
-        return self._reason == "lease" or self._left_behind is not None
+        return self._reason == "lease" or self._delete_error is not None
 
     def warn(self) -> None:
         """Log a warning if the record could not be deleted."""
-        if self._left_behind is not None:
+        if self._delete_error is not None:
             _log.warning(
                 "Could not delete member record %r; it expires with its lease (TTL %d s): %s",
                 self._member.key,
                 self._handle.ttl,
-                self._left_behind,
+                self._delete_error,
                 extra={"cluster": self.cluster, "member": self.name, "key": self._member.key},
             )
 
@@ -230,15 +230,15 @@ class Membership:
         try:
             self._handle.check()
         except HoldingError as error:
-            raise self._lost() from error
-        raise self._lost()
+            raise self._loss_error() from error
+        raise self._loss_error()
 
     def _lose(self, reason: str) -> None:
         if self._reason is None and not self._ended:
             self._reason = reason
             self._scope.cancel()
 
-    def _lost(self) -> MembershipLost:
+    def _loss_error(self) -> MembershipLost:
         return MembershipLost(self.cluster, self.name, self.incarnation, self._reason or "lease")
 
 
@@ -277,9 +277,9 @@ async def join(
         created, again = await publish(store, handle, key, record, leftovers)
         membership = Membership(store, handle, cluster, key, info, created)
         with membership.scope:
-            take_back = handle.on_lost(membership.lease_lost)
-            covered = handle._contribution  # pyright: ignore[reportPrivateUsage]
-            covered.ends[membership] = membership.lease_lost  # The caller may release its own handle.
+            unsubscribe = handle.on_lost(membership.lease_lost)
+            covered = handle._state  # pyright: ignore[reportPrivateUsage]
+            covered.cancel_callbacks[membership] = membership.lease_lost  # The caller may release its own handle.
             try:
                 async with hub.view(key) as view:
                     view.on_change(lambda _changes, _resynced: membership.look(view))
@@ -287,9 +287,9 @@ async def join(
                     yield membership
                     membership.check()  # A paused process may not have been notified yet.
             finally:
-                take_back()
-                covered.ends.pop(membership, None)
-                with trio.move_on_after(LEAVE_WITHIN, shield=True):
+                unsubscribe()
+                covered.cancel_callbacks.pop(membership, None)
+                with trio.move_on_after(LEAVE_TIMEOUT, shield=True):
                     await membership.leave()
                 membership.warn()
                 if leftovers is not None and membership.may_be_seen:

@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("tenure.leases.membership")
 
-LEAVE_WITHIN = 2.0
+LEAVE_TIMEOUT = 2.0
 """Timeout in seconds for deleting a record."""
 
-TRIES = 3
+MAX_RETRIES = 3
 """Retries for an unanswered write. Each is conditional, so only one takes effect."""
 
-PAUSE = 0.1
+INITIAL_RETRY_DELAY = 0.1
 """Initial retry delay in seconds."""
 
 
@@ -47,7 +47,7 @@ async def publish(
             except KeyExists as error:
                 taken = error
             except OutcomeUnknown:
-                if tries == TRIES:
+                if tries == MAX_RETRIES:
                     raise
             except StoreFull:
                 raise  # The write that hit the quota may have been applied.
@@ -55,7 +55,7 @@ async def publish(
                 sent = before  # This attempt had no effect.
                 raise
             if taken is None:
-                await trio.sleep(backoff_delay(tries + 1, PAUSE))
+                await trio.sleep(backoff_delay(tries + 1, INITIAL_RETRY_DELAY))
                 handle.check()
                 continue
             sent = before  # The key is ours only if an earlier attempt created it.
@@ -66,14 +66,14 @@ async def publish(
         raise AssertionError("unreachable")
     except BaseException:
         if sent:
-            with trio.move_on_after(LEAVE_WITHIN, shield=True):
-                await _withdraw(store, key, record)
+            with trio.move_on_after(LEAVE_TIMEOUT, shield=True):
+                await _roll_back(store, key, record)
             if leftovers is not None:  # The lease lives on, and the write may still arrive.
                 leftovers.delete(store, Compare.value_is(key, record), late=True)
         raise
 
 
-async def _withdraw(store: CoordinationStore, key: str, record: bytes) -> None:
+async def _roll_back(store: CoordinationStore, key: str, record: bytes) -> None:
     """Delete the key only if it holds `record`, since another member may use the same lease."""
     try:
         await store.transact([Compare.value_is(key, record)], [Delete(key)])

@@ -56,24 +56,24 @@ class Roster:
         self._store = store
         self._cluster = cluster
         self._records: dict[str, Member] = {}  # by key
-        self._of_name: dict[str, dict[str, Member]] = {}  # by name, then by key
-        self._now: dict[str, Member] = {}  # by name
+        self._by_name: dict[str, dict[str, Member]] = {}  # by name, then by key
+        self._current: dict[str, Member] = {}  # by name
         self._unreadable: dict[str, NewerFormat | RecordDamaged] = {}  # by key
-        self.now: Mapping[str, Member] = MappingProxyType(self._now)
+        self.current: Mapping[str, Member] = MappingProxyType(self._current)
         self.unreadable: Mapping[str, NewerFormat | RecordDamaged] = MappingProxyType(self._unreadable)
 
     def superseded(self) -> tuple[Member, ...]:
         """Return the members hidden by a later incarnation, oldest first."""
-        older = [member for member in self._records.values() if self._now[member.name] is not member]
+        older = [member for member in self._records.values() if self._current[member.name] is not member]
         return tuple(sorted(older, key=lambda member: member.incarnation))
 
     def apply(self, changes: Iterable[Change]) -> list[MemberEvent]:
         """Apply key changes and return the resulting events in order."""
         events: list[MemberEvent] = []
         for change in changes:
-            self._forget(change.key, events, settle=not isinstance(change, Changed))
+            self._remove_record(change.key, events, settle=not isinstance(change, Changed))
             if isinstance(change, Changed):
-                self._take(change.item, events)
+                self._add_record(change.item, events)
         return events
 
     def replace(self, items: Mapping[str, KeyValue], *, anew: bool = False) -> list[MemberEvent]:
@@ -83,51 +83,51 @@ class Roster:
         """
         events: list[MemberEvent] = []
         for key in [key for key in (*self._records, *self._unreadable) if anew or key not in items]:
-            self._forget(key, events, settle=True)
+            self._remove_record(key, events, settle=True)
         for item in sorted(items.values(), key=lambda item: item.create_revision):
             known = self._records.get(item.key)
             if known is None or (known.revision, known.incarnation) != (item.mod_revision, item.create_revision):
-                self._forget(item.key, events, settle=False)
-                self._take(item, events)
+                self._remove_record(item.key, events, settle=False)
+                self._add_record(item, events)
         return events
 
-    def _take(self, item: KeyValue, events: list[MemberEvent]) -> None:
+    def _add_record(self, item: KeyValue, events: list[MemberEvent]) -> None:
         try:
             member = unpack_member(self._store, self._cluster, item)
         except (NewerFormat, RecordDamaged) as error:
             self._unreadable[item.key] = error
-            self._settle(item.key, events)
+            self._update_current(item.key, events)
             return
         self._records[item.key] = member
-        self._of_name.setdefault(member.name, {})[item.key] = member
-        self._settle(item.key, events)
+        self._by_name.setdefault(member.name, {})[item.key] = member
+        self._update_current(item.key, events)
 
-    def _forget(self, key: str, events: list[MemberEvent], *, settle: bool) -> None:
+    def _remove_record(self, key: str, events: list[MemberEvent], *, settle: bool) -> None:
         self._unreadable.pop(key, None)
         member = self._records.pop(key, None)
         if member is not None:
-            self._of_name[member.name].pop(key)
+            self._by_name[member.name].pop(key)
         if settle:
-            self._settle(key, events)
+            self._update_current(key, events)
 
-    def _settle(self, key: str, events: list[MemberEvent]) -> None:
+    def _update_current(self, key: str, events: list[MemberEvent]) -> None:
         """Recompute the current member for this key's name and append any events."""
         name = key.rsplit("/", 2)[-2]
-        of_name = self._of_name.get(name, {})
-        before = self._now.get(name)
+        of_name = self._by_name.get(name, {})
+        before = self._current.get(name)
         after = max(of_name.values(), key=lambda member: member.incarnation, default=None)
         if not of_name:
-            self._of_name.pop(name, None)
+            self._by_name.pop(name, None)
         if before is after:
             return
         if before is not None and after is not None and before.incarnation == after.incarnation:
-            self._now[name] = after
+            self._current[name] = after
             if before.info != after.info:
                 events.append(Updated(after, before))
             return
         if before is not None:
-            del self._now[name]
+            del self._current[name]
             events.append(Left(before))
         if after is not None:
-            self._now[name] = after
+            self._current[name] = after
             events.append(Joined(after))

@@ -57,7 +57,7 @@ class KeyRule:
 
     def lease_in(self, key: str) -> int | None:
         """Return the lease ID embedded in `key`, or None."""
-        found = re.fullmatch(_expression(self.layout), key)
+        found = re.fullmatch(_layout_regex(self.layout), key)
         return int(found["lease"], 16) if found is not None and _LEASE in self.layout else None
 
 
@@ -77,27 +77,27 @@ class KeyTable:
 
     def __attrs_post_init__(self) -> None:
         for one, other in combinations(self.rules, 2):
-            key = _shared(one.layout, other.layout)
+            key = _common_key(one.layout, other.layout)
             if key is not None:
                 raise KeyNotInTable(key, (one.layout, other.layout))
         for layout in self.permanent:
             _check_layout(layout)
-            if all(_shared(layout, rule.layout) is None for rule in self.rules):
+            if all(_common_key(layout, rule.layout) is None for rule in self.rules):
                 raise ArgumentRefused("permanent", f"no rule matches {layout!r}")
         for rule in self.rules:
-            if not rule.leases and all(_shared(layout, rule.layout) is None for layout in self.permanent):
+            if not rule.leases and all(_common_key(layout, rule.layout) is None for layout in self.permanent):
                 raise ArgumentRefused("permanent", f"must include {rule.layout!r}, which has no lease")
 
     def find(self, key: str) -> KeyRule:
         """Return the rule that matches `key`. Raises KeyNotInTable."""
         for rule in self.rules:
-            if re.fullmatch(_expression(rule.layout), key):
+            if re.fullmatch(_layout_regex(rule.layout), key):
                 return rule
         raise KeyNotInTable(key, ())
 
     def may_stay(self, key: str) -> bool:
         """Return whether `key` may exist without a lease."""
-        return any(re.fullmatch(_expression(layout), key) for layout in self.permanent)
+        return any(re.fullmatch(_layout_regex(layout), key) for layout in self.permanent)
 
     def merged(self, other: KeyTable) -> KeyTable:
         """Return the union of both tables. Raises KeyNotInTable if they overlap."""
@@ -111,12 +111,12 @@ class KeyTable:
         return f"{key}: {rule.holds}; lease: {leases}; deleted by: {deleters}; if it is deleted: {rule.loss}"
 
 
-def _expression(layout: str) -> str:
+def _layout_regex(layout: str) -> str:
     """Convert a layout to a regular expression."""
-    return "/".join(_part(part) for part in layout.split("/"))
+    return "/".join(_segment_regex(part) for part in layout.split("/"))
 
 
-def _part(part: str) -> str:
+def _segment_regex(part: str) -> str:
     if part == _LEASE:
         return "(?P<lease>[0-9a-f]{16})"
     if part.endswith("...}"):
@@ -124,7 +124,7 @@ def _part(part: str) -> str:
     return "[^/]+" if part.startswith("{") else re.escape(part)
 
 
-def _shared(one: str, other: str) -> str | None:
+def _common_key(one: str, other: str) -> str | None:
     """Return a key that matches both layouts, or None."""
     parts = _shared_parts(one.split("/"), other.split("/"))
     return None if parts is None else "/".join(parts)
@@ -136,13 +136,13 @@ def _shared_parts(one: Sequence[str], other: Sequence[str]) -> list[str] | None:
     first = _shared_part(one[0], other[0])
     if first is None:
         return None
-    for rests in product(_rests(one), _rests(other)):
+    for rests in product(_remainders(one), _remainders(other)):
         if rests != (one, other) and (found := _shared_parts(*rests)) is not None:
             return [first, *found]
     return None
 
 
-def _rests(parts: Sequence[str]) -> list[Sequence[str]]:
+def _remainders(parts: Sequence[str]) -> list[Sequence[str]]:
     """Return the patterns that can remain after matching one segment."""
     return [parts[1:], parts] if parts[0].endswith("...}") else [parts[1:]]
 
@@ -150,7 +150,7 @@ def _rests(parts: Sequence[str]) -> list[Sequence[str]]:
 def _shared_part(one: str, other: str) -> str | None:
     for word, part in ((one, other), (other, one)):
         if not word.startswith("{"):
-            return word if re.fullmatch(_part(part), word) else None
+            return word if re.fullmatch(_segment_regex(part), word) else None
     return "0" * 16  # Matches every placeholder.
 
 

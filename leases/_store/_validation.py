@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from ._transaction import Action
 
-_LARGEST = 2**63 - 1  # IDs and revisions are signed 64-bit integers on the wire.
+_MAX_INT64 = 2**63 - 1  # IDs and revisions are signed 64-bit integers on the wire.
 _RELATIONS = ("=", "!=", "<", ">")
 _NUMBERS = ("create_revision", "mod_revision", "version", "lease")
 _DEFAULT = StoreLimits()
@@ -27,7 +27,7 @@ _DEFAULT = StoreLimits()
 
 def check_key(key: str, limits: StoreLimits = _DEFAULT) -> bytes:
     """Return the key as UTF-8. Raises KeyRefused unless it is a non-empty, encodable string within the limit."""
-    written = _written(key, limits)
+    written = _encode_key(key, limits)
     if not written:
         raise KeyRefused(key, "must not be empty")
     return written
@@ -35,7 +35,7 @@ def check_key(key: str, limits: StoreLimits = _DEFAULT) -> bytes:
 
 def check_prefix(prefix: str, limits: StoreLimits = _DEFAULT, *, empty: bool = True) -> bytes:
     """Validate and encode a prefix like `check_key`. It may be empty if `empty` is true."""
-    written = _written(prefix, limits)
+    written = _encode_key(prefix, limits)
     if not written and not empty:
         raise KeyRefused(prefix, "an empty prefix would match every key in the store")
     return written
@@ -98,25 +98,25 @@ def check_transaction(
     """
     most = limits.max_operations
     if len(compares) > most or len(then) > most or len(otherwise) > most:
-        raise TransactionRefused(f"{_most_of(compares, then, otherwise)} exceed the limit of {most}")
+        raise TransactionRefused(f"{_describe_longest(compares, then, otherwise)} exceed the limit of {most}")
     size = 0
     for compare in compares:
-        size += _plain_compare(compare, limits) or _compare_size(compare, limits)
+        size += _fast_compare_size(compare, limits) or _compare_size(compare, limits)
     for branch in (then, otherwise):
         for action in branch:
-            size += _plain_write(action, limits) or _action_size(action, limits)
+            size += _fast_write_size(action, limits) or _action_size(action, limits)
         if len(branch) > 1:
             _check_written_once(branch)
     if size > limits.max_transaction:
-        raise ValueTooLarge(_largest(compares, then, otherwise, limits), size, limits.max_transaction)
+        raise ValueTooLarge(_largest_key(compares, then, otherwise, limits), size, limits.max_transaction)
 
 
-def _most_of(*parts: Sequence[object]) -> str:
+def _describe_longest(*parts: Sequence[object]) -> str:
     number, what = max(zip(map(len, parts), ("compares", "actions", "`otherwise` actions"), strict=True))
     return f"{number} {what}"
 
 
-def _largest(
+def _largest_key(
     compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action], limits: StoreLimits
 ) -> str:
     """Return the key of the largest action, or of the first compare if there are no actions."""
@@ -124,7 +124,7 @@ def _largest(
     return _target(max(actions, key=lambda action: _action_size(action, limits))) if actions else compares[0].key
 
 
-def _written(key: str, limits: StoreLimits) -> bytes:
+def _encode_key(key: str, limits: StoreLimits) -> bytes:
     if not isinstance(key, str):  # pyright: ignore[reportUnnecessaryIsInstance]  # For untyped callers.
         raise KeyRefused(key, f"must be a string, not {type(key).__name__}")
     try:
@@ -139,25 +139,25 @@ def _written(key: str, limits: StoreLimits) -> bytes:
 def _check_number(what: str, number: int, least: int) -> None:
     if not is_integer(number):
         raise ArgumentRefused(what, f"must be an integer, not {type(number).__name__}")
-    if not least <= number <= _LARGEST:
-        raise ArgumentRefused(what, f"{number} is not between {least} and {_LARGEST}")
+    if not least <= number <= _MAX_INT64:
+        raise ArgumentRefused(what, f"{number} is not between {least} and {_MAX_INT64}")
 
 
-def _plain_compare(compare: Compare, limits: StoreLimits) -> int:
+def _fast_compare_size(compare: Compare, limits: StoreLimits) -> int:
     """Return the size of a valid numeric compare on an ASCII key, or 0 if it needs full validation."""
-    if type(compare) is Compare and type(compare.operand) is int and 0 <= compare.operand <= _LARGEST:
+    if type(compare) is Compare and type(compare.operand) is int and 0 <= compare.operand <= _MAX_INT64:
         key = compare.key
         if compare.field in _NUMBERS and compare.relation in _RELATIONS and type(key) is str and key.isascii():
             return len(key) if len(key) <= limits.max_key else 0
     return 0
 
 
-def _plain_write(action: Action, limits: StoreLimits) -> int:
+def _fast_write_size(action: Action, limits: StoreLimits) -> int:
     """Return the size of a valid `Put` or `Delete` on an ASCII key, or 0 if it needs full validation."""
     length = 0
     if type(action) is Put:
         length = len(action.value) if type(action.value) is bytes else limits.max_value + 1
-        if length > limits.max_value or type(action.lease) is not int or not 0 <= action.lease <= _LARGEST:
+        if length > limits.max_value or type(action.lease) is not int or not 0 <= action.lease <= _MAX_INT64:
             return 0
     elif type(action) is not Delete:
         return 0

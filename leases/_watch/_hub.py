@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from leases._store._protocol import CoordinationStore
 
-_PATIENCE = 10.0  # Seconds to wait for the initial list before logging a warning.
+_WARN_AFTER = 10.0  # Seconds to wait for the initial list before logging a warning.
 
 
 class WatchHub:
@@ -51,12 +51,12 @@ class WatchHub:
         self._counts = HubCounts()
         self._log = RateLimitedLog("tenure.leases.hub", hub=name)
         self._shared = HubState(store, self.settings, random.Random(seed), self._counts, self._log)
-        self._lines: dict[str, PrefixWatcher] = {}
+        self._watchers: dict[str, PrefixWatcher] = {}
         self._nursery: trio.Nursery | None = None
         self._busy = False
 
     def __repr__(self) -> str:
-        return f"<WatchHub {self.name!r} of {self._store.uid}: {len(self._lines)} prefixes>"
+        return f"<WatchHub {self.name!r} of {self._store.uid}: {len(self._watchers)} prefixes>"
 
     @property
     def store(self) -> CoordinationStore:
@@ -76,8 +76,8 @@ class WatchHub:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
                 try:
-                    for line in self._lines.values():
-                        nursery.start_soon(line.run)
+                    for watcher in self._watchers.values():
+                        nursery.start_soon(watcher.run)
                     await trio.sleep_forever()
                 finally:
                     self._nursery = None
@@ -95,50 +95,50 @@ class WatchHub:
         CertificateRefused, NotAStore or StoreClosed. Later permanent errors are logged and retried slowly.
         """
         check_prefix(prefix, self._store.limits)
-        line = self._line(prefix)
-        view = PrefixView(line, self.settings.queue)
-        line.views.append(view)
+        watcher = self._get_watcher(prefix)
+        view = PrefixView(watcher, self.settings.queue)
+        watcher.views.append(view)
         try:
-            with trio.move_on_after(_PATIENCE):
-                await line.entered()
-            if not line.first.is_set():
-                self._waits(line)
-                await line.entered()
+            with trio.move_on_after(_WARN_AFTER):
+                await watcher.wait_initialized()
+            if not watcher.initialized.is_set():
+                self._warn_waiting(watcher)
+                await watcher.wait_initialized()
             view.enter()
             yield view
         finally:
             view.close()
-            line.views.remove(view)
-            if not line.views or line.refusal is not None:
-                self._end(line)
+            watcher.views.remove(view)
+            if not watcher.views or watcher.permanent_error is not None:
+                self._end(watcher)
 
     def snapshot(self) -> HubSnapshot:
         """Return the state of the hub and its prefixes, sorted by prefix."""
         now = trio.current_time()
         prefixes: list[PrefixSnapshot] = []
-        for prefix, line in sorted(self._lines.items()):
-            stale, mirror = line.stale_since, line.mirror
-            failure = None if line.failure is None else type(line.failure).__name__
+        for prefix, watcher in sorted(self._watchers.items()):
+            stale, cache = watcher.stale_since, watcher.cache
+            failure = None if watcher.failure is None else type(watcher.failure).__name__
             age = None if stale is None else now - stale
-            prefixes.append(PrefixSnapshot(prefix, len(line.views), len(mirror.items), mirror.revision, age, failure))
+            prefixes.append(PrefixSnapshot(prefix, len(watcher.views), len(cache.items), cache.revision, age, failure))
         cluster = self._shared.cluster
         return HubSnapshot(self.name, self._nursery is not None, cluster, copy(self._counts), tuple(prefixes))
 
-    def _line(self, prefix: str) -> PrefixWatcher:
-        line = self._lines.get(prefix)
-        if line is None or line.refusal is not None:
-            line = self._lines[prefix] = PrefixWatcher(prefix, self._shared)
+    def _get_watcher(self, prefix: str) -> PrefixWatcher:
+        watcher = self._watchers.get(prefix)
+        if watcher is None or watcher.permanent_error is not None:
+            watcher = self._watchers[prefix] = PrefixWatcher(prefix, self._shared)
             if self._nursery is not None:
-                self._nursery.start_soon(line.run)
-        return line
+                self._nursery.start_soon(watcher.run)
+        return watcher
 
-    def _end(self, line: PrefixWatcher) -> None:
-        line.end()
-        if self._lines.get(line.prefix) is line:
-            del self._lines[line.prefix]
+    def _end(self, watcher: PrefixWatcher) -> None:
+        watcher.end()
+        if self._watchers.get(watcher.prefix) is watcher:
+            del self._watchers[watcher.prefix]
 
-    def _waits(self, line: PrefixWatcher) -> None:
+    def _warn_waiting(self, watcher: PrefixWatcher) -> None:
         why = "the watch hub is not running" if self._nursery is None else "the store is unreachable"
         self._log.warning(
-            f"waits: {why}", "Cannot list keys under %r: %s. Still waiting.", line.prefix, why, prefix=line.prefix
+            f"waits: {why}", "Cannot list keys under %r: %s. Still waiting.", watcher.prefix, why, prefix=watcher.prefix
         )

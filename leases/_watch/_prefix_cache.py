@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 @attrs.define
-class Listing:
+class PrefixListing:
     """The accumulated pages of a prefix, all at the first page's revision."""
 
     revision: int = 0
@@ -28,7 +28,7 @@ class Listing:
 
 
 @attrs.frozen
-class Difference:
+class PrefixDiff:
     """The changes found by relisting. With `anew`, the store was reset, so no changes can be computed."""
 
     changes: tuple[Change, ...] = ()
@@ -61,13 +61,13 @@ class PrefixCache:
         self.revision = max(self.revision, batch.revision)
         return tuple(new)
 
-    def replace(self, listing: Listing, cluster: str, *, anew: bool = False) -> Difference:
+    def replace(self, listing: PrefixListing, cluster: str, *, anew: bool = False) -> PrefixDiff:
         """Replace the contents with `listing` and return the difference.
 
         A missing key is Removed at the listing's revision, and a recreated key just before its new creation revision.
         `anew` reports data loss, which is also inferred from a different cluster ID or a revision that went backward.
         """
-        anew = self.filled and (anew or cluster != self.cluster or self._goes_back(listing))
+        anew = self.filled and (anew or cluster != self.cluster or self._went_backward(listing))
         changes = () if anew or not self.filled else self._difference(listing)
         if changes:
             for change in changes:
@@ -79,9 +79,9 @@ class PrefixCache:
             self.items.clear()
             self.items.update(listing.items)
         self.revision, self.cluster, self.filled = listing.revision, cluster, True
-        return Difference(changes, anew)
+        return PrefixDiff(changes, anew)
 
-    def _goes_back(self, listing: Listing) -> bool:
+    def _went_backward(self, listing: PrefixListing) -> bool:
         if listing.revision < self.revision:
             return True
         for key, now in listing.items.items():
@@ -90,7 +90,7 @@ class PrefixCache:
                 return True
         return False
 
-    def _difference(self, listing: Listing) -> tuple[Change, ...]:
+    def _difference(self, listing: PrefixListing) -> tuple[Change, ...]:
         changes: list[Change] = []
         for key, now in listing.items.items():
             was = self.items.get(key)

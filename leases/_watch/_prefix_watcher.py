@@ -23,7 +23,7 @@ from leases._errors import (
 )
 from leases._store._direct_watch import DirectStream
 
-from ._prefix_cache import Listing, PrefixCache
+from ._prefix_cache import PrefixCache, PrefixListing
 
 if TYPE_CHECKING:
     import random
@@ -39,10 +39,10 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-REFUSALS = (LoginRefused, PermissionRefused, NotAStore, CertificateRefused, LeaseContractViolation)
+PERMANENT_ERRORS = (LoginRefused, PermissionRefused, NotAStore, CertificateRefused, LeaseContractViolation)
 """Permanent errors. They are raised during the initial list, and retried slowly afterward."""
 
-LOUD = 3  # Consecutive failures before a warning is logged.
+WARN_AFTER_FAILURES = 3  # Consecutive failures before a warning is logged.
 
 
 class HubState:
@@ -77,17 +77,17 @@ class PrefixWatcher:
 
     def __init__(self, prefix: str, shared: HubState) -> None:
         self.prefix: str = prefix
-        self.mirror: PrefixCache = PrefixCache()
+        self.cache: PrefixCache = PrefixCache()
         self.views: list[PrefixView] = []
-        self.first: trio.Event = trio.Event()  # Set when the initial list succeeds or sets `refusal`.
-        self.refusal: LeasesError | None = None
+        self.initialized: trio.Event = trio.Event()  # Set when the initial list succeeds or sets `refusal`.
+        self.permanent_error: LeasesError | None = None
         self.failure: LeasesError | None = None
         self.ended: bool = False
         self._shared = shared
         self._confirmed = -float("inf")
         self._following = False
-        self._list = True
-        self._anew = False
+        self._needs_list = True
+        self._store_reset = False
         self._compacted = False
         self._audit_at = float("inf")
         self._failures = 0  # Consecutive failed calls and streams.
@@ -101,11 +101,11 @@ class PrefixWatcher:
             return None
         return self._confirmed
 
-    async def entered(self) -> None:
+    async def wait_initialized(self) -> None:
         """Wait for the initial list, or raise its permanent error."""
-        await self.first.wait()
-        if self.refusal is not None:
-            raise copy.copy(self.refusal) from self.refusal  # Each view needs its own traceback.
+        await self.initialized.wait()
+        if self.permanent_error is not None:
+            raise copy.copy(self.permanent_error) from self.permanent_error  # Each view needs its own traceback.
 
     def end(self) -> None:
         """Stop watching permanently."""
@@ -119,13 +119,13 @@ class PrefixWatcher:
             return
         try:
             with trio.CancelScope() as self._scope:
-                while self.refusal is None:
-                    await self._turn()
+                while self.permanent_error is None:
+                    await self._run_once()
         finally:
             self._scope = None
             self._following = False
 
-    async def _turn(self) -> None:
+    async def _run_once(self) -> None:
         """Run one watch stream, and back off if it fails."""
         settings, rng = self._shared.settings, self._shared.rng
         try:
@@ -135,17 +135,17 @@ class PrefixWatcher:
             self._compacted = True
             await self._list_again()
         except RevisionNotReached:
-            self._anew = True
+            self._store_reset = True
             self._shared.cluster = ""
             await self._list_again()
         except _RelistRequired:
             await self._list_again()
-        except REFUSALS as error:
+        except PERMANENT_ERRORS as error:
             self.failure = error
             self._following = False
-            if not self.mirror.filled:
-                self.refusal = error
-                self.first.set()
+            if not self.cache.filled:
+                self.permanent_error = error
+                self.initialized.set()
                 return
             self._warn(error, "the store rejected the request")
             await trio.sleep(settings.refused_delay(rng))
@@ -154,7 +154,7 @@ class PrefixWatcher:
             self._following = False
             self._failures += 1
             self._shared.counts.lost += 1
-            if self._failures >= LOUD:
+            if self._failures >= WARN_AFTER_FAILURES:
                 self._warn(error, f"{self._failures} attempts failed")
             await trio.sleep(settings.delay(self._failures, rng))
         else:
@@ -162,7 +162,7 @@ class PrefixWatcher:
 
     async def _list_again(self) -> None:
         """Schedule a relist, with backoff to avoid a busy loop."""
-        self._list = True
+        self._needs_list = True
         self._following = False
         self._lists += 1
         await trio.sleep(self._shared.settings.delay(self._lists, self._shared.rng))
@@ -174,8 +174,8 @@ class PrefixWatcher:
     async def _follow(self) -> None:
         """List if necessary, open and verify a watch, then apply changes until it goes idle."""
         settings = self._shared.settings
-        before, listing = await self._listed()
-        after = self.mirror.revision if listing is None else listing.revision
+        before, listing = await self._list_if_due()
+        after = self.cache.revision if listing is None else listing.revision
         opened = False
         with trio.CancelScope(deadline=trio.current_time() + settings.call_limit) as scope:
             async with self._shared.store.watch(self.prefix, after=after) as stream:
@@ -191,7 +191,7 @@ class PrefixWatcher:
                 self._confirm(now)
                 await (self._listen(stream) if isinstance(stream, DirectStream) else self._receive(stream, scope))
         if not opened:
-            raise self._silent("watch")
+            raise self._timeout_error("watch")
         if trio.current_time() < self._audit_at:
             self._shared.counts.quiet += 1
 
@@ -202,43 +202,43 @@ class PrefixWatcher:
             scope.deadline = min(silent, self._audit_at)
             batch = await stream.receive()
             scope.deadline = float("inf")
-            self._take(batch)
+            self._apply(batch)
 
     async def _listen(self, stream: DirectStream) -> None:
         """Apply changes from a `DirectStream` until the idle timeout or the next audit."""
-        stream.on_batch(self._take)
+        stream.on_batch(self._apply)
         quiet = self._shared.settings.silence(self._shared.rng)
         while trio.current_time() < (until := min(self._confirmed + quiet, self._audit_at)):
             with trio.CancelScope(deadline=until):
-                self._take(await stream.receive())
+                self._apply(await stream.receive())
 
-    def _take(self, batch: Batch) -> None:
+    def _apply(self, batch: Batch) -> None:
         self._failures = self._lists = 0
-        changes = self.mirror.apply(batch)
+        changes = self.cache.apply(batch)
         self._confirm(trio.current_time())
         if changes:
-            self._tell(changes, None)
+            self._notify(changes, None)
 
-    async def _listed(self) -> tuple[str, Listing | None]:
+    async def _list_if_due(self) -> tuple[str, PrefixListing | None]:
         """Return the cluster ID from before the listing, and the listing, if one is due."""
-        if not self._list and trio.current_time() < self._audit_at:
+        if not self._needs_list and trio.current_time() < self._audit_at:
             return "", None
         before = self._shared.cluster or (await self._status()).cluster
-        if not self._list:
+        if not self._needs_list:
             try:
-                return before, await self._read(self.mirror.revision)
+                return before, await self._read(self.cache.revision)
             except Compacted:
                 pass  # The cached revision is gone, so audit against the latest.
         return before, await self._read(0)
 
-    async def _read(self, revision: int) -> Listing:
+    async def _read(self, revision: int) -> PrefixListing:
         """Read all pages at `revision`, or with 0 at the first page's revision."""
         store, page_size = self._shared.store, self._shared.settings.page
-        listing, after = Listing(revision), ""
+        listing, after = PrefixListing(revision), ""
         while True:
             call = partial(store.range, self.prefix, limit=page_size, after=after, revision=listing.revision)
             try:
-                page = await self._ask("range", call)
+                page = await self._call("range", call)
             except ServerError as error:
                 if error.code is not None or page_size == 1:
                     raise
@@ -252,54 +252,54 @@ class PrefixWatcher:
 
     def _resume(self, status: StoreStatus) -> None:
         """Verify that a resumed watch is on the same cluster and has not gone backward."""
-        if status.cluster != self.mirror.cluster or status.revision < self.mirror.revision:
-            self._anew = True
+        if status.cluster != self.cache.cluster or status.revision < self.cache.revision:
+            self._store_reset = True
             raise _RelistRequired
         self._shared.counts.resumes += 1
 
-    def _accept(self, listing: Listing, before: str, status: StoreStatus) -> None:
+    def _accept(self, listing: PrefixListing, before: str, status: StoreStatus) -> None:
         """Verify a listing, install it in the cache and notify the views."""
         if status.cluster != before or status.revision < listing.revision:
             raise _RelistRequired
-        same = status.cluster == self.mirror.cluster and not self._anew
-        if same and listing.revision < self.mirror.revision <= status.revision:
+        same = status.cluster == self.cache.cluster and not self._store_reset
+        if same and listing.revision < self.cache.revision <= status.revision:
             raise _RelistRequired  # The listing is older than the cache.
-        first, audit = not self.mirror.filled, not self._list
-        pinned = audit and listing.revision == self.mirror.revision
-        difference = self.mirror.replace(listing, status.cluster, anew=self._anew)
+        first, audit = not self.cache.filled, not self._needs_list
+        pinned = audit and listing.revision == self.cache.revision
+        difference = self.cache.replace(listing, status.cluster, anew=self._store_reset)
         counts = self._shared.counts
         counts.anew += difference.anew
         counts.audits += audit
         counts.corrections += pinned and (difference.anew or bool(difference.changes))
         if first:
-            self.first.set()
+            self.initialized.set()
         elif self._compacted or difference.anew or difference.changes:
-            self._tell(difference.changes, difference.anew)
-        self._list = self._anew = self._compacted = False
+            self._notify(difference.changes, difference.anew)
+        self._needs_list = self._store_reset = self._compacted = False
         self._audit_at = trio.current_time() + self._shared.settings.relist_every * self._shared.rng.uniform(0.9, 1.1)
 
     def _confirm(self, now: float) -> None:
-        if self.failure is not None and self._failures >= LOUD:
+        if self.failure is not None and self._failures >= WARN_AFTER_FAILURES:
             self._shared.log.info("The view of %r is in sync with the store again", self.prefix, prefix=self.prefix)
         self._confirmed = now
         self._following = True
         self.failure = None
 
-    def _tell(self, changes: tuple[Change, ...], resynced: bool | None) -> None:
+    def _notify(self, changes: tuple[Change, ...], resynced: bool | None) -> None:
         for view in tuple(self.views):
             if not view.tell(changes, resynced):
                 self._shared.counts.overflows += 1
 
     async def _status(self) -> StoreStatus:
-        status = await self._ask("status", self._shared.store.status)
+        status = await self._call("status", self._shared.store.status)
         self._shared.cluster = status.cluster
         return status
 
-    async def _ask(self, operation: str, call: Callable[[], Awaitable[T]]) -> T:
+    async def _call(self, operation: str, call: Callable[[], Awaitable[T]]) -> T:
         with trio.move_on_after(self._shared.settings.call_limit):
             return await call()
-        raise self._silent(operation)
+        raise self._timeout_error(operation)
 
-    def _silent(self, operation: str) -> StoreUnavailable:
+    def _timeout_error(self, operation: str) -> StoreUnavailable:
         limit = self._shared.settings.call_limit
         return StoreUnavailable(self._shared.store.uid, operation, f"no reply within {limit:g} s")

@@ -14,12 +14,12 @@ if TYPE_CHECKING:
     import random
 
 
-def _seconds(_: HubSettings, attribute: attrs.Attribute[float], value: object) -> None:
+def _check_seconds(_: HubSettings, attribute: attrs.Attribute[float], value: object) -> None:
     if not is_number(value, allow_inf=True) or value <= 0:
         raise ArgumentRefused(attribute.name, f"must be a positive number of seconds (got {value!r})")
 
 
-def _some(_: HubSettings, attribute: attrs.Attribute[int], value: object) -> None:
+def _check_count(_: HubSettings, attribute: attrs.Attribute[int], value: object) -> None:
     if not is_integer(value, 1):
         raise ArgumentRefused(attribute.name, f"must be a positive integer (got {value!r})")
 
@@ -39,14 +39,14 @@ class HubSettings:
         retry_refused: The delay after an authentication, permission or certificate error.
     """
 
-    quiet: float = attrs.field(default=5.0, validator=_seconds)
-    relist_every: float = attrs.field(default=600.0, validator=_seconds)
-    queue: int = attrs.field(default=1024, validator=_some)
-    page: int = attrs.field(default=500, validator=_some)
-    call_limit: float = attrs.field(default=5.0, validator=_seconds)
-    retry_first: float = attrs.field(default=0.05, validator=_seconds)
-    retry_most: float = attrs.field(default=2.0, validator=_seconds)
-    retry_refused: float = attrs.field(default=30.0, validator=_seconds)
+    quiet: float = attrs.field(default=5.0, validator=_check_seconds)
+    relist_every: float = attrs.field(default=600.0, validator=_check_seconds)
+    queue: int = attrs.field(default=1024, validator=_check_count)
+    page: int = attrs.field(default=500, validator=_check_count)
+    call_limit: float = attrs.field(default=5.0, validator=_check_seconds)
+    retry_first: float = attrs.field(default=0.05, validator=_check_seconds)
+    retry_most: float = attrs.field(default=2.0, validator=_check_seconds)
+    retry_refused: float = attrs.field(default=30.0, validator=_check_seconds)
 
     @property
     def fresh_for(self) -> float:

@@ -26,14 +26,14 @@ Listener = Callable[[tuple[Change, ...], "bool | None"], None]
 _log = logging.getLogger("tenure.leases.hub")
 
 
-class Followed(Protocol):
+class ViewSource(Protocol):
     """The part of `PrefixWatcher` that a view uses."""
 
     @property
     def prefix(self) -> str: ...
 
     @property
-    def mirror(self) -> PrefixCache: ...
+    def cache(self) -> PrefixCache: ...
 
     @property
     def stale_since(self) -> float | None:
@@ -48,9 +48,9 @@ class PrefixView:
     view, each change goes to only one of them.
     """
 
-    def __init__(self, source: Followed, size: int) -> None:
+    def __init__(self, source: ViewSource, size: int) -> None:
         self._source = source
-        self._items: Mapping[str, KeyValue] = MappingProxyType(source.mirror.items)
+        self._items: Mapping[str, KeyValue] = MappingProxyType(source.cache.items)
         self._queue: ChangeQueue[Change] = ChangeQueue(
             size, f"the view of {source.prefix!r}", lambda: (self.revision, self.cluster)
         )
@@ -76,12 +76,12 @@ class PrefixView:
     @property
     def revision(self) -> int:
         """The revision of the latest listing or change under the prefix."""
-        return self._source.mirror.revision
+        return self._source.cache.revision
 
     @property
     def cluster(self) -> str:
         """The ID of the cluster that the revisions belong to; see `StoreStatus.cluster`."""
-        return self._source.mirror.cluster
+        return self._source.cache.cluster
 
     @property
     def synced(self) -> bool:
@@ -134,11 +134,11 @@ class PrefixView:
         """
         self._listeners.append(listener)
 
-        def take_back() -> None:
+        def unsubscribe() -> None:
             if listener in self._listeners:
                 self._listeners.remove(listener)
 
-        return take_back
+        return unsubscribe
 
     # Called by the hub
 

@@ -38,31 +38,31 @@ class ChangeQueue(Generic[T]):
     def __init__(self, size: int, name: str, where: Callable[[], tuple[int, str]]) -> None:
         self._size = size
         self._name = name
-        self._where = where
+        self._position = where
         self._waiting: deque[T] = deque()
-        self._marked = False
-        self._anew = False
+        self._resync_pending = False
+        self._store_reset = False
         self._closed = False
         self._readers = trio.lowlevel.ParkingLot()
 
     def __len__(self) -> int:
-        return len(self._waiting) + self._marked
+        return len(self._waiting) + self._resync_pending
 
     def add(self, changes: Sequence[T]) -> bool:
         """Queue changes. On overflow, replace the contents with `Resynced` and return False."""
-        fits = self._marked or len(self._waiting) + len(changes) <= self._size
+        fits = self._resync_pending or len(self._waiting) + len(changes) <= self._size
         if not fits:
             self._waiting.clear()
-            self._marked = True
-        elif not self._marked:
+            self._resync_pending = True
+        elif not self._resync_pending:
             self._waiting.extend(changes)
         self.wake()
         return fits
 
     def mark(self, *, anew: bool) -> None:
         """Queue a `Resynced` event."""
-        self._marked = True
-        self._anew = self._anew or anew
+        self._resync_pending = True
+        self._store_reset = self._store_reset or anew
         self.wake()
 
     def wake(self) -> None:
@@ -74,7 +74,7 @@ class ChangeQueue(Generic[T]):
         """Stop delivering events. Current and future readers get ViewClosed."""
         self._closed = True
         self._waiting.clear()
-        self._marked = False
+        self._resync_pending = False
         self.wake()
 
     def check(self) -> None:
@@ -92,9 +92,9 @@ class ChangeQueue(Generic[T]):
             self.check()
             if self._waiting:
                 return self._waiting.popleft()
-            if self._marked:
-                revision, cluster = self._where()
-                resynced = Resynced(revision, cluster, self._anew)
-                self._marked = self._anew = False
+            if self._resync_pending:
+                revision, cluster = self._position()
+                resynced = Resynced(revision, cluster, self._store_reset)
+                self._resync_pending = self._store_reset = False
                 return resynced
             await self._readers.park()

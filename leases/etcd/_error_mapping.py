@@ -46,25 +46,25 @@ _LOGIN = frozenset(
 _INVALID, _FORBIDDEN, _EXHAUSTED, _NOT_LOGGED_IN = 3, 7, 8, 16
 _OUT_OF_RANGE = 11  # A compacted or future revision.
 _UNAVAILABLE = frozenset({1, 4, 14})  # Member shutting down, deadline exceeded, no leader or quorum.
-_DECIDED = frozenset({_INVALID, NOT_FOUND, EXISTS, _OUT_OF_RANGE, _EXHAUSTED, 12})
+_NO_EFFECT = frozenset({_INVALID, NOT_FOUND, EXISTS, _OUT_OF_RANGE, _EXHAUSTED, 12})
 """Codes that guarantee no effect. After any other, a write may have been applied."""
 
 
-class _Inner(msgspec.Struct):
+class _NestedError(msgspec.Struct):
     code: int | None = None
     grpc_code: int | None = None
     message: str = ""
 
 
-class _Body(msgspec.Struct):
+class _ErrorBody(msgspec.Struct):
     """An error body. Through etcd 3.5, `error` is a string, or an object for streaming calls; 3.6 omits it."""
 
     code: int | None = None
     message: str = ""
-    error: str | _Inner = ""
+    error: str | _NestedError = ""
 
 
-_BODY = msgspec.json.Decoder(_Body)
+_BODY = msgspec.json.Decoder(_ErrorBody)
 
 
 def error_of(status: int, body: bytes, *, store: str, operation: str, user: str | None, write: bool) -> LeasesError:
@@ -72,21 +72,21 @@ def error_of(status: int, body: bytes, *, store: str, operation: str, user: str 
 
     Errors about a specific lease or revision are returned as `ServerError` for the caller to refine.
     """
-    code, message = _read(body)
+    code, message = _parse_error(body)
     if code is None:
-        return _stranger(status, store, operation, write=write)
+        return _non_etcd_error(status, store, operation, write=write)
     if code == _NOT_LOGGED_IN or (code == _INVALID and message in _LOGIN) or message == _STALE_JWT:
-        return LoginRefused(store, user, _short(message))
+        return LoginRefused(store, user, _strip_prefix(message))
     if code == _FORBIDDEN:
         return PermissionRefused(store, user, operation)
     if code == _EXHAUSTED and message == _NO_SPACE:
         return StoreFull(store, operation)
     if code == _EXHAUSTED and message == _TOO_MANY:
         return StoreBusy(store, operation)
-    if write and code not in _DECIDED:
-        return OutcomeUnknown(store, operation, _short(message))
+    if write and code not in _NO_EFFECT:
+        return OutcomeUnknown(store, operation, _strip_prefix(message))
     if code in _UNAVAILABLE:
-        return StoreUnavailable(store, operation, _short(message))
+        return StoreUnavailable(store, operation, _strip_prefix(message))
     return ServerError(store, operation, code, message)
 
 
@@ -99,18 +99,18 @@ def out_of_range(error: ServerError, revision: int) -> Compacted | RevisionNotRe
     return Compacted(error.store, revision, 0)
 
 
-def _read(body: bytes) -> tuple[int | None, str]:
+def _parse_error(body: bytes) -> tuple[int | None, str]:
     try:
         found = _BODY.decode(body)
     except msgspec.MsgspecError:
         return None, ""
-    if isinstance(found.error, _Inner):
+    if isinstance(found.error, _NestedError):
         inner = found.error
         return inner.code if inner.grpc_code is None else inner.grpc_code, inner.message
     return found.code, found.message or found.error
 
 
-def _stranger(status: int, store: str, operation: str, *, write: bool) -> LeasesError:
+def _non_etcd_error(status: int, store: str, operation: str, *, write: bool) -> LeasesError:
     """Return the error for a response that came from a proxy or another program instead of etcd."""
     problem = f"HTTP status {status} without an etcd error body"
     if status < 500 and status != 429:
@@ -119,5 +119,5 @@ def _stranger(status: int, store: str, operation: str, *, write: bool) -> Leases
     return OutcomeUnknown(store, operation, problem) if write else StoreUnavailable(store, operation, problem)
 
 
-def _short(message: str) -> str:
+def _strip_prefix(message: str) -> str:
     return message.removeprefix("etcdserver: ") or "no reason was given"

@@ -15,15 +15,15 @@ from .._net._dial import Dialer
 from .._net._endpoint import TlsFiles
 from .._net._errors import NotSent
 from ._gateway import Gateway
-from ._http import ANSWER_LIMIT, Connection
-from ._protocol import HttpAnswer
+from ._http import MAX_RESPONSE_SIZE, PooledConnection
+from ._protocol import HttpStatusError
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Mapping
 
     from .._net._endpoint import Endpoint
-    from ._etcd3py_session import Session
+    from ._etcd3py_session import Etcd3PySession
     from ._protocol import CallKind
 
 T = TypeVar("T")
@@ -44,7 +44,7 @@ class Etcd3Py(Gateway):
         streams: Maximum open streaming responses. Each uses a thread while it is being read.
         connect: The connection timeout in seconds.
         idle: Seconds after which an idle connection is discarded.
-        answer_limit: Maximum response size in bytes.
+        max_response_size: Maximum response size in bytes.
     """
 
     def __init__(
@@ -55,15 +55,17 @@ class Etcd3Py(Gateway):
         streams: int = 1024,
         connect: float = 2.0,
         idle: float = 30.0,
-        answer_limit: int = ANSWER_LIMIT,
+        max_response_size: int = MAX_RESPONSE_SIZE,
     ) -> None:
         threads = _THREADS | dict(limits or {})
-        super().__init__(connections=sum(threads.values()), streams=streams, idle=idle, answer_limit=answer_limit)
+        super().__init__(
+            connections=sum(threads.values()), streams=streams, idle=idle, max_response_size=max_response_size
+        )
         self._dialer: Dialer = Dialer(tls or TlsFiles(), connect)
         self._threads: dict[CallKind, trio.CapacityLimiter] = {
             kind: trio.CapacityLimiter(limit) for kind, limit in threads.items()
         }
-        self._session: type[Session] | None = None
+        self._session: type[Etcd3PySession] | None = None
         self._importing: trio.CapacityLimiter = trio.CapacityLimiter(1)
 
     async def call(
@@ -82,7 +84,7 @@ class Etcd3Py(Gateway):
     async def load(self) -> None:
         """Import etcd3-py now instead of during the first call. Raises Etcd3PyMissing."""
         try:
-            await self._imported()
+            await self._session_class()
         except NotSent as error:
             raise Etcd3PyMissing from error.__cause__
 
@@ -91,11 +93,13 @@ class Etcd3Py(Gateway):
         async with self._importing:
             pass
 
-    async def _make(self, endpoint: Endpoint) -> Connection:
-        session = await self._imported()
+    async def _new_connection(self, endpoint: Endpoint) -> PooledConnection:
+        session = await self._session_class()
         with trio.move_on_after(self._dialer.limit):
             stream = cast("trio.SocketStream", await self._dialer(attrs.evolve(endpoint, tls=False)))
-            connection = _Connection(stream, session(await _blocking(stream), endpoint, self._answer_limit))
+            connection = _ThreadedConnection(
+                stream, session(await _blocking_socket(stream), endpoint, self._max_response_size)
+            )
             self._open.add(connection)
             try:
                 if endpoint.tls:
@@ -107,14 +111,14 @@ class Etcd3Py(Gateway):
             return connection
         raise NotSent(f"connection timed out after {self._dialer.limit:g} s")
 
-    async def _secure(self, connection: _Connection, endpoint: Endpoint) -> None:
+    async def _secure(self, connection: _ThreadedConnection, endpoint: Endpoint) -> None:
         context = await self._dialer.context(endpoint)
         try:
             await connection.secure(context)
         except OSError as error:
             raise self._dialer.refusal(endpoint, error) from error
 
-    async def _imported(self) -> type[Session]:
+    async def _session_class(self) -> type[Etcd3PySession]:
         """Return the session class. The import takes up to a second, so it runs in a thread."""
         if self._session is None:
             try:
@@ -125,15 +129,15 @@ class Etcd3Py(Gateway):
         return self._session
 
 
-class _Connection(Connection):
+class _ThreadedConnection(PooledConnection):
     """A connection whose I/O runs in a worker thread.
 
     Trio keeps a duplicate file descriptor and shuts it down to interrupt the thread.
     """
 
-    def __init__(self, stream: trio.SocketStream, session: Session) -> None:
+    def __init__(self, stream: trio.SocketStream, session: Etcd3PySession) -> None:
         self._stream: trio.SocketStream = stream
-        self._session: Session = session
+        self._session: Etcd3PySession = session
         self._thread: trio.CapacityLimiter = trio.CapacityLimiter(1)
         self.reusable: bool = True
         self.sent: bool = False
@@ -143,10 +147,10 @@ class _Connection(Connection):
         await self._in_thread(self._session.secure, context)
 
     async def call(self, path: str, body: bytes, token: str | None) -> bytes:
-        return await self._ask(self._session.call, path, body, token)
+        return await self._request(self._session.call, path, body, token)
 
     async def open(self, path: str, body: bytes, token: str | None) -> None:
-        await self._ask(self._session.open, path, body, token)
+        await self._request(self._session.open, path, body, token)
 
     async def receive(self) -> bytes:
         # If canceled, the thread keeps reading and the next call gets its result.
@@ -167,7 +171,7 @@ class _Connection(Connection):
                 self._session.close()
         await trio.aclose_forcefully(self._stream)
 
-    async def _ask(
+    async def _request(
         self, ask: Callable[[str, bytes, str | None], tuple[int, bytes]], path: str, body: bytes, token: str | None
     ) -> bytes:
         self.reusable = False
@@ -175,14 +179,14 @@ class _Connection(Connection):
         status, answer = await self._in_thread(ask, path, body, token)
         self.reusable = self._session.reusable
         if not 200 <= status < 300:
-            raise HttpAnswer(status, answer)
+            raise HttpStatusError(status, answer)
         return answer
 
     async def _in_thread(self, function: Callable[[*Ts], T], *arguments: *Ts) -> T:
         return await trio.to_thread.run_sync(function, *arguments, abandon_on_cancel=True, limiter=self._thread)
 
 
-async def _blocking(stream: trio.SocketStream) -> socket.socket:
+async def _blocking_socket(stream: trio.SocketStream) -> socket.socket:
     """Return a blocking duplicate of the stream's socket."""
     ours = stream.socket
     try:
@@ -194,7 +198,7 @@ async def _blocking(stream: trio.SocketStream) -> socket.socket:
     return theirs
 
 
-def _import() -> type[Session]:
-    from ._etcd3py_session import Session
+def _import() -> type[Etcd3PySession]:
+    from ._etcd3py_session import Etcd3PySession
 
-    return Session
+    return Etcd3PySession

@@ -3,7 +3,7 @@
 Only the library's raw RPC call is used, and its `requests` session is pinned to an existing connection. This prevents
 hidden retries, redirects and proxy settings, and reveals whether a request was sent.
 
-This is the only module that uses private names of etcd3-py (see `_Client`), which is why its version is pinned.
+This is the only module that uses private names of etcd3-py (see `_RawClient`), which is why its version is pinned.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from requests.structures import CaseInsensitiveDict
 
 from .._errors import NotAStore
 from .._net._errors import CallFailed, NotSent
-from ._http import ERROR_LIMIT, certificate_refusal
-from ._protocol import AnswerTooLarge, SentUnanswered
+from ._http import MAX_ERROR_SIZE, certificate_refusal
+from ._protocol import ResponseTooLarge, SentUnanswered
 
 if TYPE_CHECKING:
     import socket
@@ -31,42 +31,42 @@ if TYPE_CHECKING:
     from .._net._endpoint import Endpoint
 
 _HTTP = b"HTTP/"
-_PIECE = 64 << 10
+_READ_SIZE = 64 << 10
 _PREFIX = "/v3"
 _FAILURES = (OSError, http.client.HTTPException, ValueError)  # Errors from requests and ssl are OSErrors.
 
 
-class Session:
+class Etcd3PySession:
     """An etcd3-py client on one blocking socket, for one thread at a time. Shutting down the socket unblocks it.
 
     `sent` is true if any of the current request may have been sent, and `reusable` if another request can follow.
     """
 
-    def __init__(self, sock: socket.socket, endpoint: Endpoint, answer_limit: int) -> None:
-        self._wire: _Wire = _Wire(sock)
+    def __init__(self, sock: socket.socket, endpoint: Endpoint, max_response_size: int) -> None:
+        self._socket: _SocketAdapter = _SocketAdapter(sock)
         self._connection: http.client.HTTPConnection = http.client.HTTPConnection(endpoint.host, endpoint.port)
         self._connection.auto_open = 0
-        self._connection.sock = self._wire
-        self._client: _Client = _Client(endpoint, _Adapter(self._connection))
+        self._connection.sock = self._socket
+        self._client: _RawClient = _RawClient(endpoint, _SingleConnectionAdapter(self._connection))
         self._endpoint: Endpoint = endpoint
-        self._limit: int = answer_limit
-        self._endless: http.client.HTTPResponse | None = None
-        self._piece: bytes | CallFailed | None = None  # Read from the stream but not yet taken.
+        self._limit: int = max_response_size
+        self._streaming_response: http.client.HTTPResponse | None = None
+        self._chunk: bytes | CallFailed | None = None  # Read from the stream but not yet taken.
         self._calls: int = 0
         self.reusable: bool = True
 
     @property
     def sent(self) -> bool:
-        return self._wire.sent
+        return self._socket.sent
 
     def begin(self) -> None:
         """Reset the state for a new request."""
-        self._wire.begin()
+        self._socket.begin()
         self.reusable = False
 
     def secure(self, context: ssl.SSLContext) -> None:
         """Perform the TLS handshake. Raises OSError, including ssl.SSLError."""
-        self._wire.socket = context.wrap_socket(self._wire.socket, server_hostname=self._endpoint.host)
+        self._socket.socket = context.wrap_socket(self._socket.socket, server_hostname=self._endpoint.host)
 
     def call(self, path: str, body: bytes, token: str | None) -> tuple[int, bytes]:
         """Send a request and return the status and body.
@@ -74,60 +74,60 @@ class Session:
         Error bodies are truncated. Raises NotSent or SentUnanswered.
         """
         with self._failures():
-            answer = self._ask(path, body, token)
+            answer = self._request(path, body, token)
             good = 200 <= answer.status < 300
-            limit = self._limit if good else ERROR_LIMIT
+            limit = self._limit if good else MAX_ERROR_SIZE
             found = answer.read(limit + 1)
             if len(found) > limit:
                 if good:
-                    raise AnswerTooLarge(limit)
+                    raise ResponseTooLarge(limit)
                 return answer.status, found[:limit]
             if answer.length:
                 raise http.client.IncompleteRead(found)
             self._calls += 1
-            self.reusable = self._connection.sock is not None and self._wire.idle()
+            self.reusable = self._connection.sock is not None and self._socket.idle()
             return answer.status, found
 
     def open(self, path: str, body: bytes, token: str | None) -> tuple[int, bytes]:
         """Start a streaming request, and return the status and any error body. Use `read` for a successful body."""
         with self._failures():
-            answer = self._ask(path, body, token)
+            answer = self._request(path, body, token)
             if 200 <= answer.status < 300:
-                self._endless = answer
+                self._streaming_response = answer
                 return answer.status, b""
-            return answer.status, answer.read(ERROR_LIMIT)
+            return answer.status, answer.read(MAX_ERROR_SIZE)
 
     def read(self) -> None:
         """Buffer the next chunk for `take`, unless one is already buffered."""
-        if self._piece is None and self._endless is not None:
+        if self._chunk is None and self._streaming_response is not None:
             try:
                 with self._failures():
-                    piece = self._endless.read1(_PIECE)
-                    if not piece and self._endless.length:
+                    piece = self._streaming_response.read1(_READ_SIZE)
+                    if not piece and self._streaming_response.length:
                         raise http.client.IncompleteRead(piece)
-                    self._piece = piece
+                    self._chunk = piece
             except CallFailed as failure:
-                self._piece = failure
+                self._chunk = failure
 
     def take(self) -> bytes:
         """Return the buffered chunk, which is empty at the end. Raises SentUnanswered if the connection broke."""
-        piece = self._piece
+        piece = self._chunk
         if isinstance(piece, CallFailed):
             raise piece
-        self._piece = None
+        self._chunk = None
         return piece or b""
 
     def close(self) -> None:
         """Close the socket. No thread may be using it."""
-        self._wire.socket.close()
+        self._socket.socket.close()
 
-    def _ask(self, path: str, body: bytes, token: str | None) -> http.client.HTTPResponse:
+    def _request(self, path: str, body: bytes, token: str | None) -> http.client.HTTPResponse:
         """Send a request and read the response headers."""
         self._client.token = token
         method = path.removeprefix(_PREFIX)
         call_rpc: Callable[..., requests.Response] = cast("Any", self._client).call_rpc
         answer: http.client.HTTPResponse = call_rpc(method, body or b"{}", stream=True, raw=True).raw
-        if answer.status < 200 or self._wire.ended:  # http.client accepts 1xx responses and truncated headers.
+        if answer.status < 200 or self._socket.ended:  # http.client accepts 1xx responses and truncated headers.
             raise http.client.BadStatusLine("")
         return answer
 
@@ -141,22 +141,22 @@ class Session:
 
     def _failure(self, error: Exception) -> CallFailed:
         """Translate a library exception into a transport failure."""
-        opening = self._wire.opening
+        response_start = self._socket.response_start
         if not self.sent:
             return NotSent("the path or token contains characters that are invalid in HTTP")
         if not self._calls and (refusal := certificate_refusal(self._endpoint, error)) is not None:
             return refusal
-        if not self._calls and not opening.startswith(_HTTP[: len(opening)]):
+        if not self._calls and not response_start.startswith(_HTTP[: len(response_start)]):
             no_store = NotAStore(str(self._endpoint), "the server does not speak HTTP/1.1")
             return SentUnanswered(no_store.problem, error=no_store)
-        if self._wire.ended or isinstance(error, OSError):
-            problem = f"the connection was closed {'in the middle of' if opening else 'before'} the response"
+        if self._socket.ended or isinstance(error, OSError):
+            problem = f"the connection was closed {'in the middle of' if response_start else 'before'} the response"
         else:
             problem = "the response is not valid HTTP"
-        return SentUnanswered(problem, reused=self._calls > 0 and not opening)
+        return SentUnanswered(problem, reused=self._calls > 0 and not response_start)
 
 
-class _Client(Client):  # type: ignore[misc]
+class _RawClient(Client):  # type: ignore[misc]
     """The etcd3-py client without its version probe and error handling."""
 
     def __init__(self, endpoint: Endpoint, adapter: requests.adapters.BaseAdapter) -> None:
@@ -180,7 +180,7 @@ class _Client(Client):  # type: ignore[misc]
     def _raise_for_status(resp: requests.Response) -> None: ...
 
 
-class _Adapter(requests.adapters.BaseAdapter):
+class _SingleConnectionAdapter(requests.adapters.BaseAdapter):
     """A `requests` adapter for one connection. It hides response headers to prevent redirects and cookies."""
 
     def __init__(self, connection: http.client.HTTPConnection) -> None:
@@ -197,7 +197,7 @@ class _Adapter(requests.adapters.BaseAdapter):
     def close(self) -> None: ...
 
 
-class _Wire(io.RawIOBase):
+class _SocketAdapter(io.RawIOBase):
     """A socket wrapper for `http.client` that buffers a request and sends it on the first read.
 
     `response_start` holds the first bytes of the response, and `ended` is true at EOF.
@@ -207,24 +207,24 @@ class _Wire(io.RawIOBase):
         super().__init__()
         self.socket: socket.socket = sock
         self.sent: bool = False
-        self.opening: bytes = b""
+        self.response_start: bytes = b""
         self.ended: bool = False
         self._unsent: bytes = b""
-        self._asking: bool = True
-        self._file: _File = _File(self)
+        self._may_read: bool = True
+        self._file: _UnclosableReader = _UnclosableReader(self)
 
     def begin(self) -> None:
         """Reset the state for a new request."""
         self.sent = False
-        self.opening = b""
+        self.response_start = b""
 
     def idle(self) -> bool:
         """Return whether no extra bytes followed the response."""
-        self._asking = False
+        self._may_read = False
         try:
             return not self._file.peek()
         finally:
-            self._asking = True
+            self._may_read = True
 
     def sendall(self, data: bytes) -> None:
         self._unsent += data
@@ -236,7 +236,7 @@ class _Wire(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int | None:
-        if not self._asking:
+        if not self._may_read:
             return None
         if self._unsent:
             unsent, self._unsent = self._unsent, b""
@@ -244,14 +244,14 @@ class _Wire(io.RawIOBase):
             self.socket.sendall(unsent)
         count = self.socket.recv_into(buffer)
         self.ended = not count
-        if len(self.opening) < len(_HTTP):
-            self.opening += bytes(buffer[: min(count, len(_HTTP))])
+        if len(self.response_start) < len(_HTTP):
+            self.response_start += bytes(buffer[: min(count, len(_HTTP))])
         return count
 
     def close(self) -> None:
         """Do nothing, because `http.client` calls this after each response."""
 
 
-class _File(io.BufferedReader):
+class _UnclosableReader(io.BufferedReader):
     def close(self) -> None:
         """Do nothing, because `http.client` calls this after each response."""

@@ -14,15 +14,15 @@ if TYPE_CHECKING:
 
     from .._net._endpoint import Endpoint
 
-DOWN_LEAST = 0.2
+INITIAL_BACKOFF = 0.2
 """Initial backoff for a failed endpoint, in seconds. It doubles with each failure."""
 
-DOWN_MOST = 5.0
+MAX_BACKOFF = 5.0
 """Maximum backoff in seconds."""
 
 
 @attrs.define
-class _State:
+class _EndpointHealth:
     failures: int = 0
     until: float = 0.0
 
@@ -38,7 +38,7 @@ class EndpointSelector:
         if not self.endpoints:
             raise ValueError("At least one endpoint is required")
         self._rng: random.Random = rng
-        self._states: dict[Endpoint, _State] = {endpoint: _State() for endpoint in self.endpoints}
+        self._states: dict[Endpoint, _EndpointHealth] = {endpoint: _EndpointHealth() for endpoint in self.endpoints}
         self._preferred: int = 0
 
     def order(self, now: float) -> list[Endpoint]:
@@ -55,7 +55,7 @@ class EndpointSelector:
         state = self._states[endpoint]
         if now >= state.until:  # Concurrent requests count as one failure.
             state.failures += 1
-            delay = backoff_delay(state.failures, DOWN_LEAST, DOWN_MOST)
+            delay = backoff_delay(state.failures, INITIAL_BACKOFF, MAX_BACKOFF)
             state.until = now + delay * self._rng.uniform(0.5, 1.0)
         if endpoint == self.endpoints[self._preferred]:
             self._preferred = self.endpoints.index(self.order(now)[0])

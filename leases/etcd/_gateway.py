@@ -12,21 +12,21 @@ import trio
 from .._net._dial import Dialer
 from .._net._endpoint import TlsFiles
 from .._net._errors import NotSent
-from ._http import ANSWER_LIMIT, HttpConnection
+from ._http import MAX_RESPONSE_SIZE, H11Connection
 from ._protocol import SentUnanswered
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
     from .._net._endpoint import Endpoint
-    from ._http import Connection
-    from ._protocol import CallKind, Chunks
+    from ._http import PooledConnection
+    from ._protocol import CallKind, ResponseStream
 
-_SILENT = 0.5  # Seconds without a response before a connection is presumed dead.
+_PRESUME_DEAD_AFTER = 0.5  # Seconds without a response before a connection is presumed dead.
 
 
 @attrs.define
-class _Pool:
+class _EndpointPool:
     """The connection pool of one endpoint. `generation` counts resets.
 
     `silent` is the start time of the last unanswered request. Connections that were idle then are discarded, because a
@@ -34,7 +34,7 @@ class _Pool:
     """
 
     slots: trio.Semaphore
-    idle: list[tuple[Connection, float]] = attrs.field(factory=list)  # With the time of last use, oldest first.
+    idle: list[tuple[PooledConnection, float]] = attrs.field(factory=list)  # With the time of last use, oldest first.
     generation: int = 0
     silent: float = -math.inf
 
@@ -51,7 +51,7 @@ class Gateway:
         streams: Maximum open streaming responses in total. Others wait until their deadline.
         connect: The connection timeout in seconds.
         idle: Seconds after which an idle connection is discarded.
-        answer_limit: Maximum response size in bytes.
+        max_response_size: Maximum response size in bytes.
         dial: A connection factory to use instead of TCP and TLS.
     """
 
@@ -63,32 +63,32 @@ class Gateway:
         streams: int = 1024,
         connect: float = 2.0,
         idle: float = 30.0,
-        answer_limit: int = ANSWER_LIMIT,
+        max_response_size: int = MAX_RESPONSE_SIZE,
         dial: Callable[[Endpoint], Awaitable[trio.abc.Stream]] | None = None,
     ) -> None:
         self._dial: Callable[[Endpoint], Awaitable[trio.abc.Stream]] = dial or Dialer(tls or TlsFiles(), connect)
         self._connections: int = connections
         self._streams: trio.Semaphore = trio.Semaphore(streams)
         self._idle: float = idle
-        self._answer_limit: int = answer_limit
-        self._pools: dict[Endpoint, _Pool] = {}
-        self._open: set[Connection] = set()
+        self._max_response_size: int = max_response_size
+        self._pools: dict[Endpoint, _EndpointPool] = {}
+        self._open: set[PooledConnection] = set()
         self._closed: bool = False
 
     async def call(
         self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, token: str | None, deadline: float
     ) -> bytes:
-        pool = self._pools.setdefault(endpoint, _Pool(trio.Semaphore(self._connections)))
-        connection: Connection | None = None
+        pool = self._pools.setdefault(endpoint, _EndpointPool(trio.Semaphore(self._connections)))
+        connection: PooledConnection | None = None
         with trio.CancelScope(deadline=deadline):
             async with pool.slots:
                 generation = pool.generation
-                connection = await self._idle_one(pool) or await self._connect(endpoint)
+                connection = await self._take_idle(pool) or await self._connect(endpoint)
                 began = trio.current_time()
                 try:
                     return await connection.call(path, body, token)
                 except trio.Cancelled:
-                    if trio.current_time() >= began + _SILENT:
+                    if trio.current_time() >= began + _PRESUME_DEAD_AFTER:
                         pool.silent = max(pool.silent, began)
                     raise
                 finally:
@@ -97,18 +97,18 @@ class Gateway:
                     else:
                         self._open.discard(connection)
                         await trio.aclose_forcefully(connection)
-        raise _late(connection)
+        raise _timeout_error(connection)
 
     @asynccontextmanager
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AsyncGenerator[Chunks, None]:
+    ) -> AsyncGenerator[ResponseStream, None]:
         with trio.CancelScope(deadline=deadline) as waiting:
             await self._streams.acquire()
         if waiting.cancelled_caught:
             raise NotSent("too many streams are open")
         try:
-            connection = await self._opened(endpoint, path, body, token, deadline)
+            connection = await self._open_stream(endpoint, path, body, token, deadline)
             try:
                 yield connection
             finally:
@@ -132,7 +132,7 @@ class Gateway:
                 await trio.aclose_forcefully(self._open.pop())
         await trio.lowlevel.checkpoint()
 
-    async def _idle_one(self, pool: _Pool) -> Connection | None:
+    async def _take_idle(self, pool: _EndpointPool) -> PooledConnection | None:
         """Return the most recently used healthy connection, closing expired and suspect ones."""
         latest = max(trio.current_time() - self._idle, pool.silent)
         while pool.idle and pool.idle[0][1] <= latest:
@@ -144,25 +144,25 @@ class Gateway:
             await self._close(connection)
         return None
 
-    async def _connect(self, endpoint: Endpoint) -> Connection:
+    async def _connect(self, endpoint: Endpoint) -> PooledConnection:
         if self._closed:
             raise NotSent("this client is closed")
-        connection = await self._make(endpoint)
+        connection = await self._new_connection(endpoint)
         if self._closed:
             await self._close(connection)
             raise NotSent("this client is closed")
         return connection
 
-    async def _make(self, endpoint: Endpoint) -> Connection:
+    async def _new_connection(self, endpoint: Endpoint) -> PooledConnection:
         """Open a connection and track it for `aclose`."""
-        connection = HttpConnection(await self._dial(endpoint), endpoint, answer_limit=self._answer_limit)
+        connection = H11Connection(await self._dial(endpoint), endpoint, max_response_size=self._max_response_size)
         self._open.add(connection)
         return connection
 
-    async def _opened(
+    async def _open_stream(
         self, endpoint: Endpoint, path: str, body: bytes, token: str | None, deadline: float
-    ) -> Connection:
-        connection: Connection | None = None
+    ) -> PooledConnection:
+        connection: PooledConnection | None = None
         with trio.CancelScope(deadline=deadline):
             connection = await self._connect(endpoint)
             try:
@@ -172,14 +172,14 @@ class Gateway:
                 await trio.aclose_forcefully(connection)
                 raise
             return connection
-        raise _late(connection)
+        raise _timeout_error(connection)
 
-    async def _close(self, connection: Connection) -> None:
+    async def _close(self, connection: PooledConnection) -> None:
         self._open.discard(connection)
         await trio.aclose_forcefully(connection)
 
 
-def _late(connection: Connection | None) -> NotSent | SentUnanswered:
+def _timeout_error(connection: PooledConnection | None) -> NotSent | SentUnanswered:
     if connection is None or not connection.sent:
         return NotSent("timed out waiting for a connection")
     return SentUnanswered("timed out waiting for a response")

@@ -11,21 +11,21 @@ import trio
 
 from .._errors import CertificateRefused, NotAStore
 from .._net._errors import CallFailed, NotSent
-from ._protocol import AnswerTooLarge, HttpAnswer, SentUnanswered
+from ._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 
 if TYPE_CHECKING:
     from .._net._endpoint import Endpoint
 
-ANSWER_LIMIT = 64 << 20
+MAX_RESPONSE_SIZE = 64 << 20
 """Maximum response size in bytes. A larger response fails the request and closes the connection."""
 
-ERROR_LIMIT = 64 << 10
+MAX_ERROR_SIZE = 64 << 10
 """Error bodies are truncated to this many bytes."""
 
 _HEAD_LIMIT = 32 << 10
 _INTERIM_LIMIT = 8
 _HTTP = b"HTTP/"
-_PIECE = 64 << 10
+_READ_SIZE = 64 << 10
 
 _Event = h11.Response | h11.Data | h11.EndOfMessage
 
@@ -55,8 +55,8 @@ def certificate_refusal(endpoint: Endpoint, error: BaseException | None) -> NotS
     return NotSent(problem, CertificateRefused(str(endpoint), f"{problem} ({error.reason})"))
 
 
-class Connection(trio.abc.AsyncResource):
-    """The interface of a pooled connection; see `HttpConnection`."""
+class PooledConnection(trio.abc.AsyncResource):
+    """The interface of a pooled connection; see `H11Connection`."""
 
     __slots__ = ()
 
@@ -76,7 +76,7 @@ class Connection(trio.abc.AsyncResource):
     def stale(self) -> bool: ...
 
 
-class HttpConnection(Connection):
+class H11Connection(PooledConnection):
     """An HTTP/1.1 connection on a Trio stream. A failed or canceled request makes it unusable.
 
     `reusable` is true if another request can follow, and `sent` if any of the current one may have been sent. `calls`
@@ -88,7 +88,7 @@ class HttpConnection(Connection):
         "_endpoint",
         "_h11",
         "_limit",
-        "_opening",
+        "_response_start",
         "_socket",
         "_stream",
         "calls",
@@ -96,36 +96,38 @@ class HttpConnection(Connection):
         "sent",
     )
 
-    def __init__(self, stream: trio.abc.Stream, endpoint: Endpoint, *, answer_limit: int = ANSWER_LIMIT) -> None:
+    def __init__(
+        self, stream: trio.abc.Stream, endpoint: Endpoint, *, max_response_size: int = MAX_RESPONSE_SIZE
+    ) -> None:
         self._stream: trio.abc.Stream = stream
         self._socket: trio.abc.Stream = stream
         if isinstance(stream, trio.SSLStream):
             self._socket = cast("trio.SSLStream[trio.abc.Stream]", stream).transport_stream
         self._endpoint: Endpoint = endpoint
-        self._limit: int = answer_limit
+        self._limit: int = max_response_size
         self._h11: h11.Connection = h11.Connection(h11.CLIENT, max_incomplete_event_size=_HEAD_LIMIT)
-        self._opening: bytes = b""  # The first bytes of the current response.
+        self._response_start: bytes = b""  # The first bytes of the current response.
         self._ended: bool = False  # EOF was received.
         self.sent: bool = False
         self.reusable: bool = True
         self.calls: int = 0
 
     async def call(self, path: str, body: bytes, token: str | None) -> bytes:
-        """Send a request and return the body of a 2xx response. Raises `HttpAnswer`, SentUnanswered or NotSent."""
+        """Send a request and return the body of a 2xx response. Raises `HttpStatusError`, SentUnanswered or NotSent."""
         self.reusable = False
-        status = await self._ask(path, body, token)
+        status = await self._request(path, body, token)
         good = 200 <= status < 300
-        answer = await self._body(self._limit if good else ERROR_LIMIT, cut=not good)
+        answer = await self._body(self._limit if good else MAX_ERROR_SIZE, cut=not good)
         if not good:
-            raise HttpAnswer(status, answer)
+            raise HttpStatusError(status, answer)
         return answer
 
     async def open(self, path: str, body: bytes, token: str | None) -> None:
         """Start a streaming request and wait for 2xx response headers. Read the body with `receive`."""
         self.reusable = False
-        status = await self._ask(path, body, token)
+        status = await self._request(path, body, token)
         if not 200 <= status < 300:
-            raise HttpAnswer(status, await self._body(ERROR_LIMIT, cut=True))
+            raise HttpStatusError(status, await self._body(MAX_ERROR_SIZE, cut=True))
 
     async def receive(self) -> bytes:
         """Return the next bytes of the body, or empty bytes at its end.
@@ -149,10 +151,10 @@ class HttpConnection(Connection):
         self.reusable = False
         await trio.aclose_forcefully(self._stream)
 
-    async def _ask(self, path: str, body: bytes, token: str | None) -> int:
+    async def _request(self, path: str, body: bytes, token: str | None) -> int:
         """Send a request and return the response status."""
         self.sent = False
-        self._opening = b""
+        self._response_start = b""
         headers = [
             (b"Host", self._endpoint.authority.encode()),
             (b"User-Agent", b"tenure"),
@@ -174,7 +176,7 @@ class HttpConnection(Connection):
             raise self._broken(error) from error
         event = await self._next()
         if not isinstance(event, h11.Response):
-            raise self._garbled()
+            raise self._protocol_error()
         return event.status_code
 
     async def _body(self, limit: int, *, cut: bool) -> bytes:
@@ -185,7 +187,7 @@ class HttpConnection(Connection):
             left -= len(event.data)
             if left < 0:
                 if not cut:
-                    raise AnswerTooLarge(limit)
+                    raise ResponseTooLarge(limit)
                 parts.append(bytes(event.data[:left]))
                 return b"".join(parts)
             parts.append(bytes(event.data))
@@ -206,42 +208,42 @@ class HttpConnection(Connection):
             try:
                 event = self._h11.next_event()
             except h11.RemoteProtocolError as error:
-                raise self._garbled() from error
+                raise self._protocol_error() from error
             if event is h11.NEED_DATA:
                 await self._read()
             elif isinstance(event, h11.InformationalResponse):
                 interim += 1
                 if interim > _INTERIM_LIMIT:
-                    raise self._garbled()
+                    raise self._protocol_error()
             elif isinstance(event, h11.Response | h11.Data | h11.EndOfMessage):
                 return event
             else:
-                raise self._garbled()
+                raise self._protocol_error()
 
     async def _read(self) -> None:
         try:
-            data = await self._stream.receive_some(_PIECE)
+            data = await self._stream.receive_some(_READ_SIZE)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             raise self._broken(error) from error
         if not data:
             self._ended = True
-        elif len(self._opening) < len(_HTTP):
-            self._opening += bytes(data[: len(_HTTP)])
+        elif len(self._response_start) < len(_HTTP):
+            self._response_start += bytes(data[: len(_HTTP)])
         self._h11.receive_data(bytes(data))
 
     def _broken(self, error: Exception) -> CallFailed:
         refusal = None if self.calls else certificate_refusal(self._endpoint, error.__cause__)
         return refusal or self._unanswered("the connection broke before the end of the response")
 
-    def _garbled(self) -> SentUnanswered:
+    def _protocol_error(self) -> SentUnanswered:
         """Return the error for a malformed or truncated response."""
-        if not self.calls and not self._opening.startswith(_HTTP[: len(self._opening)]):
+        if not self.calls and not self._response_start.startswith(_HTTP[: len(self._response_start)]):
             refusal = NotAStore(str(self._endpoint), "the server does not speak HTTP/1.1")
             return SentUnanswered(refusal.problem, error=refusal)
         if self._ended:
-            where = "in the middle of" if self._opening else "before"
+            where = "in the middle of" if self._response_start else "before"
             return self._unanswered(f"the connection was closed {where} the response")
         return self._unanswered("the response is not valid HTTP")
 
     def _unanswered(self, problem: str) -> SentUnanswered:
-        return SentUnanswered(problem, reused=self.calls > 0 and not self._opening)
+        return SentUnanswered(problem, reused=self.calls > 0 and not self._response_start)

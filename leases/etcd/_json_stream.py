@@ -6,15 +6,15 @@ import json
 import re
 
 _DECODER = json.JSONDecoder()
-_SEAM = re.compile(rb"}\s*{")  # Occurs only between objects or inside a string.
-_UNENDED = 64 << 10  # Maximum size of an unterminated line to try parsing.
+_OBJECT_BOUNDARY = re.compile(rb"}\s*{")  # Occurs only between objects or inside a string.
+_MAX_UNTERMINATED = 64 << 10  # Maximum size of an unterminated line to try parsing.
 
 
-class NotObjects(ValueError):
+class InvalidJsonStream(ValueError):
     """The input is not a valid sequence of JSON objects."""
 
 
-class TooLong(NotObjects):
+class JsonObjectTooLarge(InvalidJsonStream):
     """A JSON object exceeds the size limit."""
 
 
@@ -26,7 +26,7 @@ class JsonSplitter:
         self._rest: bytearray = bytearray()
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Add data and return the objects that it completes. Raises `NotObjects`."""
+        """Add data and return the objects that it completes. Raises `InvalidJsonStream`."""
         rest = self._rest
         looked_at = len(rest)
         rest += data
@@ -34,37 +34,37 @@ class JsonSplitter:
         found: list[bytes] = []
         if end:
             for line in bytes(rest[:end]).split(b"\n"):
-                found += _objects(line)
+                found += _split_line(line)
             del rest[:end]
-        if rest[-4:].rstrip().endswith(b"}") and len(rest) <= _UNENDED:
+        if rest[-4:].rstrip().endswith(b"}") and len(rest) <= _MAX_UNTERMINATED:
             # Some servers omit the trailing newline.
             try:
-                found += _objects(bytes(rest), whole=False)
-            except NotObjects:
+                found += _split_line(bytes(rest), whole=False)
+            except InvalidJsonStream:
                 pass  # The last object is incomplete.
             else:
                 rest.clear()
         if len(rest) > self._limit:
-            raise TooLong(f"a JSON object exceeds {self._limit} bytes")
+            raise JsonObjectTooLarge(f"a JSON object exceeds {self._limit} bytes")
         return found
 
 
-def objects_of(body: bytes) -> list[bytes]:
-    """Split a complete body into objects. Raises `NotObjects`."""
+def split_objects(body: bytes) -> list[bytes]:
+    """Split a complete body into objects. Raises `InvalidJsonStream`."""
     found: list[bytes] = []
     for line in body.split(b"\n"):
-        found += _objects(line)
+        found += _split_line(line)
     return found
 
 
-def _objects(line: bytes, *, whole: bool = True) -> list[bytes]:
+def _split_line(line: bytes, *, whole: bool = True) -> list[bytes]:
     """Split a line into objects. The usual single object is not validated here, unless `whole` is false."""
     line = line.strip()
     if not line:
         return []
     if not (line.startswith(b"{") and line.endswith(b"}")):
-        raise NotObjects("the response is not a JSON object")
-    if whole and not _SEAM.search(line):
+        raise InvalidJsonStream("the response is not a JSON object")
+    if whole and not _OBJECT_BOUNDARY.search(line):
         return [line]
     found: list[bytes] = []
     try:
@@ -74,5 +74,5 @@ def _objects(line: bytes, *, whole: bool = True) -> list[bytes]:
             found.append(text[:end].encode())
             text = text[end:].lstrip()
     except (ValueError, RecursionError):
-        raise NotObjects("the response is not a JSON object") from None
+        raise InvalidJsonStream("the response is not a JSON object") from None
     return found

@@ -9,9 +9,9 @@ import msgspec
 import trio
 
 from .._errors import StoreError, StoreUnavailable
-from ._json_stream import NotObjects, objects_of
+from ._json_stream import InvalidJsonStream, split_objects
 from ._rpc_client import ENDPOINT_FAILED
-from ._wire import Header, RangeResponse
+from ._wire import RangeResponse, ResponseHeader
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
@@ -25,7 +25,7 @@ BODY_LIMIT = 512
 The gateway stops reading once it starts to respond, and would silently drop leases from a larger request (etcd #8237).
 """
 
-IN_FLIGHT = 4
+MAX_IN_FLIGHT = 4
 """Maximum concurrent requests per `keep_alive` call."""
 
 _KEEPALIVE = "/v3/lease/keepalive"
@@ -33,23 +33,23 @@ _RANGE = "/v3/kv/range"
 _OPERATION = "keeping leases alive"
 
 
-class _Kept(msgspec.Struct):
-    header: Header = msgspec.field(default_factory=Header)
+class _KeepaliveResult(msgspec.Struct):
+    header: ResponseHeader = msgspec.field(default_factory=ResponseHeader)
     id: int = msgspec.field(name="ID", default=0)
     ttl: int = msgspec.field(name="TTL", default=0)
 
 
-class _Failure(msgspec.Struct):
+class _KeepaliveError(msgspec.Struct):
     """An error that ends the response stream. Its code is ignored, because unanswered leases are always retried."""
 
 
-class _Answer(msgspec.Struct):
-    result: _Kept | None = None
-    error: _Failure | None = None
+class _KeepaliveResponse(msgspec.Struct):
+    result: _KeepaliveResult | None = None
+    error: _KeepaliveError | None = None
 
 
-_ANSWER = msgspec.json.Decoder(_Answer, strict=False)
-_PROOF = msgspec.json.Decoder(RangeResponse, strict=False)
+_KEEPALIVE_DECODER = msgspec.json.Decoder(_KeepaliveResponse, strict=False)
+_RANGE_DECODER = msgspec.json.Decoder(RangeResponse, strict=False)
 
 
 async def keep_alive(calls: RpcClient, ids: Collection[int], *, quorum_key: bytes) -> dict[int, float]:
@@ -69,7 +69,7 @@ async def keep_alive(calls: RpcClient, ids: Collection[int], *, quorum_key: byte
         for endpoint in calls.endpoints():
             if not left:
                 break
-            beat = _Beat(calls, endpoint, quorum_key)
+            beat = _RenewalAttempt(calls, endpoint, quorum_key)
             try:
                 kept.update(await beat.run(left))
             except ENDPOINT_FAILED as error:
@@ -95,41 +95,41 @@ def bodies(ids: Sequence[int]) -> Iterator[tuple[frozenset[int], bytes]]:
 
 
 @attrs.define
-class _Beat:
+class _RenewalAttempt:
     """One renewal attempt on one endpoint."""
 
     calls: RpcClient
     endpoint: Endpoint
     quorum_key: bytes
-    _kept: dict[int, _Kept] = attrs.field(factory=dict, init=False)
+    _results: dict[int, _KeepaliveResult] = attrs.field(factory=dict, init=False)
     _error: StoreError | None = attrs.field(default=None, init=False)
 
     async def run(self, ids: Sequence[int]) -> dict[int, float]:
         """Return the confirmed TTLs, with 0 for missing leases. Raises the first error if no lease was answered."""
-        await self._ask_all(ids)
-        if not self._kept:
+        await self._request_all(ids)
+        if not self._results:
             raise self._error or StoreUnavailable(
                 self.calls.store, _OPERATION, "the response contained none of the leases", (str(self.endpoint),)
             )
-        term = await self._prove()
-        proved = {lease: kept.ttl for lease, kept in self._kept.items() if kept.header.raft_term == term}
+        term = await self._read_quorum_term()
+        proved = {lease: kept.ttl for lease, kept in self._results.items() if kept.header.raft_term == term}
         gone = [lease for lease, ttl in proved.items() if ttl <= 0]
         if gone:
-            self._kept = {}
-            await self._ask_all(gone)
+            self._results = {}
+            await self._request_all(gone)
             for lease in gone:
-                again = self._kept.get(lease)
+                again = self._results.get(lease)
                 if again is None or again.ttl > 0 or again.header.raft_term != term:
                     del proved[lease]  # Inconclusive; the caller retries.
         return {lease: float(max(ttl, 0)) for lease, ttl in proved.items()}
 
-    async def _ask_all(self, ids: Sequence[int]) -> None:
+    async def _request_all(self, ids: Sequence[int]) -> None:
         todo = bodies(ids)
 
         async def work() -> None:
             for asked, body in todo:
                 try:
-                    await self._ask(asked, body)
+                    await self._request(asked, body)
                 except StoreError as error:
                     self._error = self._error or error
                 if self._error is not None:
@@ -139,35 +139,35 @@ class _Beat:
             await work()
             return
         async with trio.open_nursery() as nursery:
-            for _ in range(IN_FLIGHT):
+            for _ in range(MAX_IN_FLIGHT):
                 nursery.start_soon(work)
 
-    async def _ask(self, asked: frozenset[int], body: bytes) -> None:
-        answer = await self.calls.at(self.endpoint, _KEEPALIVE, body, kind="keepalive", operation=_OPERATION)
-        kept: dict[int, _Kept] = {}
+    async def _request(self, asked: frozenset[int], body: bytes) -> None:
+        answer = await self.calls.invoke_at(self.endpoint, _KEEPALIVE, body, kind="keepalive", operation=_OPERATION)
+        kept: dict[int, _KeepaliveResult] = {}
         try:
-            for part in objects_of(answer):
-                message = _ANSWER.decode(part)
+            for part in split_objects(answer):
+                message = _KEEPALIVE_DECODER.decode(part)
                 if message.error is not None:
                     self._fail("the server ended the keepalive stream with an error")
                 if message.result is not None:
                     lease = message.result.id
                     if lease not in asked or lease in kept:
-                        raise NotObjects("the response names an unexpected lease")
+                        raise InvalidJsonStream("the response names an unexpected lease")
                     kept[lease] = message.result
-        except (msgspec.MsgspecError, NotObjects):
+        except (msgspec.MsgspecError, InvalidJsonStream):
             # The connection may be out of sync, so discard it along with this response.
             await self.calls.reset(self.endpoint)
             self._fail("the keepalive response does not match the request")
             return
-        self._kept.update(kept)
+        self._results.update(kept)
 
-    async def _prove(self) -> int:
+    async def _read_quorum_term(self) -> int:
         """Make a linearizable read and return its Raft term."""
         body = msgspec.json.encode({"key": self.quorum_key, "limit": 1, "keys_only": True})
-        answer = await self.calls.at(self.endpoint, _RANGE, body, kind="keepalive", operation=_OPERATION)
+        answer = await self.calls.invoke_at(self.endpoint, _RANGE, body, kind="keepalive", operation=_OPERATION)
         try:
-            return _PROOF.decode(answer).header.raft_term
+            return _RANGE_DECODER.decode(answer).header.raft_term
         except msgspec.MsgspecError:
             problem = "invalid response to the quorum read"
             raise StoreUnavailable(self.calls.store, _OPERATION, problem, (str(self.endpoint),)) from None

@@ -24,7 +24,7 @@ keepalives are always safe to retry.
 """
 
 
-class HttpAnswer(CallFailed):
+class HttpStatusError(CallFailed):
     """A non-2xx response. `body` may be truncated."""
 
     def __init__(self, status: int, body: bytes) -> None:
@@ -47,7 +47,7 @@ class SentUnanswered(CallFailed):
         self.error = error
 
 
-class AnswerTooLarge(SentUnanswered):
+class ResponseTooLarge(SentUnanswered):
     """The response exceeds `limit` bytes. Retrying does not help."""
 
     def __init__(self, limit: int) -> None:
@@ -55,7 +55,7 @@ class AnswerTooLarge(SentUnanswered):
         self.limit = limit
 
 
-class Chunks(Protocol):
+class ResponseStream(Protocol):
     """The body of a streaming response."""
 
     async def receive(self) -> bytes:
@@ -67,7 +67,7 @@ class Chunks(Protocol):
 
 
 class Transport(Protocol):
-    """An HTTP client for etcd endpoints. Requests raise only `HttpAnswer`, NotSent, SentUnanswered or Cancelled.
+    """An HTTP client for etcd endpoints. Requests raise only `HttpStatusError`, NotSent, SentUnanswered or Cancelled.
 
     `path` starts with `/v3/`, `token` is sent verbatim as the `Authorization` header, and `deadline` is a Trio time.
     """
@@ -80,7 +80,7 @@ class Transport(Protocol):
 
     def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AbstractAsyncContextManager[Chunks]:
+    ) -> AbstractAsyncContextManager[ResponseStream]:
         """POST `body` on a dedicated connection and yield the response stream.
 
         `deadline` applies only to the headers. Leaving the block closes the connection.

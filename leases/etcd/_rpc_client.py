@@ -16,25 +16,25 @@ from .._errors import CertificateRefused, LoginRefused, NotAStore, OutcomeUnknow
 from .._net._credentials import Credentials
 from .._net._errors import NotSent
 from .._net._limiter import CallLimiter
-from ._auth import Login
+from ._auth import Authenticator
 from ._error_mapping import error_of
 from ._failover import EndpointSelector
-from ._protocol import AnswerTooLarge, HttpAnswer, SentUnanswered
+from ._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping, Sequence
 
     from .._errors import LeasesError, StoreError
     from .._net._endpoint import Endpoint
-    from ._protocol import CallKind, Chunks, Transport
+    from ._protocol import CallKind, ResponseStream, Transport
 
 _AUTHENTICATE = "/v3/auth/authenticate"
-_SILENT = 0.5  # Minimum wait, in seconds, for a caller's timeout to count as an endpoint failure.
-_RENEWALS = 3  # Logins per call. Any user or role change makes etcd reject writes in flight.
-_REPEATABLE: frozenset[CallKind] = frozenset({"read", "keepalive"})
+_MIN_WAIT_FOR_FAILURE = 0.5  # Minimum wait, in seconds, for a caller's timeout to count as an endpoint failure.
+_MAX_RELOGINS = 3  # Logins per call. Any user or role change makes etcd reject writes in flight.
+_IDEMPOTENT: frozenset[CallKind] = frozenset({"read", "keepalive"})
 
-_Tried = NotSent | SentUnanswered | StoreUnavailable | NotAStore
-_TRIED = (NotSent, SentUnanswered, StoreUnavailable, NotAStore)
+_Retryable = NotSent | SentUnanswered | StoreUnavailable | NotAStore
+_RETRYABLE = (NotSent, SentUnanswered, StoreUnavailable, NotAStore)
 """Failures after which a retry is safe."""
 
 ENDPOINT_FAILED = (StoreUnavailable, NotAStore, CertificateRefused)
@@ -79,19 +79,19 @@ def concurrency(settings: CallSettings) -> dict[CallKind, int]:
 
 
 @attrs.frozen
-class _Call:
+class _RpcRequest:
     """An endpoint-independent request. `operation` names it in errors; without `login`, no token is sent."""
 
     path: str
     body: bytes
     kind: CallKind
     operation: str
-    login: Login | None
+    login: Authenticator | None
 
     @property
-    def repeatable(self) -> bool:
+    def idempotent(self) -> bool:
         """Whether the request is idempotent."""
-        return self.kind in _REPEATABLE
+        return self.kind in _IDEMPOTENT
 
 
 class RpcClient:
@@ -119,16 +119,18 @@ class RpcClient:
         self.store: str = store
         self.settings: CallSettings = settings or CallSettings()
         self.user: str | None = None if credentials is None else credentials.user
-        self.login: Login | None = None if credentials is None else Login(store, credentials, self._authenticate)
+        self.login: Authenticator | None = (
+            None if credentials is None else Authenticator(store, credentials, self._authenticate)
+        )
         self._transport: Transport = transport
         self._rng: random.Random = random.Random(seed)
-        self._rotation: EndpointSelector = EndpointSelector(endpoints, self._rng)
+        self._selector: EndpointSelector = EndpointSelector(endpoints, self._rng)
         self._slots = {kind: CallLimiter(store, limit) for kind, limit in concurrency(self.settings).items()}
         self._log: RateLimitedLog = RateLimitedLog("tenure.leases.etcd", store=store)
 
     def endpoints(self) -> list[Endpoint]:
         """Return all endpoints in the order in which to try them."""
-        return self._rotation.order(trio.current_time())
+        return self._selector.order(trio.current_time())
 
     def slot(self, kind: CallKind, operation: str) -> AbstractAsyncContextManager[float]:
         """Hold a slot and yield its deadline. Calls to `invoke` with that deadline share the slot and one timeout."""
@@ -147,22 +149,22 @@ class RpcClient:
             if self.login is not None:
                 # Log in first, so that a login failure is not blamed on an endpoint.
                 await self._token(self.login, until)
-            return await self._rounds(_Call(path, body, kind, operation, self.login), until)
+            return await self._call_with_failover(_RpcRequest(path, body, kind, operation, self.login), until)
 
-    async def at(self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, operation: str) -> bytes:
+    async def invoke_at(self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, operation: str) -> bytes:
         """Send a request to one endpoint without failover, using the `attempt` or `beat` timeout."""
         async with self.slot(kind, operation) as deadline:
-            deadline = self._until(kind, min(deadline, trio.current_effective_deadline()))
+            deadline = self._attempt_deadline(kind, min(deadline, trio.current_effective_deadline()))
             try:
-                return await self._one(endpoint, _Call(path, body, kind, operation, self.login), deadline)
-            except _TRIED as failure:
-                error = self._given_up(operation, {endpoint: failure})
+                return await self._attempt(endpoint, _RpcRequest(path, body, kind, operation, self.login), deadline)
+            except _RETRYABLE as failure:
+                error = self._final_error(operation, {endpoint: failure})
             raise error
 
     @asynccontextmanager
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, operation: str
-    ) -> AsyncGenerator[Chunks, None]:
+    ) -> AsyncGenerator[ResponseStream, None]:
         """Open a streaming response within the `attempt` timeout.
 
         Opening raises store errors, and reading raises SentUnanswered.
@@ -170,12 +172,12 @@ class RpcClient:
         deadline = self._deadline(min(self.settings.attempt, self.settings.timeout))
         async with AsyncExitStack() as stack:
             chunks = await self._open(stack, endpoint, path, body, operation, deadline)
-            self._rotation.succeeded(endpoint)
+            self._selector.succeeded(endpoint)
             yield chunks
 
     def failed(self, endpoint: Endpoint, problem: str) -> None:
         """Record an endpoint's failure and start its backoff."""
-        self._rotation.failed(endpoint, trio.current_time())
+        self._selector.failed(endpoint, trio.current_time())
         where = str(endpoint)
         self._log.warning(
             where, "Endpoint %s of %s failed: %s", where, self.store, problem, endpoint=where, problem=problem
@@ -191,16 +193,16 @@ class RpcClient:
 
     # Attempts
 
-    async def _rounds(self, call: _Call, deadline: float) -> bytes:
+    async def _call_with_failover(self, call: _RpcRequest, deadline: float) -> bytes:
         """Try each endpoint in turn while retrying is safe."""
-        failures: dict[Endpoint, _Tried] = {}
+        failures: dict[Endpoint, _Retryable] = {}
         for number in range(self.settings.rounds):
             if number:
-                await self._pause(number, deadline)
+                await self._back_off(number, deadline)
             for endpoint in self.endpoints():
                 try:
-                    return await self._one(endpoint, call, self._until(call.kind, deadline))
-                except _TRIED as failure:
+                    return await self._attempt(endpoint, call, self._attempt_deadline(call.kind, deadline))
+                except _RETRYABLE as failure:
                     failures.pop(endpoint, None)  # Keep the most recent failure last.
                     failures[endpoint] = failure
                 if trio.current_time() >= deadline:
@@ -209,15 +211,15 @@ class RpcClient:
                 break
         if call.login is not None and all(isinstance(failure, SentUnanswered) for failure in failures.values()):
             call.login.forget()  # Some etcd versions drop the connection on an unknown token (etcd #15256).
-        raise self._given_up(call.operation, failures)
+        raise self._final_error(call.operation, failures)
 
-    async def _one(self, endpoint: Endpoint, call: _Call, deadline: float) -> bytes:
-        """Make one attempt and update the endpoint's health. Raises `_Tried` if a retry is safe."""
+    async def _attempt(self, endpoint: Endpoint, call: _RpcRequest, deadline: float) -> bytes:
+        """Make one attempt and update the endpoint's health. Raises `_Retryable` if a retry is safe."""
         started = trio.current_time()
         try:
-            answer = await self._sent(endpoint, call, deadline)
+            answer = await self._send(endpoint, call, deadline)
         except trio.Cancelled:
-            if (now := trio.current_time()) >= deadline and now - started >= _SILENT:
+            if (now := trio.current_time()) >= deadline and now - started >= _MIN_WAIT_FOR_FAILURE:
                 self.failed(endpoint, "no response before the caller's deadline")
             raise
         except (NotSent, StoreUnavailable, OutcomeUnknown, NotAStore) as failure:
@@ -228,29 +230,29 @@ class RpcClient:
                 self.failed(endpoint, failure.problem)
             if isinstance(failure.error, NotAStore):
                 raise
-            if not call.repeatable:
+            if not call.idempotent:
                 raise OutcomeUnknown(self.store, call.operation, f"{endpoint}: {failure.problem}") from failure
-            if isinstance(failure, AnswerTooLarge):
+            if isinstance(failure, ResponseTooLarge):
                 raise ServerError(self.store, call.operation, None, failure.problem) from failure
             raise
         except Exception:
-            self._rotation.succeeded(endpoint)  # An error response shows that the endpoint is up.
+            self._selector.succeeded(endpoint)  # An error response shows that the endpoint is up.
             raise
-        self._rotation.succeeded(endpoint)
+        self._selector.succeeded(endpoint)
         return answer
 
-    async def _sent(self, endpoint: Endpoint, call: _Call, deadline: float) -> bytes:
+    async def _send(self, endpoint: Endpoint, call: _RpcRequest, deadline: float) -> bytes:
         """Send a request, retrying after an expired token or, if idempotent, a stale pooled connection."""
-        login, renewals, reset = call.login, 0, not call.repeatable
+        login, renewals, reset = call.login, 0, not call.idempotent
         while True:
             token = None if login is None else await self._token(login, deadline)
             try:
                 return await self._transport.call(
                     endpoint, call.path, call.body, kind=call.kind, token=token, deadline=deadline
                 )
-            except HttpAnswer as answer:
-                error = self._error(answer, call.operation, write=not call.repeatable)
-                if login is None or renewals == _RENEWALS or not isinstance(error, LoginRefused):
+            except HttpStatusError as answer:
+                error = self._error(answer, call.operation, write=not call.idempotent)
+                if login is None or renewals == _MAX_RELOGINS or not isinstance(error, LoginRefused):
                     raise error from answer
                 login.expired(token)
                 renewals += 1
@@ -262,16 +264,16 @@ class RpcClient:
 
     async def _open(
         self, stack: AsyncExitStack, endpoint: Endpoint, path: str, body: bytes, operation: str, deadline: float
-    ) -> Chunks:
+    ) -> ResponseStream:
         """Open a stream on `stack`, retrying once after an expired token."""
         renewed, login = False, self.login
         while True:
             token = None if login is None else await self._token(login, deadline)
             opening = self._transport.stream(endpoint, path, body, token=token, deadline=deadline)
-            failure: _Tried
+            failure: _Retryable
             try:
                 return await stack.enter_async_context(opening)
-            except HttpAnswer as answer:
+            except HttpStatusError as answer:
                 error = self._error(answer, operation, write=False)
                 if login is not None and not renewed and isinstance(error, LoginRefused):
                     login.expired(token)
@@ -283,43 +285,43 @@ class RpcClient:
             except (NotSent, SentUnanswered) as unanswered:
                 failure = unanswered
             self.failed(endpoint, failure.problem)
-            raise self._given_up(operation, {endpoint: failure})
+            raise self._final_error(operation, {endpoint: failure})
 
     # Authentication
 
-    async def _token(self, login: Login, deadline: float) -> str | None:
+    async def _token(self, login: Authenticator, deadline: float) -> str | None:
         with trio.CancelScope(deadline=deadline):
             return await login.token()
         raise StoreUnavailable(self.store, "the login", "timed out waiting for a response")
 
     async def _authenticate(self, body: bytes) -> bytes:
         deadline = self._deadline(self.settings.timeout)
-        return await self._rounds(_Call(_AUTHENTICATE, body, "read", "the login", None), deadline)
+        return await self._call_with_failover(_RpcRequest(_AUTHENTICATE, body, "read", "the login", None), deadline)
 
     # Deadlines and errors
 
     def _deadline(self, limit: float) -> float:
         return min(trio.current_effective_deadline(), trio.current_time() + limit)
 
-    def _until(self, kind: CallKind, deadline: float) -> float:
+    def _attempt_deadline(self, kind: CallKind, deadline: float) -> float:
         """Return an attempt's deadline. Idempotent requests reserve half the time for other endpoints."""
-        if kind not in _REPEATABLE or len(self._rotation.endpoints) == 1:
+        if kind not in _IDEMPOTENT or len(self._selector.endpoints) == 1:
             return deadline
         now = trio.current_time()
         most = self.settings.beat if kind == "keepalive" else self.settings.attempt
         return now + min(most, max(deadline - now, 0.0) / 2)
 
-    async def _pause(self, number: int, deadline: float) -> None:
+    async def _back_off(self, number: int, deadline: float) -> None:
         delay = backoff_delay(number, self.settings.pause) * self._rng.uniform(0.5, 1.5)
         await trio.sleep_until(min(trio.current_time() + delay, deadline))
 
-    def _error(self, answer: HttpAnswer, operation: str, *, write: bool) -> LeasesError:
+    def _error(self, answer: HttpStatusError, operation: str, *, write: bool) -> LeasesError:
         return error_of(answer.status, answer.body, store=self.store, operation=operation, user=self.user, write=write)
 
-    def _given_up(self, operation: str, failures: Mapping[Endpoint, _Tried]) -> StoreError:
+    def _final_error(self, operation: str, failures: Mapping[Endpoint, _Retryable]) -> StoreError:
         """Return the final error: a permanent one if all endpoints gave one, or else StoreUnavailable."""
         last = list(failures.values())[-1]
-        finals = [_final(failure) for failure in failures.values()]
+        finals = [_permanent_error(failure) for failure in failures.values()]
         if finals[-1] is not None and None not in finals:
             error = finals[-1]
         elif len(failures) == 1:
@@ -332,7 +334,7 @@ class RpcClient:
         return error
 
 
-def _final(failure: _Tried) -> StoreError | None:
+def _permanent_error(failure: _Retryable) -> StoreError | None:
     if isinstance(failure, NotSent | SentUnanswered):
         return failure.error
     return failure if isinstance(failure, NotAStore) else None

@@ -43,8 +43,16 @@ from ._keepalive import keep_alive
 from ._rpc_client import CallSettings, RpcClient, concurrency
 from ._transport import open_transport
 from ._url import EtcdUrl
-from ._watch import Clusters, Watched, open_watch
-from ._wire import Granted, LeaseTimeToLiveResponse, Namespace, RangeResponse, Response, TxnResponse, Version
+from ._watch import ClusterIdTracker, WatchRange, open_watch
+from ._wire import (
+    LeaseGrantResponse,
+    LeaseTimeToLiveResponse,
+    Namespace,
+    RangeResponse,
+    ResponseOp,
+    StatusResponse,
+    TxnResponse,
+)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
@@ -88,9 +96,9 @@ class EtcdStore(StoreBase):
         self._limits: StoreLimits = limits or ETCD_LIMITS
         self._settings: CallSettings = attrs.evolve(settings or CallSettings(), timeout=self.url.timeout)
         self._uid: str = self.url.uid
-        self._names: Namespace = Namespace(self.url.prefix)
+        self._namespace: Namespace = Namespace(self.url.prefix)
         self._calls: RpcClient | None = None
-        self._clusters: Clusters = Clusters()
+        self._clusters: ClusterIdTracker = ClusterIdTracker()
         self._version: str = ""
 
     def __repr__(self) -> str:
@@ -113,15 +121,15 @@ class EtcdStore(StoreBase):
 
         `version` is that of the member contacted when the store was opened, or empty if this user may not read it.
         """
-        found = await self._range({"key": self._names.root, "limit": 1, "keys_only": True}, "status")
+        found = await self._range({"key": self._namespace.root, "limit": 1, "keys_only": True}, "status")
         return StoreStatus(found.header.cluster_id, found.header.revision, self._version)
 
     async def get(self, key: str, *, revision: int = 0) -> KeyValue | None:
         """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
         check_key(key, self._limits)
         check_revision(revision)
-        found = await self._range({"key": self._names.key(key)}, f"get {key!r}", revision)
-        return self._names.item(found.kvs[0]) if found.kvs else None
+        found = await self._range({"key": self._namespace.key(key)}, f"get {key!r}", revision)
+        return self._namespace.item(found.kvs[0]) if found.kvs else None
 
     async def range(
         self, prefix: str, *, limit: int = 0, after: str = "", keys_only: bool = False, revision: int = 0
@@ -135,16 +143,16 @@ class EtcdStore(StoreBase):
         check_prefix(after, self._limits)
         check_limit(limit)
         check_revision(revision)
-        first, end = self._names.span(prefix)
+        first, end = self._namespace.span(prefix)
         page = {"range_end": end, "limit": limit, "keys_only": keys_only}
         operation = f"range {prefix!r}"
-        following = self._names.key(after) + b"\0"
+        following = self._namespace.key(after) + b"\0"
         if not after or following <= first:
-            return self._names.page(await self._range(page | {"key": first}, operation, revision), revision)
+            return self._namespace.page(await self._range(page | {"key": first}, operation, revision), revision)
         whole = {"key": first, "range_end": end, "count_only": True}
-        return await self._counted(page | {"key": min(following, end)}, whole, operation, revision)
+        return await self._page_with_count(page | {"key": min(following, end)}, whole, operation, revision)
 
-    async def _counted(
+    async def _page_with_count(
         self, page: Mapping[str, object], whole: Mapping[str, object], operation: str, revision: int
     ) -> Page:
         """Read a page, then count its whole prefix at the same revision.
@@ -161,7 +169,7 @@ class EtcdStore(StoreBase):
                     if revision:
                         raise
                 else:
-                    return replace(self._names.page(found, at), count=count)
+                    return replace(self._namespace.page(found, at), count=count)
         raise StoreUnavailable(self.uid, operation, "timed out waiting for a response")
 
     async def _transact(
@@ -177,25 +185,25 @@ class EtcdStore(StoreBase):
         kind: CallKind = "commit" if operation == "commit" else "write"
         if not (changes_something(then) or changes_something(otherwise)):
             kind = "read"
-        body = self._names.transaction(compares, then, otherwise, self._limits.max_operations)
+        body = self._namespace.transaction(compares, then, otherwise, self._limits.max_operations)
         try:
             answer = await self._open().invoke("/v3/kv/txn", body, kind=kind, operation=operation)
         except ServerError as error:
             if error.code != NOT_FOUND:
                 raise
-            raise LeaseNotFound(self.uid, await self._missing((*then, *otherwise))) from error
-        done = self._decoded(answer, TxnResponse, operation)
+            raise LeaseNotFound(self.uid, await self._find_missing_lease((*then, *otherwise))) from error
+        done = self._decode(answer, TxnResponse, operation)
         actions = then if done.succeeded else otherwise
-        responses = done.responses or [Response()] * len(actions)
-        answers = tuple(map(self._names.answer, actions, responses))
+        responses = done.responses or [ResponseOp()] * len(actions)
+        answers = tuple(map(self._namespace.answer, actions, responses))
         return TransactionResult(done.succeeded, done.header.revision, answers)
 
     async def _read(self, operation: str, action: Get | List) -> TransactionResult:
         """Execute a transaction with a single read as a range request."""
-        found = await self._range(self._names.reading(action), operation)
-        return TransactionResult(True, found.header.revision, (self._names.answer(action, Response(found)),))
+        found = await self._range(self._namespace.range_request(action), operation)
+        return TransactionResult(True, found.header.revision, (self._namespace.answer(action, ResponseOp(found)),))
 
-    async def _missing(self, actions: Sequence[Action]) -> int:
+    async def _find_missing_lease(self, actions: Sequence[Action]) -> int:
         """Find the lease that made a write fail, since etcd does not report it."""
         leases = list(dict.fromkeys(put.lease for put in actions if isinstance(put, Put) and put.lease != NO_LEASE))
         for lease in leases[:-1]:
@@ -233,7 +241,7 @@ class EtcdStore(StoreBase):
             if error.code == EXISTS:
                 raise LeaseExists(self.uid, lease_id) from error
             raise
-        granted = self._decoded(answer, Granted, "grant")
+        granted = self._decode(answer, LeaseGrantResponse, "grant")
         return LeaseGrant(granted.id, granted.ttl)
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
@@ -243,7 +251,7 @@ class EtcdStore(StoreBase):
         """
         ids = tuple(lease_ids)
         check_lease_ids(ids)
-        return await keep_alive(self._open(), ids, quorum_key=self._names.root)
+        return await keep_alive(self._open(), ids, quorum_key=self._namespace.root)
 
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
         """Return a lease's remaining TTL, rounded down to seconds, and with `keys` its keys under this store's prefix.
@@ -253,10 +261,10 @@ class EtcdStore(StoreBase):
         check_lease_id(lease_id)
         body = msgspec.json.encode({"ID": lease_id, "keys": keys})
         answer = await self._open().invoke("/v3/lease/timetolive", body, kind="read", operation="time_to_live")
-        lasting = self._decoded(answer, LeaseTimeToLiveResponse, "time_to_live")
+        lasting = self._decode(answer, LeaseTimeToLiveResponse, "time_to_live")
         if lasting.ttl < 0:
             raise LeaseNotFound(self.uid, lease_id)
-        names = sorted(self._names.name(key) for key in lasting.keys if key.startswith(self._names.root))
+        names = sorted(self._namespace.name(key) for key in lasting.keys if key.startswith(self._namespace.root))
         return LeaseInfo(lease_id, lasting.granted, float(lasting.ttl), tuple(names))
 
     async def revoke(self, lease_id: int) -> None:
@@ -281,9 +289,9 @@ class EtcdStore(StoreBase):
         """
         check_prefix(prefix, self._limits)
         check_revision(after)
-        first, end = self._names.span(prefix)
+        first, end = self._namespace.span(prefix)
         async with open_watch(
-            self._open(), Watched(first, end, len(self._names.root), prefix, after), self._clusters
+            self._open(), WatchRange(first, end, len(self._namespace.root), prefix, after), self._clusters
         ) as watch:
             yield watch
 
@@ -300,7 +308,7 @@ class EtcdStore(StoreBase):
             )
         try:
             await self.status()
-            self._version = await self._asked_version()
+            self._version = await self._fetch_version()
         except BaseException:
             with trio.CancelScope(shield=True):
                 await self.aclose()
@@ -335,13 +343,13 @@ class EtcdStore(StoreBase):
 
     # Helpers
 
-    async def _asked_version(self) -> str:
+    async def _fetch_version(self) -> str:
         """Return a member's version, or an empty string if that needs admin rights (3.5.28 and later)."""
         try:
             answer = await self._open().invoke("/v3/maintenance/status", b"{}", kind="read", operation="status")
         except PermissionRefused:
             return ""
-        return self._decoded(answer, Version, "status").version
+        return self._decode(answer, StatusResponse, "status").version
 
     def _open(self) -> RpcClient:
         if self._calls is None:
@@ -358,9 +366,9 @@ class EtcdStore(StoreBase):
             )
         except ServerError as error:
             raise out_of_range(error, revision) from error
-        return self._decoded(answer, RangeResponse, operation)
+        return self._decode(answer, RangeResponse, operation)
 
-    def _decoded(self, answer: bytes, expected: type[_Answer], operation: str) -> _Answer:
+    def _decode(self, answer: bytes, expected: type[_Answer], operation: str) -> _Answer:
         try:
             found = msgspec.json.decode(answer, type=expected, strict=False)
         except msgspec.MsgspecError:

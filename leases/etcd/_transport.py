@@ -13,10 +13,10 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from .._net._endpoint import Endpoint
-    from ._protocol import CallKind, Chunks, Transport
+    from ._protocol import CallKind, ResponseStream, Transport
     from ._url import EtcdUrl
 
-HOT: frozenset[CallKind] = frozenset({"keepalive", "commit"})
+NATIVE_KINDS: frozenset[CallKind] = frozenset({"keepalive", "commit"})
 """Frequent requests, which use the native transport to save CPU (see `docs/performance.md`)."""
 
 
@@ -45,12 +45,12 @@ class HybridTransport:
     async def call(
         self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, token: str | None, deadline: float
     ) -> bytes:
-        transport = self.native if kind in HOT else self.control
+        transport = self.native if kind in NATIVE_KINDS else self.control
         return await transport.call(endpoint, path, body, kind=kind, token=token, deadline=deadline)
 
     def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AbstractAsyncContextManager[Chunks]:
+    ) -> AbstractAsyncContextManager[ResponseStream]:
         return self.native.stream(endpoint, path, body, token=token, deadline=deadline)
 
     async def reset(self, endpoint: Endpoint) -> None:

@@ -15,10 +15,10 @@ from leases._store._values import Batch, Changed, KeyValue, Removed
 
 from .._errors import Compacted, NotAStore, PermissionRefused, RevisionNotReached, StoreUnavailable, WatchLost
 from ._error_mapping import error_of
-from ._json_stream import JsonSplitter, NotObjects, TooLong
+from ._json_stream import InvalidJsonStream, JsonObjectTooLarge, JsonSplitter
 from ._protocol import SentUnanswered
 from ._rpc_client import ENDPOINT_FAILED
-from ._wire import Header, Item, RangeResponse
+from ._wire import RangeResponse, RawKeyValue, ResponseHeader
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from .._errors import LeasesError, StoreError
     from .._net._endpoint import Endpoint
-    from ._protocol import Chunks
+    from ._protocol import ResponseStream
     from ._rpc_client import RpcClient
 
 MESSAGE_LIMIT = 64 << 20
@@ -35,44 +35,44 @@ MESSAGE_LIMIT = 64 << 20
 
 _WATCH = "/v3/watch"
 _RANGE = "/v3/kv/range"
-_PREFIXES = 1024
+_MAX_PREFIXES = 1024
 
 # A canceled watch reports its gRPC code only inside the message.
 _CODE = re.compile(r"rpc error: code = (\w+) desc = ")
 _CODES = {"InvalidArgument": 3, "PermissionDenied": 7, "Unavailable": 14, "Unauthenticated": 16}
 
 
-class _Event(msgspec.Struct):
-    kv: Item
+class _WatchEvent(msgspec.Struct):
+    kv: RawKeyValue
     type: str = "PUT"
 
 
-class _Result(msgspec.Struct):
-    header: Header = msgspec.field(default_factory=Header)
+class _WatchResult(msgspec.Struct):
+    header: ResponseHeader = msgspec.field(default_factory=ResponseHeader)
     created: bool = False
     canceled: bool = False
     compact_revision: int = 0
     cancel_reason: str = ""
-    events: list[_Event] = msgspec.field(default_factory=list[_Event])
+    events: list[_WatchEvent] = msgspec.field(default_factory=list[_WatchEvent])
 
 
-class _Error(msgspec.Struct):
+class _WatchError(msgspec.Struct):
     grpc_code: int = 0
     code: int = 0  # Replaces grpc_code in etcd 3.6.
     message: str = ""
 
 
-class _Message(msgspec.Struct):
-    result: _Result | None = None
-    error: _Error | None = None
+class _WatchMessage(msgspec.Struct):
+    result: _WatchResult | None = None
+    error: _WatchError | None = None
 
 
-_MESSAGE = msgspec.json.Decoder(_Message, strict=False)
+_MESSAGE = msgspec.json.Decoder(_WatchMessage, strict=False)
 _READ = msgspec.json.Decoder(RangeResponse, strict=False)
 
 
 @attrs.frozen
-class Watched:
+class WatchRange:
     """A watch of the raw key range [`key`, `end`).
 
     `strip` is the length of the store's prefix, and `shown` is the prefix to name in errors.
@@ -85,7 +85,7 @@ class Watched:
     after: int
 
 
-class Clusters:
+class ClusterIdTracker:
     """The last cluster ID seen per prefix. Revisions alone cannot reveal a recreated cluster."""
 
     def __init__(self) -> None:
@@ -95,23 +95,27 @@ class Clusters:
         """Record the cluster ID for `prefix` and return whether it changed."""
         before = self._seen.pop(prefix, cluster)
         self._seen[prefix] = cluster
-        if len(self._seen) > _PREFIXES:
+        if len(self._seen) > _MAX_PREFIXES:
             self._seen.popitem(last=False)
         return before != cluster
 
 
 @asynccontextmanager
-async def open_watch(calls: RpcClient, watched: Watched, clusters: Clusters) -> AsyncGenerator[EtcdWatch, None]:
+async def open_watch(
+    calls: RpcClient, watched: WatchRange, clusters: ClusterIdTracker
+) -> AsyncGenerator[EtcdWatch, None]:
     """Yield a stream once etcd confirms the watch; see `CoordinationStore.watch`.
 
     A read on the same endpoint comes first, because a watch checks neither the quorum nor the token. Raises
     RevisionNotReached if the cluster is behind `after` or its ID has changed.
     """
     async with AsyncExitStack() as stack:
-        yield await _opened(stack, calls, watched, clusters)
+        yield await _open_with_failover(stack, calls, watched, clusters)
 
 
-async def _opened(stack: AsyncExitStack, calls: RpcClient, watched: Watched, clusters: Clusters) -> EtcdWatch:
+async def _open_with_failover(
+    stack: AsyncExitStack, calls: RpcClient, watched: WatchRange, clusters: ClusterIdTracker
+) -> EtcdWatch:
     last: StoreError | None = None
     for endpoint in calls.endpoints():
         async with AsyncExitStack() as attempt:
@@ -127,11 +131,11 @@ async def _opened(stack: AsyncExitStack, calls: RpcClient, watched: Watched, clu
 
 
 async def _open_at(
-    endpoint: Endpoint, stack: AsyncExitStack, calls: RpcClient, watched: Watched, clusters: Clusters
+    endpoint: Endpoint, stack: AsyncExitStack, calls: RpcClient, watched: WatchRange, clusters: ClusterIdTracker
 ) -> EtcdWatch:
     operation = f"watching {watched.shown!r}"
     body = msgspec.json.encode({"key": watched.key, "limit": 1, "keys_only": True})
-    answer = await calls.at(endpoint, _RANGE, body, kind="read", operation=operation)
+    answer = await calls.invoke_at(endpoint, _RANGE, body, kind="read", operation=operation)
     try:
         header = _READ.decode(answer).header
     except msgspec.MsgspecError:
@@ -145,7 +149,7 @@ async def _open_at(
     problem = "timed out waiting for the watch to start"
     with trio.move_on_after(calls.settings.attempt):
         try:
-            await watch.begun()
+            await watch.wait_created()
         except WatchLost as error:
             problem = error.problem
         else:
@@ -157,16 +161,16 @@ async def _open_at(
 class EtcdWatch:
     """An etcd `WatchStream`. Fragmentation is not requested, so a revision is never split across batches."""
 
-    def __init__(self, chunks: Chunks, calls: RpcClient, watched: Watched, operation: str) -> None:
-        self._chunks: Chunks = chunks
+    def __init__(self, chunks: ResponseStream, calls: RpcClient, watched: WatchRange, operation: str) -> None:
+        self._chunks: ResponseStream = chunks
         self._calls: RpcClient = calls
-        self._watched: Watched = watched
+        self._watched: WatchRange = watched
         self._operation: str = operation
         self._revision: int = watched.after  # The last revision received.
         self._objects: JsonSplitter = JsonSplitter(MESSAGE_LIMIT)
         self._waiting: deque[bytes] = deque()
 
-    async def begun(self) -> None:
+    async def wait_created(self) -> None:
         """Wait for the creation message. Its revision is the server's, so it must not advance the stream's position."""
         while True:
             result = await self._message()
@@ -182,7 +186,7 @@ class EtcdWatch:
                     self._revision = batch.revision
                     return batch
 
-    async def _message(self) -> _Result:
+    async def _message(self) -> _WatchResult:
         """Return the next message, raising an exception for an error or a server-side cancellation."""
         await trio.lowlevel.checkpoint()
         while not self._waiting:
@@ -193,9 +197,9 @@ class EtcdWatch:
                 self._waiting.extend(self._objects.feed(data))
             except SentUnanswered as failure:
                 raise self._lost(failure.problem) from failure
-            except TooLong:  # Reopening would hit the same message, so force a relist.
+            except JsonObjectTooLarge:  # Reopening would hit the same message, so force a relist.
                 raise Compacted(self._calls.store, self._revision + 1, 0) from None
-            except NotObjects as failure:
+            except InvalidJsonStream as failure:
                 raise self._lost(str(failure)) from None
         try:
             message = _MESSAGE.decode(self._waiting.popleft())
@@ -203,12 +207,12 @@ class EtcdWatch:
             raise self._lost("received an invalid watch message") from None
         if message.error is not None:
             raise self._refused(message.error.grpc_code or message.error.code, message.error.message)
-        result = message.result or _Result()
+        result = message.result or _WatchResult()
         if result.canceled:
             raise self._canceled(result)
         return result
 
-    def _batch(self, events: list[_Event]) -> Batch:
+    def _batch(self, events: list[_WatchEvent]) -> Batch:
         changes: list[Change] = []
         for event in events:
             kv = event.kv
@@ -223,7 +227,7 @@ class EtcdWatch:
                 )
         return Batch(tuple(changes), events[-1].kv.mod_revision)
 
-    def _canceled(self, result: _Result) -> LeasesError:
+    def _canceled(self, result: _WatchResult) -> LeasesError:
         if result.compact_revision:
             return Compacted(self._calls.store, self._revision + 1, result.compact_revision)
         code = _CODE.match(result.cancel_reason)

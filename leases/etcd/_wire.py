@@ -26,11 +26,11 @@ _TARGETS = {
 }
 _RESULTS = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 
-_NOTHING: Mapping[str, object] = {"request_txn": {}}
+_NOOP: Mapping[str, object] = {"request_txn": {}}
 """An empty nested transaction. It has no effect, but stops etcd from treating the outer one as read-only."""
 
 
-class Header(msgspec.Struct):
+class ResponseHeader(msgspec.Struct):
     """The header of every response."""
 
     cluster_id: str = ""
@@ -38,7 +38,7 @@ class Header(msgspec.Struct):
     raft_term: int = 0
 
 
-class Item(msgspec.Struct):
+class RawKeyValue(msgspec.Struct):
     """An etcd key-value pair. The gateway omits zero and empty fields."""
 
     key: bytes = b""
@@ -50,8 +50,8 @@ class Item(msgspec.Struct):
 
 
 class RangeResponse(msgspec.Struct):
-    header: Header = msgspec.field(default_factory=Header)
-    kvs: list[Item] = msgspec.field(default_factory=list[Item])
+    header: ResponseHeader = msgspec.field(default_factory=ResponseHeader)
+    kvs: list[RawKeyValue] = msgspec.field(default_factory=list[RawKeyValue])
     more: bool = False
     count: int = 0
 
@@ -60,7 +60,7 @@ class DeleteRangeResponse(msgspec.Struct):
     deleted: int = 0
 
 
-class Response(msgspec.Struct):
+class ResponseOp(msgspec.Struct):
     """The result of one transaction operation. Put results are ignored."""
 
     response_range: RangeResponse | None = None
@@ -68,12 +68,12 @@ class Response(msgspec.Struct):
 
 
 class TxnResponse(msgspec.Struct):
-    header: Header = msgspec.field(default_factory=Header)
+    header: ResponseHeader = msgspec.field(default_factory=ResponseHeader)
     succeeded: bool = False
-    responses: list[Response] = msgspec.field(default_factory=list[Response])
+    responses: list[ResponseOp] = msgspec.field(default_factory=list[ResponseOp])
 
 
-class Granted(msgspec.Struct):
+class LeaseGrantResponse(msgspec.Struct):
     id: int = msgspec.field(name="ID", default=0)
     ttl: int = msgspec.field(name="TTL", default=0)
 
@@ -86,7 +86,7 @@ class LeaseTimeToLiveResponse(msgspec.Struct):
     keys: list[bytes] = msgspec.field(default_factory=list[bytes])
 
 
-class Version(msgspec.Struct):
+class StatusResponse(msgspec.Struct):
     """The only field used from a member's status."""
 
     version: str = ""
@@ -114,7 +114,7 @@ class Namespace:
         """Remove the store's prefix and decode the key."""
         return key[len(self.root) :].decode("utf-8", "surrogateescape")
 
-    def item(self, item: Item) -> KeyValue:
+    def item(self, item: RawKeyValue) -> KeyValue:
         return KeyValue(
             self.name(item.key), item.value, item.create_revision, item.mod_revision, item.version, item.lease
         )
@@ -140,18 +140,18 @@ class Namespace:
         shorter = min(failure, success, key=len)
         reads = ["request_range" in operation for operation in (*success, *failure)]
         if reads and all(reads) and len(shorter) < most:
-            shorter.append(_NOTHING)  # Last, so that its result is ignored.
+            shorter.append(_NOOP)  # Last, so that its result is ignored.
         conditions = [self._compare(compare) for compare in compares]
         return msgspec.json.encode({"compare": conditions, "success": success, "failure": failure})
 
-    def reading(self, action: Get | List) -> Mapping[str, object]:
+    def range_request(self, action: Get | List) -> Mapping[str, object]:
         """Encode a read action as a range request."""
         if isinstance(action, Get):
             return {"key": self.key(action.key)}
         first, end = self.span(action.prefix)
         return {"key": first, "range_end": end, "limit": action.limit, "keys_only": action.keys_only}
 
-    def answer(self, action: Action, response: Response) -> Answer:
+    def answer(self, action: Action, response: ResponseOp) -> Answer:
         """Decode the result of one action."""
         if isinstance(action, (Delete, DeletePrefix)):
             return 0 if response.response_delete_range is None else response.response_delete_range.deleted
@@ -173,7 +173,7 @@ class Namespace:
             case Put(key, value, lease=lease):
                 return {"request_put": {"key": self.key(key), "value": value, "lease": lease}}
             case Get() | List():
-                return {"request_range": self.reading(action)}
+                return {"request_range": self.range_request(action)}
             case Delete(key):
                 return {"request_delete_range": {"key": self.key(key)}}
             case DeletePrefix(prefix):

@@ -21,8 +21,8 @@ from leases._store._validation import (
 )
 from leases._store._values import StoreStatus
 
-from ._faults import check_span
-from ._network import Call, SimulatedNetwork
+from ._faults import check_duration
+from ._network import SimulatedNetwork, SimulatedRequest
 from ._watch import MemoryWatch
 
 if TYPE_CHECKING:
@@ -37,10 +37,10 @@ if TYPE_CHECKING:
     from ..payload import MemoryPayloads
     from ._engine import Engine
     from ._faults import MemoryFaults
-    from ._server import Server
+    from ._server import MemoryServer
 
 
-ROOM = 8 * 1024**2
+QUOTA_HEADROOM = 8 * 1024**2
 """Free bytes required before writers may skip per-write quota checks."""
 
 
@@ -52,10 +52,10 @@ class MemoryClient(StoreBase):
     it closes the client on exit and can be entered again.
     """
 
-    def __init__(self, server: Server, name: str, faults: MemoryFaults) -> None:
+    def __init__(self, server: MemoryServer, name: str, faults: MemoryFaults) -> None:
         self._server = server
         self._name = name
-        self._link = SimulatedNetwork(server, name, faults)
+        self._network = SimulatedNetwork(server, name, faults)
 
     @property
     def uid(self) -> str:
@@ -80,19 +80,19 @@ class MemoryClient(StoreBase):
     @property
     def faults(self) -> MemoryFaults:
         """This client's fault injector."""
-        return self._link.faults
+        return self._network.faults
 
     # Keys
 
     async def status(self) -> StoreStatus:
         """Return the cluster ID, revision and version, using a linearizable read."""
-        return await self._link.call(Call("status", lambda _: self._status()))
+        return await self._network.call(SimulatedRequest("status", lambda _: self._status()))
 
     async def get(self, key: str, *, revision: int = 0) -> KeyValue | None:
         """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
         check_key(key, self.limits)
         check_revision(revision)
-        return await self._link.call(Call("get", lambda _: self._engine.get(key, revision)))
+        return await self._network.call(SimulatedRequest("get", lambda _: self._engine.get(key, revision)))
 
     async def range(
         self, prefix: str, *, limit: int = 0, after: str = "", keys_only: bool = False, revision: int = 0
@@ -110,7 +110,7 @@ class MemoryClient(StoreBase):
         def effect(_: float) -> Page:
             return self._engine.page(prefix, limit=limit, after=after, keys_only=keys_only, revision=revision)
 
-        return await self._link.call(Call("range", effect))
+        return await self._network.call(SimulatedRequest("range", effect))
 
     async def _transact(
         self,
@@ -120,11 +120,11 @@ class MemoryClient(StoreBase):
         otherwise: Sequence[Action] = (),
     ) -> TransactionResult:
         check_transaction(compares, then, otherwise, self._server.limits)
-        fault = self._link.begin(operation)
+        fault = self._network.begin(operation)
         await trio.lowlevel.checkpoint()
-        if fault is None and self._link.is_free():  # Fast path for the usual case.
+        if fault is None and self._network.is_ready():  # Fast path for the usual case.
             return self._server.engine.transact(operation, compares, then, otherwise)
-        return await self._link.finish(self._transaction(operation, compares, then, otherwise), fault)
+        return await self._network.finish(self._transaction(operation, compares, then, otherwise), fault)
 
     def commit_now(
         self, compares: Sequence[Compare], actions: Sequence[Action], otherwise: Sequence[Get | List] = ()
@@ -133,7 +133,7 @@ class MemoryClient(StoreBase):
 
         Returns None if faults are configured or the store is unreachable.
         """
-        if not self._link.is_whole or not self._link.is_free():
+        if not self._network.is_healthy or not self._network.is_ready():
             return None
         result = self._server.engine.transact("commit", compares, actions, otherwise)
         return succeeded(self.uid, compares, result)
@@ -141,13 +141,13 @@ class MemoryClient(StoreBase):
     @property
     def is_at_hand(self) -> bool:
         """Whether `commit_now` is currently available."""
-        return self._link.is_whole and self._server.running
+        return self._network.is_healthy and self._server.running
 
     def holds_now(self, compares: Sequence[Compare]) -> bool:
         """Return whether all `compares` hold and there is space for several thousand small writes."""
         self._server.now()
         engine = self._server.engine
-        return engine.has_room(ROOM) and engine.transact("commit", compares, (), ()).succeeded
+        return engine.has_space(QUOTA_HEADROOM) and engine.transact("commit", compares, (), ()).succeeded
 
     def before_next(self, call: Callable[[], None]) -> None:
         """Run `call` once before the next read or write of the store. It must not block or raise."""
@@ -163,16 +163,16 @@ class MemoryClient(StoreBase):
         compares: Sequence[Compare],
         then: Sequence[Action],
         otherwise: Sequence[Action],
-    ) -> Call[TransactionResult]:
+    ) -> SimulatedRequest[TransactionResult]:
         def effect(_: float) -> TransactionResult:
             return self._engine.transact(operation, compares, then, otherwise)
 
-        return Call(operation, effect, write=changes_something(then) or changes_something(otherwise))
+        return SimulatedRequest(operation, effect, write=changes_something(then) or changes_something(otherwise))
 
     async def compact(self, revision: int) -> None:
         """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
         check_revision(revision, 1)
-        await self._link.call(Call("compact", lambda _: self._engine.compact(revision)))
+        await self._network.call(SimulatedRequest("compact", lambda _: self._engine.compact(revision)))
 
     # Leases
 
@@ -186,10 +186,10 @@ class MemoryClient(StoreBase):
 
         def effect(now: float) -> LeaseGrant:
             granted = self._engine.grant(ttl, lease_id, now)
-            self._server.planned()
+            self._server.update_wakeups()
             return granted
 
-        return await self._link.call(Call("grant", effect, write=True))
+        return await self._network.call(SimulatedRequest("grant", effect, write=True))
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
         """Renew leases and return each one's TTL in seconds, or 0 if it does not exist.
@@ -202,8 +202,8 @@ class MemoryClient(StoreBase):
         def shortened(now: float) -> dict[int, float]:
             return self._engine.keep_alive(self.faults.some(asked), now)
 
-        return await self._link.call(
-            Call("keep_alive", lambda now: self._engine.keep_alive(asked, now), shortened=shortened)
+        return await self._network.call(
+            SimulatedRequest("keep_alive", lambda now: self._engine.keep_alive(asked, now), shortened=shortened)
         )
 
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
@@ -213,12 +213,12 @@ class MemoryClient(StoreBase):
         def effect(now: float) -> LeaseInfo:
             return self._engine.time_to_live(lease_id, now, keys=keys)
 
-        return await self._link.call(Call("time_to_live", effect))
+        return await self._network.call(SimulatedRequest("time_to_live", effect))
 
     async def revoke(self, lease_id: int) -> None:
         """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
         check_lease_id(lease_id)
-        await self._link.call(Call("revoke", lambda _: self._engine.revoke(lease_id), write=True))
+        await self._network.call(SimulatedRequest("revoke", lambda _: self._engine.revoke(lease_id), write=True))
 
     # Watches
 
@@ -229,20 +229,20 @@ class MemoryClient(StoreBase):
         """
         check_prefix(prefix, self.limits)
         check_revision(after)
-        return MemoryWatch(self._link, prefix, after)
+        return MemoryWatch(self._network, prefix, after)
 
     # Opening and closing
 
     async def __aenter__(self) -> Self:
         await trio.lowlevel.checkpoint()
-        self._link.closed = False
+        self._network.closed = False
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._server.catch_up()
-        self._link.close()
+        self._network.close()
         await trio.lowlevel.cancel_shielded_checkpoint()  # Cancellation must not replace the body's exception.
 
     async def aclose(self) -> None:
@@ -251,7 +251,7 @@ class MemoryClient(StoreBase):
         Stored data and other clients are unaffected. This is an idempotent checkpoint that takes effect even if
         canceled.
         """
-        self._link.close()
+        self._network.close()
         await trio.lowlevel.checkpoint()
 
     def partition(self, *, lasting: float = inf, patience: float = 0.0) -> None:
@@ -259,18 +259,18 @@ class MemoryClient(StoreBase):
 
         Watches end, and calls wait up to `patience` seconds before raising StoreUnavailable. Leases continue to expire.
         """
-        check_span("lasting", lasting)
-        check_span("patience", patience)
+        check_duration("lasting", lasting)
+        check_duration("patience", patience)
         self._server.catch_up()
-        self._link.partition(lasting=lasting, patience=patience)
+        self._network.partition(lasting=lasting, patience=patience)
 
     def heal(self) -> None:
         """End a partition. Waiting calls proceed."""
-        self._link.heal()
+        self._network.heal()
 
     def lose_watches(self) -> None:
         """Make this client's watches raise WatchLost, as if their connections broke."""
-        self._link.lose_watches("the connection was closed")
+        self._network.lose_watches("the connection was closed")
 
     @property
     def _engine(self) -> Engine:

@@ -13,15 +13,15 @@ if TYPE_CHECKING:
 
     from leases._store._values import Change
 
-    from ._keyspace import Keyspace
+    from ._keyspace import MemoryKeyspace
 
-_MOST = 1000  # Soft limit: a revision is never split.
+_MAX_BATCH = 1000  # Soft limit: a revision is never split.
 
 
-class Cursor:
+class WatchCursor:
     """A watch's position in the log. It buffers nothing, so compaction can overtake it unless it is caught up."""
 
-    def __init__(self, space: Keyspace, name: str, prefix: str, after: int, wake: Callable[[], None]) -> None:
+    def __init__(self, space: MemoryKeyspace, name: str, prefix: str, after: int, wake: Callable[[], None]) -> None:
         if after > space.revision:
             raise RevisionNotReached(name, after)
         if after + 1 < space.compacted:
@@ -52,39 +52,39 @@ class Cursor:
             raise Compacted(self._name, self._next, self._space.compacted)
         found: list[Change] = []
         revision, last = self._next, self._space.revision
-        while revision <= last and len(found) < _MOST:
+        while revision <= last and len(found) < _MAX_BATCH:
             found += [change for change in self._space.changes(revision) if change.key.startswith(self.prefix)]
             revision += 1
         self._next = revision if revision <= last else 0
         return Batch(tuple(found), found[-1].revision) if found else None
 
 
-class Cursors:
+class CursorIndex:
     """Cursors indexed by prefix, so that a write only visits matching ones."""
 
     def __init__(self) -> None:
-        self._groups: dict[str, dict[Cursor, None]] = {}
+        self._groups: dict[str, dict[WatchCursor, None]] = {}
         self._lengths: list[int] = []  # Distinct prefix lengths, sorted.
 
-    def add(self, cursor: Cursor) -> None:
+    def add(self, cursor: WatchCursor) -> None:
         if cursor.prefix not in self._groups:
             self._groups[cursor.prefix] = {}
-            self._measure()
+            self._index_lengths()
         self._groups[cursor.prefix][cursor] = None
 
-    def remove(self, cursor: Cursor) -> None:
+    def remove(self, cursor: WatchCursor) -> None:
         group = self._groups.get(cursor.prefix)
         if group is not None:
             group.pop(cursor, None)
             if not group:
                 del self._groups[cursor.prefix]
-                self._measure()
+                self._index_lengths()
 
     def offer(self, revision: int, changes: Sequence[Change]) -> None:
         """Notify matching cursors. All are updated before any is woken, because callbacks may reenter the store."""
         if not self._lengths:
             return
-        woken: list[Cursor] = []
+        woken: list[WatchCursor] = []
         for change in changes:
             key = change.key
             for length in self._lengths:
@@ -96,5 +96,5 @@ class Cursors:
         for cursor in woken:
             cursor.wake()
 
-    def _measure(self) -> None:
+    def _index_lengths(self) -> None:
         self._lengths = sorted({len(prefix) for prefix in self._groups})

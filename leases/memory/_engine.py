@@ -11,8 +11,8 @@ from leases._store._transaction import Delete, DeletePrefix, Get, List, Put, Tra
 from leases._store._values import NO_LEASE, LeaseGrant, LeaseInfo
 
 from .._errors import LeaseExists, LeaseNotFound, StoreFull
-from ._cursor import Cursor, Cursors
-from ._keyspace import Keyspace
+from ._cursor import CursorIndex, WatchCursor
+from ._keyspace import MemoryKeyspace
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -44,9 +44,9 @@ class Engine:
         self._random = random
         self._quota = quota
         self._full = False
-        self._space = Keyspace(name, retention)
+        self._space = MemoryKeyspace(name, retention)
         self._leases = LeaseTable()
-        self._cursors = Cursors()
+        self._cursors = CursorIndex()
 
     # Expiry
 
@@ -103,10 +103,10 @@ class Engine:
         self, operation: str, compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action]
     ) -> TransactionResult:
         """Execute a transaction. Raises LeaseNotFound or StoreFull."""
-        held = self._hold(compares)
+        held = self._evaluate(compares)
         actions = then if held else otherwise
         self._check_puts(operation, actions)
-        answers = tuple([self._do(action) for action in actions])
+        answers = tuple([self._execute(action) for action in actions])
         return TransactionResult(held, self._commit(), answers)
 
     def compact(self, revision: int) -> None:
@@ -114,7 +114,7 @@ class Engine:
         self._space.compact(revision)
         self._full = self._full and self._space.size >= self._quota
 
-    def has_room(self, size: int) -> bool:
+    def has_space(self, size: int) -> bool:
         """Return whether `size` more bytes fit in the quota."""
         return not self._full and self._space.size + size <= self._quota
 
@@ -147,18 +147,18 @@ class Engine:
 
     # Watches
 
-    def watch(self, prefix: str, after: int, wake: Callable[[], None]) -> Cursor:
+    def watch(self, prefix: str, after: int, wake: Callable[[], None]) -> WatchCursor:
         """Create a cursor that calls `wake` when it becomes readable. Raises Compacted or RevisionNotReached."""
-        cursor = Cursor(self._space, self._name, prefix, after, wake)
+        cursor = WatchCursor(self._space, self._name, prefix, after, wake)
         self._cursors.add(cursor)
         return cursor
 
-    def unwatch(self, cursor: Cursor) -> None:
+    def unwatch(self, cursor: WatchCursor) -> None:
         self._cursors.remove(cursor)
 
     # Helpers
 
-    def _hold(self, compares: Sequence[Compare]) -> bool:
+    def _evaluate(self, compares: Sequence[Compare]) -> bool:
         items = self._space.items
         for compare in compares:
             item, field = items.get(compare.key), compare.field
@@ -180,7 +180,7 @@ class Engine:
             self._full = True
             raise StoreFull(self._name, operation)
 
-    def _do(self, action: Action) -> Answer:
+    def _execute(self, action: Action) -> Answer:
         match action:
             case Put():
                 self._put(action)

@@ -67,7 +67,7 @@ _KINDS: dict[str, frozenset[str]] = {name: _ALL - {"short_answer"} for name in g
     "watch": frozenset({"slow", "error", "lost_watch", "partition", "restart"}),
     "receive": frozenset({"slow", "lost_watch", "partition", "restart"}),
 }
-_REMEMBERED = 1000
+_MAX_HISTORY = 1000
 
 
 @attrs.frozen
@@ -104,10 +104,10 @@ class MemoryFaults:
 
     def __init__(self, seed: int = 0) -> None:
         self.seed: int = seed
-        self._planted: dict[Operation, deque[Fault]] = {}
+        self._scripted: dict[Operation, deque[Fault]] = {}
         self._rates: dict[tuple[Operation, FaultKind], _Rate] = {}
         self._randoms: dict[str, Random] = {}
-        self._injected: deque[InjectedFault] = deque(maxlen=_REMEMBERED)
+        self._injected: deque[InjectedFault] = deque(maxlen=_MAX_HISTORY)
         # Set by the client. Writes that were accepted but deferred must not meet a fault that is planned later.
         self._flush: Callable[[], object] = lambda: None
 
@@ -129,7 +129,7 @@ class MemoryFaults:
         if error is not None and kind != "error":
             raise ArgumentRefused("fault", f"`error` is only valid for the fault kind 'error' (got {kind!r})")
         self._flush()
-        planted = self._planted.setdefault(operation, deque())
+        planted = self._scripted.setdefault(operation, deque())
         planted.extend([Fault(kind, delay, error)] * times)
 
     def rate(
@@ -153,7 +153,7 @@ class MemoryFaults:
 
     def clear(self) -> None:
         """Remove all scripted faults and rates."""
-        self._planted.clear()
+        self._scripted.clear()
         self._rates.clear()
 
     @property
@@ -166,21 +166,21 @@ class MemoryFaults:
     @property
     def none(self) -> bool:
         """Whether no faults are configured."""
-        return not self._planted and not self._rates
+        return not self._scripted and not self._rates
 
     def draw(self, operation: Operation) -> Fault | None:
         """Return the fault for a call that is starting, if any."""
         random = self._randoms.get(operation) or self._sequence(operation)
         chance, span = random.random(), random.random()  # Always draw both, so that rates do not shift the sequence.
-        if not self._planted and not self._rates:
+        if not self._scripted and not self._rates:
             return None
         fault = self._by_rate(operation, chance, span)
         for name in (operation, "any"):
-            planted = self._planted.get(name)
+            planted = self._scripted.get(name)
             if planted and planted[0].kind in _KINDS[operation] and (name != "any" or operation != "receive"):
                 fault = planted.popleft()
                 if not planted:
-                    del self._planted[name]
+                    del self._scripted[name]
                 break
         if fault is not None:
             self._injected.append(InjectedFault(operation, fault.kind, fault.delay))
@@ -208,7 +208,7 @@ class MemoryFaults:
         return random
 
 
-def check_span(what: str, seconds: float) -> None:
+def check_duration(what: str, seconds: float) -> None:
     """Raise ArgumentRefused if `seconds` is negative or NaN."""
     if not seconds >= 0.0:
         raise ArgumentRefused(what, f"must be at least 0 seconds (got {seconds})")

@@ -26,7 +26,7 @@ class VersionHistory:
     def __init__(self) -> None:
         self.size: int = 0
         self._versions: deque[_Version] = deque()
-        self._found: int = 0  # The number of oldest versions that are in _by_key.
+        self._indexed: int = 0  # The number of oldest versions that are in _by_key.
         self._by_key: dict[str, list[_Version]] = {}
         self._names = KeyIndex()
 
@@ -40,7 +40,7 @@ class VersionHistory:
 
     def get(self, key: str, revision: int) -> KeyValue | None:
         """Return the superseded version that was current at `revision`, if any."""
-        self._find()
+        self._update_index()
         versions = self._by_key.get(key, ())
         place = bisect_right(versions, revision, key=_end)
         if place == len(versions) or versions[place][1].mod_revision > revision:
@@ -49,7 +49,7 @@ class VersionHistory:
 
     def names(self, prefix: str) -> list[str]:
         """Return the sorted keys under `prefix` that have old versions."""
-        self._find()
+        self._update_index()
         return self._names.under(prefix)
 
     def forget(self, revision: int) -> int:
@@ -58,21 +58,21 @@ class VersionHistory:
         while self._versions and self._versions[0][0] <= revision:
             _, item = self._versions.popleft()
             self.size -= len(item.key) + len(item.value)
-            if self._found:
-                self._found -= 1
-                self._lose(item.key)
+            if self._indexed:
+                self._indexed -= 1
+                self._unindex(item.key)
         return before - self.size
 
-    def _find(self) -> None:
-        for version in islice(self._versions, self._found, None):
+    def _update_index(self) -> None:
+        for version in islice(self._versions, self._indexed, None):
             key = version[1].key
             if key not in self._by_key:
                 self._by_key[key] = []
                 self._names.add(key)
             self._by_key[key].append(version)
-        self._found = len(self._versions)
+        self._indexed = len(self._versions)
 
-    def _lose(self, key: str) -> None:
+    def _unindex(self, key: str) -> None:
         versions = self._by_key[key]
         del versions[0]
         if not versions:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 
-_FEW = 64  # Above this many changes, sorting again beats individual inserts.
+_MAX_INCREMENTAL = 64  # Above this many changes, sorting again beats individual inserts.
 
 
 class KeyIndex:
@@ -31,7 +31,7 @@ class KeyIndex:
 
     def sorted(self) -> list[str]:
         """Return the internal sorted list. Do not modify it or keep it across changes."""
-        if len(self._new) + len(self._gone) > _FEW:
+        if len(self._new) + len(self._gone) > _MAX_INCREMENTAL:
             self._sorted = [name for name in self._sorted if name not in self._gone]
             self._sorted += self._new
             self._sorted.sort()  # Fast on mostly sorted input.

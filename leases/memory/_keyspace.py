@@ -34,7 +34,7 @@ class Retention:
             raise ArgumentRefused("retention", "`revisions` must be at least 1 and `size` at least 0")
 
 
-class Keyspace:
+class MemoryKeyspace:
     """The keys at every retained revision. `commit` turns pending writes into one revision.
 
     Keys are stored as strings, because code point order equals UTF-8 byte order.
@@ -46,10 +46,12 @@ class Keyspace:
         self.size: int = 0
         self._name = name
         self._retention = retention
-        self._longest = retention.revisions + retention.revisions // 8 + 1  # The log length that triggers compaction.
+        self._max_log_length = (
+            retention.revisions + retention.revisions // 8 + 1
+        )  # The log length that triggers compaction.
         self.items: dict[str, KeyValue] = {}  # Current versions. Read-only outside this class.
         self._names = KeyIndex()
-        self._past = VersionHistory()
+        self._history = VersionHistory()
         self._pending: list[Change] = []
         self._log: list[tuple[Change, ...]] = []  # One entry per revision, starting at _first.
         self._first: int = 2
@@ -71,7 +73,7 @@ class Keyspace:
         item = self.items.get(key)
         if not revision or (item is not None and item.mod_revision <= revision):
             return item
-        return self._past.get(key, revision)
+        return self._history.get(key, revision)
 
     def page(self, prefix: str, *, limit: int = 0, after: str = "", keys_only: bool = False, revision: int = 0) -> Page:
         """Return a page of keys at `revision`. With 0, it includes pending writes."""
@@ -106,7 +108,7 @@ class Keyspace:
             self._names.add(key)
         else:
             item = KeyValue(key, value, previous.create_revision, revision, previous.version + 1, lease)
-            self._past.add(previous, revision)
+            self._history.add(previous, revision)
         self.size += len(key) + len(value)
         self.items[key] = item
         self._pending.append(Changed(item))
@@ -118,7 +120,7 @@ class Keyspace:
         if previous is not None:
             self._names.remove(key)
             revision = self.revision + 1
-            self._past.add(previous, revision)
+            self._history.add(previous, revision)
             self._pending.append(Removed(key, revision))
         return previous
 
@@ -130,7 +132,7 @@ class Keyspace:
         self._pending.clear()
         self._log.append(changes)
         self.revision += 1
-        if len(self._log) > self._longest or self._past.size > self._retention.size:
+        if len(self._log) > self._max_log_length or self._history.size > self._retention.size:
             self._retain()
         return changes
 
@@ -145,20 +147,20 @@ class Keyspace:
         self._forget(revision)
 
     def _retain(self) -> None:
-        if len(self._log) > self._longest:  # Compact in batches, because each one shifts the whole log.
+        if len(self._log) > self._max_log_length:  # Compact in batches, because each one shifts the whole log.
             self._forget(max(self.revision - self._retention.revisions + 1, self.compacted))
-        while self._past.size > self._retention.size and self.compacted < self.revision:
+        while self._history.size > self._retention.size and self.compacted < self.revision:
             oldest = max(self.compacted, self._first)
             self._forget(min(oldest + len(self._log) // 8 + 1, self.revision))
 
     def _forget(self, revision: int) -> None:
         """Drop history before `revision`, keeping that revision's own changes in the log."""
         self.compacted = revision
-        self.size -= self._past.forget(revision)
+        self.size -= self._history.forget(revision)
         if revision > self._first:
             del self._log[: revision - self._first]
             self._first = revision
 
     def _names_at(self, prefix: str, revision: int) -> list[str]:
-        names = {*self._names.under(prefix), *self._past.names(prefix)}
+        names = {*self._names.under(prefix), *self._history.names(prefix)}
         return sorted(name for name in names if self.get(name, revision) is not None)

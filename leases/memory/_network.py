@@ -10,19 +10,19 @@ import trio
 from lifecycle._util._struct import Struct
 
 from .._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
-from ._server import attempt
+from ._server import capture_result
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ._faults import Fault, MemoryFaults, Operation
-    from ._server import Server
+    from ._server import MemoryServer
     from ._watch import MemoryWatch
 
 _Result = TypeVar("_Result")
 
 
-class Call(Struct, Generic[_Result], frozen=True):
+class SimulatedRequest(Struct, Generic[_Result], frozen=True):
     """A request. `effect` applies it at a given time, and `shortened` replaces it for a *short_answer* fault."""
 
     operation: Operation
@@ -34,19 +34,19 @@ class Call(Struct, Generic[_Result], frozen=True):
 class SimulatedNetwork:
     """A connection that injects faults. A request takes effect atomically after its first checkpoint."""
 
-    def __init__(self, server: Server, name: str, faults: MemoryFaults) -> None:
-        self.server: Server = server
+    def __init__(self, server: MemoryServer, name: str, faults: MemoryFaults) -> None:
+        self.server: MemoryServer = server
         self.label: str = f"{server.uid} ({name})"
         self.closed: bool = False
         self.faults: MemoryFaults = faults
         faults._flush = server.catch_up  # pyright: ignore[reportPrivateUsage]
-        self._cut_until: float = -inf
+        self._partition_end: float = -inf
         self._patience: float = 0.0
-        self._cuts: int = 0
+        self._partitions: int = 0
         self._healed = trio.Event()
         self._watches: dict[MemoryWatch, None] = {}
 
-    async def call(self, call: Call[_Result]) -> _Result:
+    async def call(self, call: SimulatedRequest[_Result]) -> _Result:
         """Execute a request. Raises its own error, StoreClosed, StoreUnavailable or OutcomeUnknown."""
         fault = self.begin(call.operation)
         await trio.lowlevel.checkpoint()
@@ -59,26 +59,26 @@ class SimulatedNetwork:
         return self.faults.draw(operation)
 
     @property
-    def is_whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether the client is open, with no partition or configured faults."""
-        return not self.closed and self._cut_until == -inf and self.faults.none
+        return not self.closed and self._partition_end == -inf and self.faults.none
 
-    def is_free(self) -> bool:
+    def is_ready(self) -> bool:
         """Return whether a request can run immediately. If so, the store has been advanced to the current time."""
-        if self.closed or self._cut_until != -inf:
+        if self.closed or self._partition_end != -inf:
             return False
         self.server.now()
         return self.server.running
 
-    async def finish(self, call: Call[_Result], fault: Fault | None) -> _Result:
+    async def finish(self, call: SimulatedRequest[_Result], fault: Fault | None) -> _Result:
         """Complete a request after its checkpoint."""
         if fault is None:
             return call.effect(await self._arrive(call))
         if fault.kind in ("slow_reply", "lost_request", "lost_reply", "late"):
-            return await self._answer_hindered(call, fault)
-        return await self._request_hindered(call, fault)
+            return await self._inject_reply_fault(call, fault)
+        return await self._inject_request_fault(call, fault)
 
-    async def hinder_receive(self) -> None:
+    async def inject_receive_fault(self) -> None:
         """Apply any fault for a watch's `receive` call. Always a checkpoint."""
         fault = self.faults.draw("receive")
         if fault is None:
@@ -107,15 +107,15 @@ class SimulatedNetwork:
 
     def partition(self, *, lasting: float = inf, patience: float = 0.0) -> None:
         """Disconnect for `lasting` seconds. Each request waits up to `patience` seconds before failing."""
-        self._cut_until = trio.current_time() + lasting
+        self._partition_end = trio.current_time() + lasting
         self._patience = patience
-        self._cuts += 1
+        self._partitions += 1
         if self._healed.is_set():
             self._healed = trio.Event()
         self.lose_watches("the client is partitioned from the store")
 
     def heal(self) -> None:
-        self._cut_until = -inf
+        self._partition_end = -inf
         self._healed.set()
 
     def lose_watches(self, problem: str) -> None:
@@ -130,13 +130,13 @@ class SimulatedNetwork:
 
     # Request delivery
 
-    async def _arrive(self, call: Call[_Result]) -> float:
+    async def _arrive(self, call: SimulatedRequest[_Result]) -> float:
         """Deliver a request and return its arrival time. Blocks only during a partition."""
-        if self._cut_off():
-            patience = min(self._cut_until, trio.current_time() + self._patience)
+        if self._is_partitioned():
+            patience = min(self._partition_end, trio.current_time() + self._patience)
             with trio.move_on_at(patience):
                 await self._healed.wait()
-            if self._cut_off():
+            if self._is_partitioned():
                 raise self._unavailable(call, "the client is partitioned from the store")
         self.check_open()
         now = self.server.now()
@@ -144,7 +144,7 @@ class SimulatedNetwork:
             raise self._unavailable(call, "the store is down")
         return now
 
-    async def _request_hindered(self, call: Call[_Result], fault: Fault) -> _Result:
+    async def _inject_request_fault(self, call: SimulatedRequest[_Result], fault: Fault) -> _Result:
         match fault.kind:
             case "slow":
                 await trio.sleep(fault.delay)
@@ -165,13 +165,13 @@ class SimulatedNetwork:
                 return result
         return call.effect(await self._arrive(call))
 
-    async def _answer_hindered(self, call: Call[_Result], fault: Fault) -> _Result:
+    async def _inject_reply_fault(self, call: SimulatedRequest[_Result], fault: Fault) -> _Result:
         now = await self._arrive(call)
         match fault.kind:
             case "slow_reply":
                 return await self._reply_late(call, fault.delay, now)
             case "lost_reply":
-                attempt(call.effect, now)
+                capture_result(call.effect, now)
                 await trio.sleep(fault.delay)
             case "late":
                 self.server.later(fault.delay, call.effect)
@@ -179,24 +179,24 @@ class SimulatedNetwork:
                 await trio.sleep(fault.delay)
         raise self._unanswered(call, "the reply was lost")
 
-    async def _reply_late(self, call: Call[_Result], delay: float, now: float) -> _Result:
-        breaks, answer = self._breaks(), attempt(call.effect, now)
+    async def _reply_late(self, call: SimulatedRequest[_Result], delay: float, now: float) -> _Result:
+        breaks, answer = self._disconnects(), capture_result(call.effect, now)
         await trio.sleep(delay)
-        if self._breaks() != breaks:
+        if self._disconnects() != breaks:
             raise self._unanswered(call, "the connection was closed before the reply")
         return answer()
 
-    def _cut_off(self) -> bool:
-        return trio.current_time() < self._cut_until
+    def _is_partitioned(self) -> bool:
+        return trio.current_time() < self._partition_end
 
-    def _breaks(self) -> tuple[int, int]:
+    def _disconnects(self) -> tuple[int, int]:
         self.server.now()
-        return self._cuts, self.server.stops
+        return self._partitions, self.server.stops
 
-    def _unavailable(self, call: Call[_Result], problem: str) -> StoreUnavailable:
+    def _unavailable(self, call: SimulatedRequest[_Result], problem: str) -> StoreUnavailable:
         return StoreUnavailable(self.server.uid, call.operation, problem)
 
-    def _unanswered(self, call: Call[_Result], problem: str) -> OutcomeUnknown | StoreUnavailable:
+    def _unanswered(self, call: SimulatedRequest[_Result], problem: str) -> OutcomeUnknown | StoreUnavailable:
         if call.write:
             return OutcomeUnknown(self.server.uid, call.operation, problem)
         return self._unavailable(call, problem)

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _Result = TypeVar("_Result")
 
 
-class Server:
+class MemoryServer:
     """An engine on Trio's clock. It has no task: clients advance it by calling `now`."""
 
     def __init__(
@@ -49,7 +49,7 @@ class Server:
         self._late: list[tuple[float, int, Callable[[float], object]]] = []
         self._order: int = 0
         self._watches: dict[MemoryWatch, None] = {}
-        self._ahead: list[Callable[[], None]] = []  # Callbacks from `before_next`.
+        self._deferred: list[Callable[[], None]] = []  # Callbacks from `before_next`.
         self._payloads: MemoryPayloads | None = None
         self.engine: Engine = self._new()
 
@@ -64,7 +64,7 @@ class Server:
 
     def now(self) -> float:
         """Apply deferred writes, delayed requests and lease expiry, then return the current time."""
-        if self._ahead:
+        if self._deferred:
             self.catch_up()
         now = trio.current_time()
         if not self.running and self._start_at <= now:
@@ -73,17 +73,17 @@ class Server:
             while self._late and self._late[0][0] <= now:
                 time, _, effect = heappop(self._late)
                 self.engine.advance(time)
-                attempt(effect, time)  # The caller has already received an error.
+                capture_result(effect, time)  # The caller has already received an error.
             self.engine.advance(now)
         return now
 
     def before_next(self, call: Callable[[], None]) -> None:
         """Run `call` once before the next read or write of the store. It must not block or raise."""
-        self._ahead.append(call)
+        self._deferred.append(call)
 
     def catch_up(self) -> bool:
         """Run the pending `before_next` callbacks and return whether there were any."""
-        ahead, self._ahead = self._ahead, []
+        ahead, self._deferred = self._deferred, []
         for call in ahead:
             call()
         return bool(ahead)
@@ -98,9 +98,9 @@ class Server:
         """Schedule `effect(time)` after `delay` seconds. It is dropped if the store is down then."""
         self._order += 1
         heappush(self._late, (trio.current_time() + delay, self._order, effect))
-        self.planned()
+        self.update_wakeups()
 
-    def planned(self) -> None:
+    def update_wakeups(self) -> None:
         """Update the wake-up times of watches after scheduling an event."""
         time = self.next_event()
         for watch in self._watches:
@@ -159,14 +159,14 @@ class Server:
         self._watches.pop(watch, None)
 
 
-def attempt(effect: Callable[[float], _Result], now: float) -> Callable[[], _Result]:
+def capture_result(effect: Callable[[float], _Result], now: float) -> Callable[[], _Result]:
     """Run `effect` now, and return a function that returns its result or raises its StoreError."""
     try:
         result = effect(now)
     except StoreError as error:
-        return partial(_refuse, error)
+        return partial(_raise, error)
     return lambda: result
 
 
-def _refuse(error: StoreError) -> NoReturn:
+def _raise(error: StoreError) -> NoReturn:
     raise error

@@ -9,9 +9,9 @@ import attrs
 from leases._store._values import StoreLimits
 
 from ._client import MemoryClient
-from ._faults import MemoryFaults, check_span
+from ._faults import MemoryFaults, check_duration
 from ._keyspace import Retention
-from ._server import Server
+from ._server import MemoryServer
 
 
 @attrs.frozen
@@ -55,7 +55,7 @@ class MemoryStore(MemoryClient):
         quota: int = 2 * 1024**3,
     ) -> None:
         self._seed = Random().getrandbits(32) if seed is None else seed
-        server = Server(
+        server = MemoryServer(
             f"memory:{Random().getrandbits(64):016x}",
             limits=limits or StoreLimits(),
             random=Random(self._seed),
@@ -85,7 +85,7 @@ class MemoryStore(MemoryClient):
 
         With `empty`, it returns as a new cluster with no keys, leases or history.
         """
-        check_span("down", down)
+        check_duration("down", down)
         self._server.restart(empty=empty, down=down)
 
     def state(self) -> MemoryState:

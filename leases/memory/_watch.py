@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from .._errors import ArgumentRefused, WatchLost
-from ._network import Call
+from ._network import SimulatedRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from leases._store._values import Batch
 
-    from ._cursor import Cursor
+    from ._cursor import WatchCursor
     from ._network import SimulatedNetwork
 
 
@@ -23,23 +23,23 @@ class MemoryWatch:
     """A `WatchStream` that wakes for the next change or lease expiry, whichever comes first."""
 
     def __init__(self, link: SimulatedNetwork, prefix: str, after: int) -> None:
-        self._link = link
+        self._network = link
         self._server = link.server
         self._prefix = prefix
         self._after = after
-        self._cursor: Cursor | None = None
+        self._cursor: WatchCursor | None = None
         self._problem: str | None = None
         self._woken = trio.Event()
         self._scope: trio.CancelScope | None = None
         self._receiving = False
         self._listener: Callable[[Batch], None] | None = None
         self._listening = False  # Guards against reentering the listener.
-        self._mistake: Exception | None = None
+        self._listener_error: Exception | None = None
 
     async def __aenter__(self) -> MemoryWatch:
         if self._cursor is not None:
             raise ArgumentRefused("watch", "it can be entered only once; open a new one")
-        await self._link.call(Call("watch", self._open))
+        await self._network.call(SimulatedRequest("watch", self._open))
         return self
 
     async def __aexit__(
@@ -53,7 +53,7 @@ class MemoryWatch:
             raise trio.BusyResourceError("Another task is already receiving from this watch")
         self._receiving = True
         try:
-            await self._link.hinder_receive()
+            await self._network.inject_receive_fault()
             while True:
                 batch = self._read()
                 if batch is not None:
@@ -83,7 +83,7 @@ class MemoryWatch:
             self._problem = problem
             self._server.engine.unwatch(self._cursor)
             self._server.drop_watch(self)
-            self._link.drop_watch(self)
+            self._network.drop_watch(self)
             self._woken.set()
 
     def wake_by(self, time: float) -> None:
@@ -94,32 +94,32 @@ class MemoryWatch:
     def _open(self, now: float) -> None:
         self._cursor = self._server.engine.watch(self._prefix, self._after, self._wake)
         self._server.add_watch(self)
-        self._link.add_watch(self)
+        self._network.add_watch(self)
 
     def _read(self) -> Batch | None:
-        self._link.check_open()
+        self._network.check_open()
         self._server.now()
-        if self._mistake is not None:
-            raise self._mistake
+        if self._listener_error is not None:
+            raise self._listener_error
         if self._cursor is None or self._problem is not None:
             raise WatchLost(self._server.uid, self._prefix, self._problem or "its `async with` block was not entered")
         return self._cursor.read()
 
     def _wake(self) -> None:
         waits = self._scope is not None and self._problem is None and not self._listening
-        if self._listener is None or not waits or not self._link.faults.none:
+        if self._listener is None or not waits or not self._network.faults.none:
             self._woken.set()
             return
         self._listening = True
         try:
-            self._tell(self._listener)
+            self._deliver(self._listener)
         except Exception as error:
-            self._mistake = error  # Raise it in the receiver, not in the writer.
+            self._listener_error = error  # Raise it in the receiver, not in the writer.
             self.lose("its listener failed")
         finally:
             self._listening = False
 
-    def _tell(self, listener: Callable[[Batch], None]) -> None:
+    def _deliver(self, listener: Callable[[Batch], None]) -> None:
         """Deliver all pending batches, including those that the listener causes."""
         while self._cursor is not None and self._problem is None and not self._cursor.compacted:
             batch = self._cursor.read()

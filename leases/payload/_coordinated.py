@@ -8,14 +8,14 @@ import attrs
 import trio
 
 from leases._store._keys import GIVEN, KeyRule, KeyTable
+from leases._store._payload_frame import FORMAT, UnreadablePayload, decode_frame, encode_frame
+from leases._store._payload_validation import check_names, check_values, contiguous
 from leases._store._transaction import Delete, Get, Put
 from leases._store._validation import check_lease_id
 from leases._store._values import KeyValue
+from leases.payload._store import PayloadUsage
 
 from .._errors import NewerFormat, OutcomeUnknown, RecordDamaged, StoreClosed, StoreSilent, ValueTooLarge
-from ._frame import FORMAT, Unreadable, framed, unframed
-from ._store import PayloadUsage
-from ._validation import check_names, check_values, flat
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -23,8 +23,7 @@ if TYPE_CHECKING:
     from leases._store._protocol import CoordinationStore
     from leases._store._transaction import Action, TransactionResult
     from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
-
-    from ._store import Parts
+    from leases.payload._store import Parts
 
 PAYLOAD_KEYS: Final = KeyTable(
     rules=(
@@ -40,8 +39,8 @@ PAYLOAD_KEYS: Final = KeyTable(
 )
 """The keys that `CoordinatedPayloads` writes."""
 
-_PLACE = len("payloads/0123456789abcdef/")
-_READ_AT_ONCE = 16  # Limits the response size.
+_PREFIX_LENGTH = len("payloads/0123456789abcdef/")
+_READ_BATCH = 16  # Limits the response size.
 
 _Taken = TypeVar("_Taken")
 
@@ -68,14 +67,14 @@ class CoordinatedPayloads:
     @property
     def limits(self) -> StoreLimits:
         """The underlying store's limits, less the key prefix. Each part of a value adds a few bytes of overhead."""
-        return attrs.evolve(self._store.limits, max_key=self._store.limits.max_key - _PLACE)
+        return attrs.evolve(self._store.limits, max_key=self._store.limits.max_key - _PREFIX_LENGTH)
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
         """Store values. Raises LeaseNotFound, StoreFull, ValueTooLarge, KeyRefused."""
         store = self._open()
         check_values(lease_id, values, self.limits)
         puts = [
-            Put(_key(lease_id, name), framed([flat(part) for part in parts]), lease=lease_id)
+            Put(_key(lease_id, name), encode_frame([contiguous(part) for part in parts]), lease=lease_id)
             for name, parts in values.items()
         ]
         limits = store.limits
@@ -97,12 +96,12 @@ class CoordinatedPayloads:
         check_lease_id(lease_id)
         check_names(names, self.limits)
         gets = [Get(_key(lease_id, name)) for name in dict.fromkeys(names)]
-        limits = attrs.evolve(store.limits, max_operations=min(store.limits.max_operations, _READ_AT_ONCE))
+        limits = attrs.evolve(store.limits, max_operations=min(store.limits.max_operations, _READ_BATCH))
         found: dict[str, Parts] = {}
         for some in list(_transactions(gets, limits)) or [[]]:
             for item in (await store.transact((), some)).answers:
                 if isinstance(item, KeyValue):
-                    found[item.key[_PLACE:]] = self._parts(item)
+                    found[item.key[_PREFIX_LENGTH:]] = self._parts(item)
         return found
 
     async def delete(self, lease_id: int, names: Collection[str]) -> int:
@@ -124,7 +123,7 @@ class CoordinatedPayloads:
 
     async def names(self, lease_id: int, prefix: str = "") -> Sequence[str]:
         """Return the sorted names of a lease's values under `prefix`."""
-        return await self._scan(lease_id, prefix, lambda item: item.key[_PLACE:], keys_only=True)
+        return await self._scan(lease_id, prefix, lambda item: item.key[_PREFIX_LENGTH:], keys_only=True)
 
     # Leases
 
@@ -171,7 +170,7 @@ class CoordinatedPayloads:
         taken: list[_Taken] = []
         after, more = "", True
         while more:
-            limit = 1000 if keys_only else _READ_AT_ONCE
+            limit = 1000 if keys_only else _READ_BATCH
             page = await self._open().range(_key(lease_id, prefix), limit=limit, after=after, keys_only=keys_only)
             taken += map(take, page.items)
             after, more = page.items[-1].key if page.items else after, page.more
@@ -179,8 +178,8 @@ class CoordinatedPayloads:
 
     def _parts(self, item: KeyValue) -> Parts:
         try:
-            return unframed(item.value)
-        except Unreadable as error:
+            return decode_frame(item.value)
+        except UnreadablePayload as error:
             if error.newer:
                 raise NewerFormat(self.uid, item.key, error.newer, FORMAT) from None
             raise RecordDamaged(self.uid, item.key, str(error)) from None

@@ -9,24 +9,24 @@ from typing import TYPE_CHECKING
 import trio
 
 from leases._store._lease_table import LeaseTable
+from leases._store._payload_validation import check_name, check_names, freeze_parts
 from leases._store._validation import check_binding, check_lease_id, check_lease_ids, check_prefix, check_ttl
 from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
+from leases.payload._store import PayloadUsage
 
 from .._errors import LeaseExists, LeaseNotFound, PayloadsFull, StoreClosed
-from ._store import PayloadUsage
-from ._validation import check_name, check_names, kept
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
     from types import TracebackType
     from typing import Self
 
-    from ._store import Parts
+    from leases.payload._store import Parts
 
 MEMORY_PAYLOAD_LIMITS = StoreLimits(max_value=2**40)
 """Default limits of `MemoryPayloads`. In practice only `max_bytes` limits the size of a value."""
 
-_BESIDE = 250  # Bytes charged per value and per lease, so that empty ones also count.
+_OVERHEAD = 250  # Bytes charged per value and per lease, so that empty ones also count.
 
 
 class MemoryPayloads:
@@ -78,8 +78,8 @@ class MemoryPayloads:
         ready: dict[str, tuple[bytes, ...]] = {}
         for name, parts in values.items():
             check_name(name, limits)
-            ready[name], size = kept(name, parts, limits)
-            added += size + len(name) + _BESIDE
+            ready[name], size = freeze_parts(name, parts, limits)
+            added += size + len(name) + _OVERHEAD
             if name in held:
                 added -= _cost(name, held[name])
         if added > 0 and self._size + added > self._max_bytes:
@@ -148,7 +148,7 @@ class MemoryPayloads:
         check_binding(lease_id)
         await trio.lowlevel.checkpoint()
         now = self._now()
-        if self._size + _BESIDE > self._max_bytes:
+        if self._size + _OVERHEAD > self._max_bytes:
             raise PayloadsFull(self._uid, "grant")
         if lease_id in self._values:
             raise LeaseExists(self._uid, lease_id)
@@ -156,7 +156,7 @@ class MemoryPayloads:
             lease_id = self._random.getrandbits(62) + 1
         self._leases.add(lease_id, ttl, now)
         self._values[lease_id] = {}
-        self._size += _BESIDE
+        self._size += _OVERHEAD
         self._next_expiry = min(self._next_expiry, now + ttl)
         return LeaseGrant(lease_id, ttl)
 
@@ -232,8 +232,8 @@ class MemoryPayloads:
     def _end(self, lease_id: int) -> None:
         self._leases.remove(lease_id)
         held = self._values.pop(lease_id)
-        self._size -= _BESIDE + sum(_cost(name, parts) for name, parts in held.items())
+        self._size -= _OVERHEAD + sum(_cost(name, parts) for name, parts in held.items())
 
 
 def _cost(name: str, parts: tuple[bytes, ...]) -> int:
-    return _BESIDE + len(name) + sum(map(len, parts))
+    return _OVERHEAD + len(name) + sum(map(len, parts))

@@ -12,12 +12,12 @@ from leases._net._url import redact
 from leases._open import EMBEDDED, open_store
 from leases._store._values import StoreLimits
 from leases.memory import MemoryClient
+from leases.payload._store import PayloadStore
 
 from ._coordinated import CoordinatedPayloads
 from ._memory import MEMORY_PAYLOAD_LIMITS, MemoryPayloads
 from ._redis._store import REDIS_LIMITS, RedisPayloads
 from ._redis._url import SCHEMES
-from ._store import PayloadStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator

@@ -8,10 +8,10 @@ import attrs
 import trio
 
 from leases._errors import NewerFormat, OutcomeUnknown, RecordDamaged, StoreClosed, StoreSilent
+from leases._store._payload_frame import FORMAT, UnreadablePayload, decode_frame, encode_frame
+from leases._store._payload_validation import check_names, check_values, freeze_parts
 from leases._store._validation import check_lease_id, check_prefix
-from leases.payload._frame import FORMAT, Unreadable, framed, unframed
-from leases.payload._store import PayloadUsage
-from leases.payload._validation import check_names, check_values, kept
+from leases.payload import PayloadUsage
 
 from ._requests import GROUP_BYTES, Request
 from ._schema import prefix_range
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from leases._store._protocol import LeaseStore
     from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
-    from leases.payload._store import Parts
+    from leases.payload import Parts
 
     from ._client import WorkerClient
     from ._transaction import Transaction
@@ -46,7 +46,7 @@ class SqlitePayloads:
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
         """Store values. A large call is split into transactions, so that it does not hold the write lock for long."""
         check_values(lease_id, values, self.limits)
-        copies = [(name, *kept(name, parts, self.limits)) for name, parts in values.items()]
+        copies = [(name, *freeze_parts(name, parts, self.limits)) for name, parts in values.items()]
         start = total = 0
         for index, (_, _, size) in enumerate(copies):
             if total and total + size > GROUP_BYTES:
@@ -129,7 +129,7 @@ class SqlitePayloads:
     async def _put(self, lease_id: int, values: Sequence[tuple[str, Parts, int]], total: int) -> None:
         def write(tx: Transaction) -> None:
             tx.time_to_live(lease_id)  # Raises LeaseNotFound.
-            rows = ((lease_id, name.encode(), size, framed(parts)) for name, parts, size in values)
+            rows = ((lease_id, name.encode(), size, encode_frame(parts)) for name, parts, size in values)
             tx.connection.executemany("REPLACE INTO payloads VALUES (?, ?, ?, ?)", rows)
 
         await self._call(Request("write", "put", write, total))
@@ -143,8 +143,8 @@ class SqlitePayloads:
 
     def _decode(self, name: str, value: bytes) -> Parts:
         try:
-            return unframed(value)
-        except Unreadable as error:
+            return decode_frame(value)
+        except UnreadablePayload as error:
             if error.newer:
                 raise NewerFormat(self.uid, name, error.newer, FORMAT) from None
             raise RecordDamaged(self.uid, name, str(error)) from None

@@ -53,11 +53,11 @@ _TRANSIENT = {
 }
 
 
-class Unsent(Exception):
+class ConnectFailed(Exception):
     """No connection could be opened, so nothing was sent. `__cause__` is the reason."""
 
 
-class Unanswered(Exception):
+class CommandUnconfirmed(Exception):
     """The command was sent, but the primary did not confirm it."""
 
 
@@ -101,7 +101,7 @@ def reply_error(url: RedisUrl, operation: str, error: Exception, key: str = "") 
             return ServerError(url.uid, operation, None, str(error))
 
 
-def connect_error(url: RedisUrl, operation: str, error: Unsent) -> LeasesError:
+def connect_error(url: RedisUrl, operation: str, error: ConnectFailed) -> LeasesError:
     """Return the public error for a failure to connect or log in."""
     cause = error.__cause__
     while cause is not None:

@@ -15,7 +15,7 @@ from coredis.exceptions import AuthorizationError, BusyLoadingError, ReadOnlyErr
 from leases._errors import CertificateRefused, LoginRefused, StoreClosed
 from leases._net._dial import Dialer
 
-from ._errors import Unanswered, Unsent, is_from_replica
+from ._errors import CommandUnconfirmed, ConnectFailed, is_from_replica
 from ._stream import AnyioStream, RedisConnection
 
 if TYPE_CHECKING:
@@ -25,12 +25,12 @@ if TYPE_CHECKING:
     from ._stream import Command
     from ._url import RedisUrl
 
-CONNECTING = 0.5
+CONNECT_TIMEOUT_FRACTION = 0.5
 """The fraction of a call's timeout that connecting may use."""
 
 
 @attrs.define(eq=False)
-class _Attempt:
+class _ConnectAttempt:
     """A connection attempt in progress."""
 
     done: trio.Event = attrs.field(factory=trio.Event)
@@ -38,7 +38,7 @@ class _Attempt:
     failure: Exception | None = None
 
 
-class _Started:
+class _TaskStatus:
     """The task status object that coredis notifies when a connection is ready."""
 
     def __init__(self, call: Callable[[], None]) -> None:
@@ -57,9 +57,9 @@ class ConnectionPool:
     def __init__(self, url: RedisUrl, locator: PrimaryLocator | None = None) -> None:
         self.url = url
         self._locator = locator
-        self._dial = Dialer(url.tls or Dialer().tls, limit=url.timeout * CONNECTING)
+        self._dial = Dialer(url.tls or Dialer().tls, limit=url.timeout * CONNECT_TIMEOUT_FRACTION)
         self._idle: list[RedisConnection] = []
-        self._left: list[_Attempt] = []  # Attempts whose callers were canceled.
+        self._abandoned: list[_ConnectAttempt] = []  # Attempts whose callers were canceled.
         self._logins: set[AnyioStream] = set()
         self._nursery: trio.Nursery | None = None
         self._running = trio.Event()
@@ -106,11 +106,11 @@ class ConnectionPool:
             except RedisError as error:
                 if not is_from_replica(error):
                     raise
-            except Unanswered:
+            except CommandUnconfirmed:
                 if not idempotent:
                     raise
             self.close_idle()
-        return await self._execute(await self._connected(), commands)
+        return await self._execute(await self._new_connection(), commands)
 
     async def _execute(self, connection: RedisConnection, commands: Sequence[Command]) -> list[Any]:
         reuse = False
@@ -126,14 +126,14 @@ class ConnectionPool:
             reuse = not is_from_replica(error)
             raise
         except Exception as error:  # coredis passes on whatever ended the connection.
-            raise Unanswered("the connection was closed before the reply") from error
+            raise CommandUnconfirmed("the connection was closed before the reply") from error
         finally:
             if reuse and connection.reusable:
                 self._idle.append(connection)
             else:
                 connection.invalidate()
         if not reuse:
-            raise Unanswered("the primary changed during the call")
+            raise CommandUnconfirmed("the primary changed during the call")
         return replies
 
     async def _confirm_primary(self, connection: RedisConnection) -> None:
@@ -153,31 +153,31 @@ class ConnectionPool:
     def _is_superseded(self, connection: RedisConnection) -> bool:
         return self._locator is not None and connection.endpoint != self._locator.primary
 
-    async def _connected(self) -> RedisConnection:
+    async def _new_connection(self) -> RedisConnection:
         """Return a new connection. A canceled caller leaves its attempt to the next one, which bounds the attempts."""
         self._check_open()
         await self._running.wait()
         assert self._nursery is not None
-        if self._left:
-            attempt = self._left.pop()
+        if self._abandoned:
+            attempt = self._abandoned.pop()
         else:
-            attempt = _Attempt()
+            attempt = _ConnectAttempt()
             self._nursery.start_soon(self._connect, attempt)
         try:
             await attempt.done.wait()
         except trio.Cancelled:
-            self._left.append(attempt)
+            self._abandoned.append(attempt)
             raise
         if attempt.connection is None:
             self._check_open()
-            raise Unsent from attempt.failure
+            raise ConnectFailed from attempt.failure
         return attempt.connection
 
     def _check_open(self) -> None:
         if self._closed:
-            raise Unsent from StoreClosed(self.url.uid)
+            raise ConnectFailed from StoreClosed(self.url.uid)
 
-    async def _connect(self, attempt: _Attempt) -> None:
+    async def _connect(self, attempt: _ConnectAttempt) -> None:
         """Open a connection and run it until it closes."""
         deadline = trio.current_time() + self.url.timeout
         try:
@@ -186,32 +186,32 @@ class ConnectionPool:
             stream = await self._dial(endpoint)
             wire = AnyioStream(stream, deadline if self._running.is_set() else -inf)
             user = None if self.url.credentials is None else self.url.credentials.user
-            await self._carry(RedisConnection(wire, endpoint, user, password, self.url.db), attempt)
+            await self._run_connection(RedisConnection(wire, endpoint, user, password, self.url.db), attempt)
         except Exception as error:
             attempt.failure = error
         finally:
             attempt.done.set()
-            if attempt in self._left:
-                self._left.remove(attempt)
+            if attempt in self._abandoned:
+                self._abandoned.remove(attempt)
 
-    async def _carry(self, connection: RedisConnection, attempt: _Attempt) -> None:
+    async def _run_connection(self, connection: RedisConnection, attempt: _ConnectAttempt) -> None:
         wire = connection.wire
         self._logins.add(wire)
         try:
             with wire.login:
-                await connection.run(task_status=_Started(lambda: self._ready(connection, attempt)))
+                await connection.run(task_status=_TaskStatus(lambda: self._ready(connection, attempt)))
         except Exception as error:
             self._check_certificate(connection, error)
             raise
         finally:
             self._logins.discard(wire)
 
-    def _ready(self, connection: RedisConnection, attempt: _Attempt) -> None:
+    def _ready(self, connection: RedisConnection, attempt: _ConnectAttempt) -> None:
         connection.wire.logged_in()
         self._logins.discard(connection.wire)
         attempt.connection = connection
-        if attempt in self._left:
-            self._left.remove(attempt)
+        if attempt in self._abandoned:
+            self._abandoned.remove(attempt)
             self._idle.append(connection)
         attempt.done.set()
 

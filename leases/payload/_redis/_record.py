@@ -13,25 +13,25 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from leases.payload._frame import FORMAT, Unreadable, check_format, read_sizes
-from leases.payload._validation import flat
+from leases._store._payload_frame import FORMAT, UnreadablePayload, check_format, read_sizes
+from leases._store._payload_validation import contiguous
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from leases.payload._store import Parts
 
-INLINE = 2 * 1024**2
+MAX_INLINE = 2 * 1024**2
 """Maximum bytes of content that are read together with the descriptor."""
 
-PIECE = 4 * 1024**2
+CHUNK_SIZE = 4 * 1024**2
 """The chunk size for larger values, in bytes."""
 
-_PLACE = re.compile(rb"(?P<mark>[0-9a-f]{16}) (?P<pieces>[0-9]{1,3})")
+_CHUNK_INFO = re.compile(rb"(?P<mark>[0-9a-f]{16}) (?P<pieces>[0-9]{1,3})")
 
 
 @attrs.frozen
-class Record:
+class ValueDescriptor:
     """A value's descriptor: its nonce, number of chunks (0 if inline) and part sizes."""
 
     mark: str
@@ -39,11 +39,11 @@ class Record:
     sizes: tuple[int, ...]
 
     @classmethod
-    def of(cls, parts: Parts, mark: str) -> Record:
+    def of(cls, parts: Parts, mark: str) -> ValueDescriptor:
         """Create the descriptor for contiguous `parts`."""
         sizes = tuple(map(len, parts))
         total = sum(sizes)
-        return cls(mark, 0 if total <= INLINE else -(-total // PIECE), sizes)
+        return cls(mark, 0 if total <= MAX_INLINE else -(-total // CHUNK_SIZE), sizes)
 
     @property
     def size(self) -> int:
@@ -55,14 +55,14 @@ class Record:
         return b"%d %s %d %s" % (FORMAT, self.mark.encode(), self.pieces, ",".join(map(str, self.sizes)).encode())
 
     @classmethod
-    def read(cls, written: bytes) -> Record:
+    def read(cls, written: bytes) -> ValueDescriptor:
         """Parse a stored descriptor. Raises Unreadable."""
         version, _, rest = written.partition(b" ")
         check_format(version)
         place, _, sizes = rest.rpartition(b" ")
-        found = _PLACE.fullmatch(place)
+        found = _CHUNK_INFO.fullmatch(place)
         if found is None:
-            raise Unreadable("its chunk descriptor is invalid")
+            raise UnreadablePayload("its chunk descriptor is invalid")
         return cls(found["mark"].decode(), int(found["pieces"]), read_sizes(sizes))
 
     def fields(self, name: bytes) -> list[bytes]:
@@ -73,27 +73,27 @@ class Record:
 
 
 @attrs.frozen
-class Written:
+class EncodedValue:
     """A value prepared for writing. Mutable buffers are copied, but `bytes` are not."""
 
     name: bytes
-    record: Record
+    record: ValueDescriptor
     content: Sequence[Parts]
     """The content of each field of `record`."""
 
     @classmethod
-    def of(cls, name: bytes, parts: Parts) -> Written:
+    def of(cls, name: bytes, parts: Parts) -> EncodedValue:
         """Prepare a value with a new nonce."""
-        parts = tuple([kept_as_is(part) for part in parts])
-        record = Record.of(parts, token_hex(8))
-        return cls(name, record, list(cut(parts)) if record.pieces else [parts])
+        parts = tuple([freeze(part) for part in parts])
+        record = ValueDescriptor.of(parts, token_hex(8))
+        return cls(name, record, list(split_chunks(parts)) if record.pieces else [parts])
 
     def fields(self) -> Iterator[tuple[bytes, Parts]]:
         """Yield every hash field with its content."""
         yield b"+" + self.name, (self.record.written(),)
         yield from zip(self.record.fields(self.name), self.content, strict=True)
 
-    def told(self) -> Iterator[bytes | int | Parts]:
+    def script_arguments(self) -> Iterator[bytes | int | Parts]:
         """Yield this value's arguments for the `PUT` script."""
         fields = self.record.fields(self.name)
         yield from (self.name, self.record.written(), len(fields))
@@ -102,24 +102,24 @@ class Written:
             yield piece
 
 
-def kept_as_is(part: bytes | memoryview) -> bytes | memoryview:
+def freeze(part: bytes | memoryview) -> bytes | memoryview:
     """Return a contiguous, immutable buffer, copying only if necessary."""
-    part = flat(part)
+    part = contiguous(part)
     return part if isinstance(part, bytes) or type(part.obj) is bytes else bytes(part)
 
 
-def cut(parts: Parts) -> Iterator[Parts]:
+def split_chunks(parts: Parts) -> Iterator[Parts]:
     """Split the content into chunks of one or more buffers, without copying."""
-    if sum(map(len, parts)) <= PIECE:
+    if sum(map(len, parts)) <= CHUNK_SIZE:
         yield parts
         return
     gathered: list[bytes | memoryview] = []
-    room = PIECE
+    room = CHUNK_SIZE
     for part in parts:
         rest = memoryview(part)
         while len(rest) >= room:
             yield (*gathered, rest[:room])
-            rest, room = rest[room:], PIECE
+            rest, room = rest[room:], CHUNK_SIZE
             gathered.clear()
         gathered.append(rest)
         room -= len(rest)
@@ -127,15 +127,15 @@ def cut(parts: Parts) -> Iterator[Parts]:
         yield tuple(gathered)
 
 
-def restored(record: Record, pieces: Sequence[bytes]) -> Parts:
+def restore_parts(record: ValueDescriptor, pieces: Sequence[bytes]) -> Parts:
     """Rebuild a value's parts from its chunks. Raises Unreadable if the total size is wrong."""
     there = sum(map(len, pieces))
     if there != record.size:
-        raise Unreadable(f"it has {there} bytes instead of {record.size}")
-    return tuple(_taken(record.sizes, pieces))
+        raise UnreadablePayload(f"it has {there} bytes instead of {record.size}")
+    return tuple(_split_parts(record.sizes, pieces))
 
 
-def _taken(sizes: Sequence[int], pieces: Sequence[bytes]) -> Iterator[bytes]:
+def _split_parts(sizes: Sequence[int], pieces: Sequence[bytes]) -> Iterator[bytes]:
     """Yield each part, copied unless it is exactly one chunk, so that it does not pin other parts' memory."""
     left = iter(pieces)
     piece, rest = b"", memoryview(b"")

@@ -19,14 +19,14 @@ from leases._errors import (
     StoreClosed,
     StoreError,
 )
+from leases._store._payload_frame import FORMAT, UnreadablePayload
+from leases._store._payload_validation import check_names, check_values
 from leases._store._validation import check_binding, check_lease_id, check_lease_ids, check_prefix, check_ttl
 from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
-from leases.payload._frame import FORMAT, Unreadable
 from leases.payload._store import PayloadUsage
-from leases.payload._validation import check_names, check_values
 from lifecycle._util._background import running
 
-from ._record import INLINE, PIECE, PartAssembler, Record, Written, restored
+from ._record import CHUNK_SIZE, MAX_INLINE, EncodedValue, PartAssembler, ValueDescriptor, restore_parts
 from ._scripts import CHECK, CLEAR, DELETE, GRANT, KEEP_ALIVE, PUT, TIME_TO_LIVE
 from ._url import RedisUrl
 
@@ -37,20 +37,20 @@ if TYPE_CHECKING:
 
     from leases.payload._store import Parts
 
-    from ._calls import RedisClient
+    from ._client import RedisClient
 
 REDIS_LIMITS = StoreLimits(min_ttl=5, max_value=512 * 1024**2)
 """Limits for the default Redis configuration. The minimum TTL is Tenure's own."""
 
-_AT_ONCE = 8 * 1024**2  # Per command, unless a single value is larger.
-_BY_ITSELF = 256 * 1024  # Larger puts bypass Lua, which copies its arguments several times.
-_WORDS = 10_000  # Per command, unless a single value needs more.
-_UNSEEN = _AT_ONCE // INLINE  # Values that can be fetched together without checking their sizes.
-_LEASES = 1000  # Leases or names per command.
-_TRIES = 5  # For a large value that is overwritten while being read.
+_MAX_BATCH_BYTES = 8 * 1024**2  # Per command, unless a single value is larger.
+_MAX_SCRIPT_BYTES = 256 * 1024  # Larger puts bypass Lua, which copies its arguments several times.
+_MAX_ARGUMENTS = 10_000  # Per command, unless a single value needs more.
+_MAX_UNSIZED_READS = _MAX_BATCH_BYTES // MAX_INLINE  # Values that can be fetched together without checking their sizes.
+_MAX_BATCH_ITEMS = 1000  # Leases or names per command.
+_MAX_READ_ATTEMPTS = 5  # For a large value that is overwritten while being read.
 
 _Item = TypeVar("_Item")
-_Found: TypeAlias = "tuple[Record, Sequence[bytes] | None]"
+_Found: TypeAlias = "tuple[ValueDescriptor, Sequence[bytes] | None]"
 
 
 class RedisPayloads:
@@ -94,26 +94,26 @@ class RedisPayloads:
         Raises LeaseNotFound, StoreFull, ValueTooLarge or KeyRefused.
         """
         sizes = check_values(lease_id, values, self._limits)
-        some: list[Written] = []
+        some: list[EncodedValue] = []
         waiting = words = 0
         for name, parts in values.items():
-            if some and (waiting + sizes[name] > _AT_ONCE or words > _WORDS):
+            if some and (waiting + sizes[name] > _MAX_BATCH_BYTES or words > _MAX_ARGUMENTS):
                 await self._put(lease_id, some, waiting)
                 some, waiting, words = [], 0, 0
-            some.append(Written.of(name.encode(), parts))
+            some.append(EncodedValue.of(name.encode(), parts))
             waiting += sizes[name]
             words += 3 + 2 * len(some[-1].content)
         await self._put(lease_id, some, waiting)
 
-    async def _put(self, lease_id: int, values: Sequence[Written], size: int) -> None:
+    async def _put(self, lease_id: int, values: Sequence[EncodedValue], size: int) -> None:
         calls, key = self._open(), _key(lease_id)
-        if size < _BY_ITSELF:
-            words = [word for value in values for word in value.told()]
+        if size < _MAX_SCRIPT_BYTES:
+            words = [word for value in values for word in value.script_arguments()]
             done = await calls.put((b"EVAL", PUT, 1, key, *words), key=key.decode(), size=size)
         else:
             fields = [field for value in values for field in value.fields()]
             # A very large value takes one HSET per piece, so that only one piece at a time is copied for sending.
-            groups = _batches(fields, 1) if size > _AT_ONCE else [fields]
+            groups = _batches(fields, 1) if size > _MAX_BATCH_BYTES else [fields]
             done = await calls.put(
                 (b"EVAL", CLEAR, 1, key, *[value.name for value in values]),
                 *[(b"HSET", key, *[word for field in group for word in field]) for group in groups],
@@ -133,36 +133,36 @@ class RedisPayloads:
         check_names(names, self._limits)
         calls, wanted = self._open(), list(dict.fromkeys(names))
         found: dict[str, Parts] = {}
-        for some in await self._portions(calls, lease_id, wanted):
+        for some in await self._plan_reads(calls, lease_id, wanted):
             for name, (record, content) in (await self._records(calls, lease_id, some)).items():
                 parts = await self._parts(calls, lease_id, name, record, content)
                 if parts is not None:
                     found[name] = parts
         return found
 
-    async def _portions(self, calls: RedisClient, lease_id: int, names: Sequence[str]) -> list[Sequence[str]]:
+    async def _plan_reads(self, calls: RedisClient, lease_id: int, names: Sequence[str]) -> list[Sequence[str]]:
         """Split names into batches that bound the reply size, reading the sizes first if there are many."""
-        if len(names) <= _UNSEEN:
+        if len(names) <= _MAX_UNSIZED_READS:
             return [names]
         portions: list[Sequence[str]] = []
         portion: list[str] = []
         size = 0
-        for name, record in await self._described("get", calls, lease_id, names):
+        for name, record in await self._read_descriptors("get", calls, lease_id, names):
             content = 0 if record.pieces else record.size
-            if portion and (size + content > _AT_ONCE or len(portion) == _LEASES):
+            if portion and (size + content > _MAX_BATCH_BYTES or len(portion) == _MAX_BATCH_ITEMS):
                 portions.append(portion)
                 portion, size = [], 0
             portion.append(name)
             size += content
         return [*portions, portion] if portion else portions
 
-    async def _described(
+    async def _read_descriptors(
         self, operation: str, calls: RedisClient, lease_id: int, names: Sequence[str]
-    ) -> list[tuple[str, Record]]:
+    ) -> list[tuple[str, ValueDescriptor]]:
         """Return the descriptors of the values that exist."""
         key = _key(lease_id)
-        found: list[tuple[str, Record]] = []
-        for some in _batches(names, _LEASES):
+        found: list[tuple[str, ValueDescriptor]] = []
+        for some in _batches(names, _MAX_BATCH_ITEMS):
             records = await calls.ask(
                 operation, b"HMGET", key, *[b"+" + name.encode() for name in some], key=key.decode()
             )
@@ -182,28 +182,30 @@ class RedisPayloads:
         return found
 
     async def _parts(
-        self, calls: RedisClient, lease_id: int, name: str, record: Record, content: Sequence[bytes] | None
+        self, calls: RedisClient, lease_id: int, name: str, record: ValueDescriptor, content: Sequence[bytes] | None
     ) -> Parts | None:
         """Read a value, retrying if it is overwritten. Return None if it was deleted."""
-        for _ in range(_TRIES):
+        for _ in range(_MAX_READ_ATTEMPTS):
             if record.pieces:
                 content = await self._pieces(calls, lease_id, name, record)
             if content is not None:
                 try:
-                    return restored(record, content)
-                except Unreadable as error:
-                    raise RecordDamaged(self.uid, _shown(lease_id, name), str(error)) from None
+                    return restore_parts(record, content)
+                except UnreadablePayload as error:
+                    raise RecordDamaged(self.uid, _display_key(lease_id, name), str(error)) from None
             now = (await self._records(calls, lease_id, [name])).get(name)
             if now is None:
                 return None
             if now[0] == record:
                 break
             record, content = now
-        raise RecordDamaged(self.uid, _shown(lease_id, name), "a part of its content is missing")
+        raise RecordDamaged(self.uid, _display_key(lease_id, name), "a part of its content is missing")
 
-    async def _pieces(self, calls: RedisClient, lease_id: int, name: str, record: Record) -> Sequence[bytes] | None:
+    async def _pieces(
+        self, calls: RedisClient, lease_id: int, name: str, record: ValueDescriptor
+    ) -> Sequence[bytes] | None:
         """Read a chunked value, or return None if a chunk is missing."""
-        if record.size > record.pieces * PIECE:
+        if record.size > record.pieces * CHUNK_SIZE:
             return None
         assembler = PartAssembler(record.sizes)
         for field in record.fields(name.encode()):
@@ -213,13 +215,13 @@ class RedisPayloads:
             assembler.feed(piece)
         return [part for part in assembler.parts if part] if assembler.received == record.size else None
 
-    def _read(self, lease_id: int, name: str, written: bytes) -> Record:
+    def _read(self, lease_id: int, name: str, written: bytes) -> ValueDescriptor:
         try:
-            return Record.read(written)
-        except Unreadable as error:
+            return ValueDescriptor.read(written)
+        except UnreadablePayload as error:
             if error.newer:
-                raise NewerFormat(self.uid, _shown(lease_id, name), error.newer, FORMAT) from None
-            raise RecordDamaged(self.uid, _shown(lease_id, name), str(error)) from None
+                raise NewerFormat(self.uid, _display_key(lease_id, name), error.newer, FORMAT) from None
+            raise RecordDamaged(self.uid, _display_key(lease_id, name), str(error)) from None
 
     async def delete(self, lease_id: int, names: Collection[str]) -> int:
         """Delete values and return how many existed. A retry after a lost reply counts only those that remained."""
@@ -228,14 +230,14 @@ class RedisPayloads:
         key, calls = _key(lease_id), self._open()
         encoded = [name.encode() for name in names]
         deleted = 0
-        for some in _batches(encoded, _LEASES) or [[]]:
+        for some in _batches(encoded, _MAX_BATCH_ITEMS) or [[]]:
             deleted += int(await calls.ask("delete", b"EVAL", DELETE, 1, key, *some, key=key.decode()))
         return deleted
 
     async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
         """Return the count and size of a lease's values under `prefix`. For diagnostics: it may scan all names."""
         names = await self.names(lease_id, prefix)
-        described = await self._described("usage", self._open(), lease_id, names)
+        described = await self._read_descriptors("usage", self._open(), lease_id, names)
         return PayloadUsage(len(described), sum(record.size for _, record in described))
 
     async def names(self, lease_id: int, prefix: str = "") -> Sequence[str]:
@@ -270,7 +272,7 @@ class RedisPayloads:
         check_lease_ids(asked)
         calls = self._open()
         answers: dict[int, float] = {}
-        for some in _batches(asked, _LEASES) or [[]]:
+        for some in _batches(asked, _MAX_BATCH_ITEMS) or [[]]:
             keys = map(_key, some)
             try:
                 ttls = await calls.ask("keep_alive", b"EVAL", KEEP_ALIVE, len(some), *keys, of_lease=True)
@@ -307,7 +309,7 @@ class RedisPayloads:
         await trio.to_thread.run_sync(import_module, "coredis", limiter=trio.CapacityLimiter(1))
         from anyio.lowlevel import checkpoint
 
-        from ._calls import RedisClient
+        from ._client import RedisClient
 
         await checkpoint()  # Makes AnyIO import its Trio backend before the first timeout starts.
         calls = RedisClient(self.url, connections=self._connections)
@@ -345,7 +347,7 @@ def _key(lease_id: int) -> bytes:
     return b"tenure:payloads:%016x" % lease_id
 
 
-def _shown(lease_id: int, name: str) -> str:
+def _display_key(lease_id: int, name: str) -> str:
     return f"{_key(lease_id).decode()} +{name}"
 
 

@@ -31,7 +31,7 @@ from leases import (
     TtlRefused,
     ValueTooLarge,
 )
-from leases._claims._attempt import LEAVE_WITHIN
+from leases._claims._attempt import RELEASE_TIMEOUT
 from leases._claims._claim import CLAIM_TTL
 from leases._claims._wait_queue import key_of
 from leases.memory import MemoryClient, MemoryStore
@@ -526,7 +526,7 @@ async def test_what_cannot_be_deleted_is_named_in_one_warning_and_goes_with_its_
         async with a.claim() as held:
             a.client.partition(patience=60)
             ended = trio.current_time()
-        assert trio.current_time() == pytest.approx(ended + LEAVE_WITHIN)
+        assert trio.current_time() == pytest.approx(ended + RELEASE_TIMEOUT)
         (record,) = caplog.records
         assert record.levelno == logging.WARNING
         assert held.key in record.getMessage()

@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from leases import KeyValue, NewerFormat
 from leases._claims._record import FORMAT, ClaimRecord
-from leases._claims._wait_queue import Behind, ClaimOrder, First, Gone, Place, Unseen, key_of, places, prefix_of
+from leases._claims._wait_queue import (
+    AtHead,
+    Contender,
+    Evicted,
+    NotYetVisible,
+    PositionTracker,
+    Queued,
+    contenders,
+    key_of,
+    prefix_of,
+)
 
 NAME = "orders"
 PREFIX = prefix_of(NAME)
@@ -22,8 +31,8 @@ def shown(*items: KeyValue) -> dict[str, KeyValue]:
     return {item.key: item for item in items}
 
 
-def order(lease: int, token: int) -> ClaimOrder:
-    return ClaimOrder(PREFIX, key_of(NAME, lease), lease, token)
+def order(lease: int, token: int) -> PositionTracker:
+    return PositionTracker(PREFIX, key_of(NAME, lease), lease, token)
 
 
 # ---------------------------------------------------------------- places
@@ -35,8 +44,12 @@ def test_a_key_names_its_lease_in_as_many_digits_as_any() -> None:
 
 
 def test_the_order_is_that_of_creation_and_not_that_of_the_keys() -> None:
-    queue = places(PREFIX, [item(1, 30), item(2, 10), item(3, 20)])
-    assert queue == [Place(key_of(NAME, 2), 10, 2), Place(key_of(NAME, 3), 20, 3), Place(key_of(NAME, 1), 30, 1)]
+    queue = contenders(PREFIX, [item(1, 30), item(2, 10), item(3, 20)])
+    assert queue == [
+        Contender(key_of(NAME, 2), 10, 2),
+        Contender(key_of(NAME, 3), 20, 3),
+        Contender(key_of(NAME, 1), 30, 1),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -52,7 +65,7 @@ def test_the_order_is_that_of_creation_and_not_that_of_the_keys() -> None:
     ],
 )
 def test_what_is_no_place_in_this_queue_is_passed_over(key: str) -> None:
-    assert places(PREFIX, [KeyValue(key, b"", 1, 1, 1)]) == []
+    assert contenders(PREFIX, [KeyValue(key, b"", 1, 1, 1)]) == []
 
 
 # ---------------------------------------------------------------- where I stand
@@ -60,46 +73,46 @@ def test_what_is_no_place_in_this_queue_is_passed_over(key: str) -> None:
 
 def test_the_lowest_is_the_first_and_others_wait_for_the_one_before_them() -> None:
     items = shown(item(1, 10), item(2, 11), item(3, 12))
-    assert order(1, 10).look(items, 12) == First()
-    assert order(2, 11).look(items, 12) == Behind(1, Place(key_of(NAME, 1), 10, 1))
-    assert order(3, 12).look(items, 12) == Behind(2, Place(key_of(NAME, 2), 11, 2))
+    assert order(1, 10).update(items, 12) == AtHead()
+    assert order(2, 11).update(items, 12) == Queued(1, Contender(key_of(NAME, 1), 10, 1))
+    assert order(3, 12).update(items, 12) == Queued(2, Contender(key_of(NAME, 2), 11, 2))
 
 
 def test_what_is_older_than_my_key_says_nothing_of_it() -> None:
     mine = order(2, 11)
-    assert mine.look(shown(item(1, 10)), 10) == Unseen()
-    assert mine.look(shown(item(2, 5)), 10) == Unseen()  # that was a life before
-    assert mine.look(shown(item(1, 10)), 11) == Gone("unseated")
+    assert mine.update(shown(item(1, 10)), 10) == NotYetVisible()
+    assert mine.update(shown(item(2, 5)), 10) == NotYetVisible()  # that was a life before
+    assert mine.update(shown(item(1, 10)), 11) == Evicted("unseated")
 
 
 def test_a_key_that_was_seen_and_is_not_is_gone_whatever_the_revision_says() -> None:
     mine = order(2, 11)
-    assert mine.look(shown(item(2, 11)), 11) == First()
-    assert mine.look({}, 1) == Gone("unseated")  # the store was made anew, and counts anew
+    assert mine.update(shown(item(2, 11)), 11) == AtHead()
+    assert mine.update({}, 1) == Evicted("unseated")  # the store was made anew, and counts anew
 
 
 def test_a_key_that_was_created_anew_is_not_mine() -> None:
-    assert order(2, 11).look(shown(item(2, 12)), 12) == Gone("unseated")
+    assert order(2, 11).update(shown(item(2, 12)), 12) == Evicted("unseated")
 
 
 @pytest.mark.parametrize("bound", [0, 7])
 def test_a_key_under_another_lease_is_lost(bound: int) -> None:
-    assert order(2, 11).look(shown(item(2, 11, bound=bound)), 12) == Gone("rebound")
+    assert order(2, 11).update(shown(item(2, 11, bound=bound)), 12) == Evicted("rebound")
 
 
 def test_a_key_before_me_counts_whatever_it_is_bound_to() -> None:
-    mine = order(2, 11).look(shown(item(1, 10, bound=0), item(2, 11)), 12)
-    assert mine == Behind(1, Place(key_of(NAME, 1), 10, 0))
+    mine = order(2, 11).update(shown(item(1, 10, bound=0), item(2, 11)), 12)
+    assert mine == Queued(1, Contender(key_of(NAME, 1), 10, 0))
 
 
 def test_it_is_time_to_look_when_the_one_before_me_goes_or_comes_again() -> None:
     mine, before = order(3, 12), [item(1, 10), item(2, 11)]
-    mine.look(shown(*before, item(3, 12)), 12)
-    assert not mine.stirred(shown(*before, item(3, 12), item(4, 13)), 13)
-    assert not mine.stirred(shown(item(2, 11), item(3, 12)), 14)  # the holder went; I am behind another
-    assert mine.stirred(shown(item(1, 10), item(3, 12)), 14)
-    assert mine.stirred(shown(item(1, 10), item(2, 14), item(3, 12)), 14)
-    assert mine.stirred(shown(*before), 14)
+    mine.update(shown(*before, item(3, 12)), 12)
+    assert not mine.is_affected(shown(*before, item(3, 12), item(4, 13)), 13)
+    assert not mine.is_affected(shown(item(2, 11), item(3, 12)), 14)  # the holder went; I am behind another
+    assert mine.is_affected(shown(item(1, 10), item(3, 12)), 14)
+    assert mine.is_affected(shown(item(1, 10), item(2, 14), item(3, 12)), 14)
+    assert mine.is_affected(shown(*before), 14)
 
 
 # ---------------------------------------------------------------- any history
@@ -111,7 +124,7 @@ STEPS = st.lists(st.tuples(st.sampled_from(["join", "leave", "other"]), st.integ
 @given(STEPS, st.integers(0, 3))
 def test_whoever_asks_when_stirred_knows_all_that_matters(steps: list[Step], lag: int) -> None:
     """Each contender is shown old states; one that looks only when it is stirred stands as one that always looks."""
-    queue: dict[int, tuple[ClaimOrder, ClaimOrder]] = {}
+    queue: dict[int, tuple[PositionTracker, PositionTracker]] = {}
     items: dict[str, KeyValue] = {}
     history: list[tuple[int, dict[str, KeyValue]]] = [(0, {})]
     tokens: list[int] = []
@@ -126,11 +139,11 @@ def test_whoever_asks_when_stirred_knows_all_that_matters(steps: list[Step], lag
         seen, old = history[max(0, len(history) - 1 - lag)]
         firsts: list[int] = []
         for eager, lazy in queue.values():
-            expected = eager.look(old, seen)
-            if lazy.stirred(old, seen):
-                lazy.look(old, seen)
+            expected = eager.update(old, seen)
+            if lazy.is_affected(old, seen):
+                lazy.update(old, seen)
             assert type(lazy.last) is type(expected)
-            firsts += [eager.token] * (expected == First())
+            firsts += [eager.token] * (expected == AtHead())
         assert len(firsts) <= 1
         tokens += [token for token in firsts if token not in tokens]
     assert tokens == sorted(tokens)
@@ -142,7 +155,7 @@ def test_whoever_asks_when_stirred_knows_all_that_matters(steps: list[Step], lag
 def test_a_record_is_read_as_it_was_written() -> None:
     record = ClaimRecord.new(b"host:1\n\x00\xff")
     assert ClaimRecord.of("store", item(1, 10, value=record.pack())) == record
-    assert ClaimRecord.new(b"").mark != ClaimRecord.new(b"").mark
+    assert ClaimRecord.new(b"").nonce != ClaimRecord.new(b"").nonce
 
 
 def test_the_first_format_is_a_line_and_the_value() -> None:

@@ -15,7 +15,7 @@ from trio.testing import memory_stream_pair
 from leases._net._endpoint import Endpoint
 from leases.etcd import CallSettings
 from leases.etcd._gateway import Gateway
-from leases.etcd._protocol import HttpAnswer
+from leases.etcd._protocol import HttpStatusError
 from leases.etcd._rpc_client import RpcClient
 
 if TYPE_CHECKING:
@@ -52,9 +52,9 @@ def chunked(*pieces: bytes, end: bool = True) -> bytes:
     return b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + chunks + (b"0\r\n\r\n" if end else b"")
 
 
-def refusal(status: int, code: int, message: str) -> HttpAnswer:
+def refusal(status: int, code: int, message: str) -> HttpStatusError:
     """An error as etcd 3.4 and 3.5 have it."""
-    return HttpAnswer(status, json.dumps({"error": message, "code": code, "message": message}).encode())
+    return HttpStatusError(status, json.dumps({"error": message, "code": code, "message": message}).encode())
 
 
 def b64(data: bytes) -> str:

@@ -16,11 +16,11 @@ from leases import _errors
 from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint
 from leases._net._errors import NotSent
-from leases.etcd._auth import REFUSED_FOR
+from leases.etcd._auth import REJECTION_CACHE_TTL
 from leases.etcd._gateway import Gateway
-from leases.etcd._protocol import HttpAnswer, SentUnanswered
+from leases.etcd._protocol import HttpStatusError, SentUnanswered
 from leases.etcd._rpc_client import RpcClient
-from leases.etcd._watch import Clusters, Watched, open_watch
+from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
 from tests.leases._etcd import EtcdServer
 
 from ._fake_server import b64, refusal
@@ -34,7 +34,7 @@ A = Endpoint("a.test", 2379)
 SECRET = "correct horse"
 
 INVALID = refusal(401, 16, "etcdserver: invalid auth token")
-INVALID_36 = HttpAnswer(401, b'{"code":16,"message":"etcdserver: invalid auth token","details":[]}')
+INVALID_36 = HttpStatusError(401, b'{"code":16,"message":"etcdserver: invalid auth token","details":[]}')
 OLD = refusal(400, 3, "etcdserver: revision of auth store is old")
 WRONG = refusal(400, 3, "etcdserver: authentication failed, invalid user ID or password")
 EMPTY = refusal(400, 3, "etcdserver: user name is empty")
@@ -49,7 +49,7 @@ class Guarded:
         self.number = 0
         self.attempts = 0
         self.login_fails: Exception | None = None
-        self.refusal: HttpAnswer = INVALID
+        self.refusal: HttpStatusError = INVALID
         self.tokens: list[str | None] = []
         self.enabled = True
         self.closed = 0  # so many connections turn out to be closed
@@ -160,7 +160,7 @@ async def test_many_calls_share_one_login(variable: str, autojump_clock: object)
 @pytest.mark.parametrize("refusal", [INVALID, OLD, INVALID_36], ids=["invalid", "old", "3.6"])
 @pytest.mark.parametrize("kind", ["read", "write", "keepalive", "admin"])
 async def test_an_expired_token_is_renewed_once_and_the_calls_repeated(
-    kind: str, refusal: HttpAnswer, variable: str, autojump_clock: object
+    kind: str, refusal: HttpStatusError, variable: str, autojump_clock: object
 ) -> None:
     transport = Guarded()
     transport.refusal = refusal
@@ -227,7 +227,7 @@ async def test_a_wrong_password_is_refused_and_not_tried_over_and_over(
                 nursery.start_soon(one)
     assert (refused, transport.attempts, transport.tokens) == (30, 1, [])
     transport.password = SECRET  # and when it is right again, that is noticed
-    await trio.sleep(REFUSED_FOR)
+    await trio.sleep(REJECTION_CACHE_TTL)
     await one()
     assert (refused, transport.attempts) == (30, 2)
 
@@ -275,7 +275,7 @@ async def test_a_store_that_hangs_up_on_a_bad_token_gets_a_new_one(variable: str
         async def call(self, endpoint: Endpoint, path: str, *args: object, **options: object) -> bytes:
             try:
                 return await super().call(endpoint, path, *args, **options)  # type: ignore[arg-type]
-            except HttpAnswer:
+            except HttpStatusError:
                 raise SentUnanswered("the connection was closed before the response") from None
 
     transport = HangsUp()
@@ -379,7 +379,7 @@ async def test_tokens_of_a_real_server(short_lived: EtcdServer, tmp_path: Path) 
         with pytest.raises(_errors.PermissionRefused) as caught:
             await put(calls, b"q/a")
         assert caught.value.user == "app"
-        async with open_watch(calls, Watched(b"p/", b"p0", 2, "p/", 0), Clusters()) as watch:
+        async with open_watch(calls, WatchRange(b"p/", b"p0", 2, "p/", 0), ClusterIdTracker()) as watch:
             await watch.receive()
 
             async def expired() -> bool:
@@ -397,14 +397,14 @@ async def test_tokens_of_a_real_server(short_lived: EtcdServer, tmp_path: Path) 
         # A watch needs a valid token at its beginning, which the read before it sees to.
         token = await calls.login.token()
         await eventually(expired, within=30)
-        async with open_watch(calls, Watched(b"p/", b"p0", 2, "p/", 0), Clusters()) as watch:
+        async with open_watch(calls, WatchRange(b"p/", b"p0", 2, "p/", 0), ClusterIdTracker()) as watch:
             await watch.receive()
         assert calls.login.logins == 3
         with pytest.raises(_errors.PermissionRefused):
-            async with open_watch(calls, Watched(b"q/", b"q0", 2, "q/", 0), Clusters()) as watch:
+            async with open_watch(calls, WatchRange(b"q/", b"q0", 2, "q/", 0), ClusterIdTracker()) as watch:
                 await watch.receive()
         with pytest.raises(_errors.PermissionRefused):  # may read the key, and not all that is watched
-            async with open_watch(calls, Watched(b"p/", b"q0", 2, "p/", 0), Clusters()) as watch:
+            async with open_watch(calls, WatchRange(b"p/", b"q0", 2, "p/", 0), ClusterIdTracker()) as watch:
                 await watch.receive()
         await server.restart()
         await put(calls, b"p/c")

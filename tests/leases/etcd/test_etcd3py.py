@@ -24,8 +24,8 @@ from leases._net._endpoint import Endpoint, TlsFiles
 from leases._net._errors import NotSent
 from leases.etcd import _etcd3py, _etcd3py_session
 from leases.etcd._etcd3py import Etcd3Py
-from leases.etcd._http import ERROR_LIMIT
-from leases.etcd._protocol import AnswerTooLarge, HttpAnswer, SentUnanswered
+from leases.etcd._http import MAX_ERROR_SIZE
+from leases.etcd._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdServer
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
     from pathlib import Path
 
-    from leases.etcd._protocol import CallKind, Chunks
+    from leases.etcd._protocol import CallKind, ResponseStream
     from tests.leases._etcd import Binary
 
 SOON = 5.0
@@ -63,7 +63,7 @@ class Client:
         deadline = trio.current_time() + within
         return await self.transport.call(self.endpoint, path, body, kind=kind, token=token, deadline=deadline)
 
-    def stream(self, body: bytes = b"{}", *, within: float = SOON) -> AbstractAsyncContextManager[Chunks]:
+    def stream(self, body: bytes = b"{}", *, within: float = SOON) -> AbstractAsyncContextManager[ResponseStream]:
         deadline = trio.current_time() + within
         return self.transport.stream(self.endpoint, "/v3/watch", body, token=None, deadline=deadline)
 
@@ -182,7 +182,7 @@ async def test_an_answer_that_is_no_success_is_given_as_it_is() -> None:
     peer = Peer(sending(answer(body, "401 Unauthorized"), elsewhere, answer(b"ok")))
     async with talking(peer) as client:
         for status, found in ((401, body), (307, b"")):
-            with pytest.raises(HttpAnswer) as caught:
+            with pytest.raises(HttpStatusError) as caught:
                 await client.call()
             assert (caught.value.status, caught.value.body) == (status, found)
         assert await client.call() == b"ok"
@@ -235,20 +235,20 @@ async def test_garbage_after_proper_answers_is_not_taken_for_another_program() -
 
 async def test_answers_are_bounded() -> None:
     long = [answer(b"x" * 101), chunked(b"x" * 60, b"x" * 41), b"HTTP/1.0 200 OK\r\n\r\n" + b"x" * 101]
-    async with talking(Peer(sending(*long, answer(b"x" * 100))), Etcd3Py(answer_limit=100)) as client:
+    async with talking(Peer(sending(*long, answer(b"x" * 100))), Etcd3Py(max_response_size=100)) as client:
         for _ in long:
             error = await client.fails()
-            assert isinstance(error, AnswerTooLarge)
+            assert isinstance(error, ResponseTooLarge)
             assert error.limit == 100
         assert await client.call() == b"x" * 100
 
 
 async def test_the_body_of_an_error_is_cut_at_its_limit() -> None:
-    async with talking(Peer(sending(then=answer(b"e" * (ERROR_LIMIT + 1), "500 Internal Server Error")))) as client:
+    async with talking(Peer(sending(then=answer(b"e" * (MAX_ERROR_SIZE + 1), "500 Internal Server Error")))) as client:
         for opening in (client.call, client.stream().__aenter__):
-            with pytest.raises(HttpAnswer) as caught:
+            with pytest.raises(HttpStatusError) as caught:
                 await opening()
-            assert caught.value.body == b"e" * ERROR_LIMIT
+            assert caught.value.body == b"e" * MAX_ERROR_SIZE
 
 
 @pytest.mark.parametrize(
@@ -601,7 +601,7 @@ async def test_calls_and_a_watch_of_a_real_server(server: EtcdServer) -> None:
                 event += await chunks.receive()
         found = json.loads(await talker.call("/v3/kv/range", json.dumps(key).encode()))
         assert found["kvs"][0]["value"] == b64(b"\0" * 100_000)
-        with pytest.raises(HttpAnswer) as caught:
+        with pytest.raises(HttpStatusError) as caught:
             await talker.call("/v3/lease/revoke", b'{"ID":"12345"}', kind="write")
         assert json.loads(caught.value.body)["code"] == 5
 

@@ -19,7 +19,7 @@ from leases import _errors
 from leases._net._endpoint import Endpoint, TlsFiles
 from leases._net._errors import NotSent
 from leases.etcd._gateway import Gateway
-from leases.etcd._protocol import HttpAnswer, SentUnanswered
+from leases.etcd._protocol import HttpStatusError, SentUnanswered
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdServer
 
@@ -111,7 +111,7 @@ async def test_an_error_answer_keeps_the_connection_and_a_broken_one_does_not() 
         sending(answer(b"e", "400 Bad Request"), b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n", answer(b"ok"))
     )
     async with over_memory(peer) as gateway:
-        with pytest.raises(HttpAnswer):
+        with pytest.raises(HttpStatusError):
             await call(gateway)
         with pytest.raises(SentUnanswered):
             await call(gateway)

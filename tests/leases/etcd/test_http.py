@@ -16,9 +16,9 @@ from trio.testing import memory_stream_pair
 from leases import _errors
 from leases._net._endpoint import Endpoint
 from leases._net._errors import NotSent
-from leases.etcd._http import ERROR_LIMIT, HttpConnection
-from leases.etcd._json_stream import JsonSplitter, NotObjects, objects_of
-from leases.etcd._protocol import AnswerTooLarge, HttpAnswer, SentUnanswered
+from leases.etcd._http import MAX_ERROR_SIZE, H11Connection
+from leases.etcd._json_stream import InvalidJsonStream, JsonSplitter, split_objects
+from leases.etcd._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 
 from ._fake_server import Peer, answer, chunked, sending
 
@@ -29,10 +29,10 @@ ENDPOINT = Endpoint("etcd.test", 2379)
 
 
 @asynccontextmanager
-async def connected(peer: Peer, **options: int) -> AsyncGenerator[HttpConnection, None]:
+async def connected(peer: Peer, **options: int) -> AsyncGenerator[H11Connection, None]:
     async with trio.open_nursery() as nursery:
         stream = await peer.dial(nursery)(ENDPOINT)
-        connection = HttpConnection(stream, ENDPOINT, **options)
+        connection = H11Connection(stream, ENDPOINT, **options)
         yield connection
         await connection.aclose()
         nursery.cancel_scope.cancel()
@@ -50,7 +50,7 @@ async def raw(data: bytes, *, close: bool = True, **options: int) -> Exception |
         try:
             return await connection.call("/v3/x", b"{}", None)
         except Exception as error:
-            assert not connection.reusable or isinstance(error, HttpAnswer)
+            assert not connection.reusable or isinstance(error, HttpStatusError)
             return error
 
 
@@ -76,7 +76,7 @@ async def test_calls_follow_each_other_on_one_connection() -> None:
 async def test_an_error_keeps_the_connection() -> None:
     body = b'{"code":16,"message":"etcdserver: invalid auth token"}'  # of etcd 3.6
     async with connected(Peer(sending(answer(body, "401 Unauthorized"), answer(b"ok")))) as connection:
-        with pytest.raises(HttpAnswer) as caught:
+        with pytest.raises(HttpStatusError) as caught:
             await connection.call("/v3/kv/put", b"{}", "secret.1")
         assert (caught.value.status, caught.value.body) == (401, body)
         assert "secret" not in repr(caught.value)
@@ -130,16 +130,16 @@ async def test_what_speaks_no_http_is_no_store(data: bytes) -> None:
 
 async def test_answers_are_bounded() -> None:
     for data in (answer(b"x" * 101), chunked(b"x" * 60, b"x" * 41)):
-        error = await raw(data, close=False, answer_limit=100)
-        assert isinstance(error, AnswerTooLarge)
+        error = await raw(data, close=False, max_response_size=100)
+        assert isinstance(error, ResponseTooLarge)
         assert error.limit == 100
-    assert await raw(answer(b"x" * 100), close=False, answer_limit=100) == b"x" * 100
+    assert await raw(answer(b"x" * 100), close=False, max_response_size=100) == b"x" * 100
 
 
 async def test_the_body_of_an_error_is_cut_at_its_limit() -> None:
-    error = await raw(answer(b"e" * (ERROR_LIMIT + 1), "500 Internal Server Error"), close=False)
-    assert isinstance(error, HttpAnswer)
-    assert error.body == b"e" * ERROR_LIMIT
+    error = await raw(answer(b"e" * (MAX_ERROR_SIZE + 1), "500 Internal Server Error"), close=False)
+    assert isinstance(error, HttpStatusError)
+    assert error.body == b"e" * MAX_ERROR_SIZE
 
 
 @pytest.mark.parametrize(
@@ -233,14 +233,14 @@ async def test_an_answer_without_an_end_that_breaks() -> None:
 
 async def test_an_answer_without_an_end_may_be_refused() -> None:
     async with connected(Peer(sending(answer(b"no", "403 Forbidden")))) as connection:
-        with pytest.raises(HttpAnswer) as caught:
+        with pytest.raises(HttpStatusError) as caught:
             await connection.open("/v3/watch", b"{}", None)
         assert (caught.value.status, caught.value.body) == (403, b"no")
 
 
 async def test_a_pooled_connection_over_memory_is_never_called_stale() -> None:
     ours, _ = memory_stream_pair()
-    assert not HttpConnection(ours, ENDPOINT).stale()
+    assert not H11Connection(ours, ENDPOINT).stale()
 
 
 # ---------------------------------------------------------------- objects in a stream
@@ -265,18 +265,18 @@ def test_objects_are_found_wherever_the_pieces_end(
         found += splitter.feed(data[at : at + cut])
         at += cut
     assert [json.loads(one) for one in found] == objects
-    assert [json.loads(one) for one in objects_of(data)] == objects
+    assert [json.loads(one) for one in split_objects(data)] == objects
 
 
-@pytest.mark.parametrize("split", [objects_of, lambda data: JsonSplitter(100).feed(data)])
+@pytest.mark.parametrize("split", [split_objects, lambda data: JsonSplitter(100).feed(data)])
 def test_what_is_no_object_is_refused(split: Callable[[bytes], list[bytes]]) -> None:
     for data in (b"nonsense\n", b'[{"a":1}]\n', b'{"a":1}}{{"b":2}\n'):
-        with pytest.raises(NotObjects):
+        with pytest.raises(InvalidJsonStream):
             split(data)
 
 
 def test_an_object_is_bounded() -> None:
     splitter = JsonSplitter(100)
     assert splitter.feed(b'{"a":"' + b"x" * 90) == []
-    with pytest.raises(NotObjects):
+    with pytest.raises(InvalidJsonStream):
         splitter.feed(b"x" * 20)

@@ -21,7 +21,7 @@ from leases import _errors
 from leases._net._endpoint import Endpoint
 from leases.etcd import CallSettings
 from leases.etcd._gateway import Gateway
-from leases.etcd._keepalive import BODY_LIMIT, IN_FLIGHT, bodies, keep_alive
+from leases.etcd._keepalive import BODY_LIMIT, MAX_IN_FLIGHT, bodies, keep_alive
 from leases.etcd._rpc_client import RpcClient
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
@@ -111,8 +111,8 @@ async def test_many_leases_few_calls_and_one_proof(autojump_clock: trio.testing.
         assert await keep(calls, LEASES) == dict.fromkeys(LEASES, 10.0)
         assert sorted(lessor.asked) == LEASES
         assert (len(lessor.bodies), lessor.proofs) == (3, 1)
-        assert 1 < lessor.most_busy <= IN_FLIGHT
-        assert lessor.peer.connections <= IN_FLIGHT
+        assert 1 < lessor.most_busy <= MAX_IN_FLIGHT
+        assert lessor.peer.connections <= MAX_IN_FLIGHT
         assert await keep(calls, [LEASES[0], LEASES[0]]) == {LEASES[0]: 10.0}
         assert len(lessor.bodies[-1]) == 1
         assert await keep(calls, []) == {}
@@ -124,8 +124,8 @@ async def test_bodies_in_flight_are_bounded(autojump_clock: trio.testing.MockClo
     lessor = Lessor(ids)
     async with kept_by(lessor) as calls:
         assert len(await keep(calls, ids)) == 1000
-    assert lessor.most_busy == IN_FLIGHT
-    assert lessor.peer.connections == IN_FLIGHT
+    assert lessor.most_busy == MAX_IN_FLIGHT
+    assert lessor.peer.connections == MAX_IN_FLIGHT
     assert (len(lessor.bodies), lessor.proofs) == (53, 1)
 
 

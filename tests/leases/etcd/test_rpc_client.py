@@ -19,9 +19,9 @@ from leases import _errors
 from leases._net._endpoint import Endpoint
 from leases._net._errors import NotSent
 from leases.etcd import CallSettings
-from leases.etcd._failover import DOWN_MOST, EndpointSelector
+from leases.etcd._failover import MAX_BACKOFF, EndpointSelector
 from leases.etcd._gateway import Gateway
-from leases.etcd._protocol import AnswerTooLarge, HttpAnswer, SentUnanswered
+from leases.etcd._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 from leases.etcd._rpc_client import RpcClient
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
@@ -30,7 +30,7 @@ from ._fake_server import b64, refusal
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases.etcd._protocol import CallKind, Chunks
+    from leases.etcd._protocol import CallKind, ResponseStream
 
 A, B, C = (Endpoint(name, 2379) for name in ("a.test", "b.test", "c.test"))
 
@@ -74,7 +74,7 @@ class Scripted:
     @asynccontextmanager
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AsyncGenerator[Chunks, None]:
+    ) -> AsyncGenerator[ResponseStream, None]:
         answer = await self.call(endpoint, path, body, kind="read", token=token, deadline=deadline)
 
         class One:
@@ -299,7 +299,7 @@ async def test_an_answer_that_decides_is_not_asked_for_again(autojump_clock: obj
 
 async def test_an_answer_over_the_limit_is_not_asked_for_again(autojump_clock: object) -> None:
     for kind, error in (("read", _errors.ServerError), ("write", _errors.OutcomeUnknown)):
-        transport = Scripted(a=AnswerTooLarge(100), b=b"ok")
+        transport = Scripted(a=ResponseTooLarge(100), b=b"ok")
         with pytest.raises(error):
             await ask(calls_over(transport, A, B), kind)  # type: ignore[arg-type]
         assert transport.asked == ["a"]
@@ -312,7 +312,7 @@ async def test_what_is_wrong_with_every_endpoint_is_what_the_caller_is_told(auto
         for failure, error in (
             (NotSent("expired", certificate), _errors.CertificateRefused),
             (SentUnanswered("garbage", error=stranger), _errors.NotAStore),
-            (HttpAnswer(404, b"404 page not found\n"), _errors.NotAStore),
+            (HttpStatusError(404, b"404 page not found\n"), _errors.NotAStore),
         ):
             with pytest.raises(error):
                 await ask(calls_over(Scripted(a=failure, b=failure), A, B), kind)  # type: ignore[arg-type]
@@ -347,11 +347,11 @@ async def test_a_call_to_one_endpoint_is_tried_there_only(autojump_clock: object
     transport = Scripted(a=NotSent("refused"), b=b"ok")
     calls = calls_over(transport, A, B)
     with pytest.raises(_errors.StoreUnavailable) as caught:
-        await calls.at(A, "/v3/kv/range", b"{}", kind="read", operation="get 'k'")
+        await calls.invoke_at(A, "/v3/kv/range", b"{}", kind="read", operation="get 'k'")
     assert transport.asked == ["a"]
     assert caught.value.endpoints == ("a.test:2379",)
     assert calls.endpoints() == [B, A]
-    assert await calls.at(B, "/v3/kv/range", b"{}", kind="read", operation="get 'k'") == b"ok"
+    assert await calls.invoke_at(B, "/v3/kv/range", b"{}", kind="read", operation="get 'k'") == b"ok"
 
 
 async def test_a_stream_is_opened_or_refused(autojump_clock: object) -> None:
@@ -384,7 +384,7 @@ def test_the_rotation_keeps_its_promises(events: list[tuple[str, bool, float]]) 
         else:
             rotation.failed(ends[name], now)
             assert ends[name] in rotation.down(now)
-            assert ends[name] not in rotation.down(now + DOWN_MOST)
+            assert ends[name] not in rotation.down(now + MAX_BACKOFF)
         order = rotation.order(now)
         assert sorted(order, key=str) == [A, B, C]
         down = rotation.down(now)

@@ -28,7 +28,7 @@ async def test_an_unsupported_version_is_logged(etcd_default, monkeypatch, caplo
     async def reported(self):
         return version
 
-    monkeypatch.setattr(EtcdStore, "_asked_version", reported)
+    monkeypatch.setattr(EtcdStore, "_fetch_version", reported)
     async with open_store(etcd_default.url(rpc="gateway")):
         assert ("Upgrade to 3.4.23" in caplog.text) == warns
 

@@ -20,7 +20,7 @@ from leases._net._endpoint import Endpoint
 from leases.etcd import CallSettings, _watch
 from leases.etcd._gateway import Gateway
 from leases.etcd._rpc_client import RpcClient
-from leases.etcd._watch import Clusters, Watched, open_watch
+from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
 from tests.leases._etcd import EtcdCluster, EtcdServer
 from tests.leases._proxy import open_proxy
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from leases.etcd._watch import EtcdWatch
 
 A, B = Endpoint("a.test", 2379), Endpoint("b.test", 2379)
-PREFIX = Watched(b"p/", b"p0", 2, "", after=10)
+PREFIX = WatchRange(b"p/", b"p0", 2, "", after=10)
 
 
 def put_event(key: str, revision: int, value: bytes = b"v", lease: int = 0) -> dict[str, object]:
@@ -89,8 +89,8 @@ def calling(*watchers: Watcher, **settings: float) -> AbstractAsyncContextManage
 
 
 @asynccontextmanager
-async def watching(watcher: Watcher, watched: Watched = PREFIX) -> AsyncGenerator[EtcdWatch, None]:
-    async with calling(watcher) as calls, open_watch(calls, watched, Clusters()) as watch:
+async def watching(watcher: Watcher, watched: WatchRange = PREFIX) -> AsyncGenerator[EtcdWatch, None]:
+    async with calling(watcher) as calls, open_watch(calls, watched, ClusterIdTracker()) as watch:
         yield watch
 
 
@@ -234,7 +234,7 @@ DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denie
 async def test_a_watch_that_is_not_allowed(pieces: list[bytes], autojump_clock: object) -> None:
     async with calling(Watcher(*pieces)) as calls:
         with pytest.raises(_errors.PermissionRefused) as caught:
-            async with open_watch(calls, PREFIX, Clusters()) as watch:
+            async with open_watch(calls, PREFIX, ClusterIdTracker()) as watch:
                 await watch.receive()
     assert "watching" in caught.value.operation
 
@@ -245,7 +245,7 @@ async def test_a_watch_of_what_is_compacted(together: bool, autojump_clock: obje
     pieces = [line(created=True, **end)] if together else [CREATED, line(**end)]
     async with calling(Watcher(*pieces)) as calls:
         with pytest.raises(_errors.Compacted) as caught:
-            async with open_watch(calls, PREFIX, Clusters()) as watch:
+            async with open_watch(calls, PREFIX, ClusterIdTracker()) as watch:
                 await watch.receive()
     assert (caught.value.revision, caught.value.oldest) == (11, 15)
 
@@ -254,7 +254,7 @@ async def test_a_revision_that_the_store_has_not_reached(autojump_clock: object)
     watcher = Watcher(CREATED, revision=9)
     async with calling(watcher) as calls:
         with pytest.raises(_errors.RevisionNotReached) as caught:
-            async with open_watch(calls, PREFIX, Clusters()):
+            async with open_watch(calls, PREFIX, ClusterIdTracker()):
                 raise AssertionError
     assert caught.value.revision == 10
     assert watcher.created == []
@@ -264,8 +264,8 @@ async def test_a_revision_that_the_store_has_not_reached(autojump_clock: object)
 
 async def test_another_cluster_than_before(autojump_clock: object) -> None:
     watcher = Watcher(CREATED)
-    clusters = Clusters()
-    other = Watched(b"q/", b"q0", 2, "", 10)
+    clusters = ClusterIdTracker()
+    other = WatchRange(b"q/", b"q0", 2, "", 10)
     async with calling(watcher) as calls:
         for watched in (PREFIX, other):
             async with open_watch(calls, watched, clusters):
@@ -289,7 +289,7 @@ async def test_opening_goes_on_to_the_next_endpoint(autojump_clock: trio.testing
     silent, garbled, good = Watcher(), Watcher(b"nonsense\n"), Watcher(CREATED, line(events=[put_event("a", 11)]))
     for bad in (silent, garbled):
         async with calling(bad, good, attempt=2) as calls:
-            async with open_watch(calls, PREFIX, Clusters()) as watch:
+            async with open_watch(calls, PREFIX, ClusterIdTracker()) as watch:
                 assert (await watch.receive()).revision == 11
             assert calls.endpoints()[0] == B
             peer = bad.peer
@@ -300,7 +300,7 @@ async def test_opening_goes_on_to_the_next_endpoint(autojump_clock: trio.testing
 async def test_opening_has_a_limit(autojump_clock: trio.testing.MockClock) -> None:
     async with calling(Watcher(), attempt=2) as calls:
         with pytest.raises(_errors.StoreUnavailable):
-            async with open_watch(calls, PREFIX, Clusters()):
+            async with open_watch(calls, PREFIX, ClusterIdTracker()):
                 raise AssertionError
     assert trio.current_time() == pytest.approx(2, abs=0.2)
 
@@ -333,9 +333,9 @@ async def put(server: EtcdServer, key: bytes, lease: int = 0) -> int:
     return int(answered["header"]["revision"])
 
 
-def named(prefix: str, after: int) -> Watched:
+def named(prefix: str, after: int) -> WatchRange:
     key = prefix.encode()
-    return Watched(key, key[:-1] + bytes([key[-1] + 1]), len(key), prefix, after)
+    return WatchRange(key, key[:-1] + bytes([key[-1] + 1]), len(key), prefix, after)
 
 
 @pytest.mark.parametrize("binary", ["default", "alternate"])
@@ -345,7 +345,7 @@ async def test_changes_on_a_real_server(binary: str, request: pytest.FixtureRequ
     lease = int((await server.call("/v3/lease/grant", {"TTL": 60}))["ID"])
     async with (
         calling_servers(server.endpoint) as calls,
-        open_watch(calls, named("watch/", before), Clusters()) as watch,
+        open_watch(calls, named("watch/", before), ClusterIdTracker()) as watch,
     ):
         first = await put(server, b"watch/a", lease)
         await put(server, b"elsewhere")
@@ -360,7 +360,7 @@ async def test_changes_on_a_real_server(binary: str, request: pytest.FixtureRequ
     # What was missed in between is there when it is opened again.
     async with (
         calling_servers(server.endpoint) as calls,
-        open_watch(calls, named("watch/", first), Clusters()) as watch,
+        open_watch(calls, named("watch/", first), ClusterIdTracker()) as watch,
     ):
         assert [change.key for changes in await _collect(watch, 3) for change in changes] in (
             ["b", "a", "b"],
@@ -383,13 +383,13 @@ async def test_compaction_and_lost_data_on_a_real_server() -> None:
         await server.compact(revisions[3])
         async with calling_servers(server.endpoint) as calls:
             with pytest.raises(_errors.Compacted) as caught:
-                async with open_watch(calls, named("p/", revisions[0]), Clusters()) as watch:
+                async with open_watch(calls, named("p/", revisions[0]), ClusterIdTracker()) as watch:
                     await watch.receive()
             assert (caught.value.revision, caught.value.oldest) == (revisions[0] + 1, revisions[3])
-            async with open_watch(calls, named("p/", revisions[2]), Clusters()) as watch:
+            async with open_watch(calls, named("p/", revisions[2]), ClusterIdTracker()) as watch:
                 assert (await watch.receive()).changes[0].revision == revisions[3]
             for same in (False, True):
-                clusters = Clusters()
+                clusters = ClusterIdTracker()
                 async with open_watch(calls, named("p/", await server.revision()), clusters):
                     after = await server.revision()
                 await server.restart(empty=True, same_identity=same)
@@ -407,7 +407,7 @@ async def test_a_server_that_stops_is_killed_or_is_paused() -> None:
         async with calling_servers(server.endpoint, timeout=1, attempt=1) as calls:
             for end in ("terminate", "kill"):
                 after = await put(server, b"p/a")
-                async with open_watch(calls, named("p/", after), Clusters()) as watch:
+                async with open_watch(calls, named("p/", after), ClusterIdTracker()) as watch:
                     if end == "terminate":
                         await server.terminate()
                     else:
@@ -415,18 +415,18 @@ async def test_a_server_that_stops_is_killed_or_is_paused() -> None:
                     with pytest.raises(_errors.WatchLost):
                         await watch.receive()
                 with pytest.raises(_errors.StoreUnavailable):
-                    async with open_watch(calls, named("p/", after), Clusters()):
+                    async with open_watch(calls, named("p/", after), ClusterIdTracker()):
                         raise AssertionError
                 server.launch()
                 await server.ready()
             after = await put(server, b"p/a")
-            async with open_watch(calls, named("p/", after), Clusters()) as watch:
+            async with open_watch(calls, named("p/", after), ClusterIdTracker()) as watch:
                 server.pause()
                 with trio.move_on_after(0.3) as quiet:
                     await watch.receive()
                 assert quiet.cancelled_caught  # it cannot be told from a store in which nothing happens,
                 with pytest.raises(_errors.StoreUnavailable):  # but opening another one can
-                    async with open_watch(calls, named("p/", after), Clusters()):
+                    async with open_watch(calls, named("p/", after), ClusterIdTracker()):
                         raise AssertionError
                 server.resume()
                 changed = await put(server, b"p/b")
@@ -445,7 +445,7 @@ async def test_a_connection_that_is_cut_right_after_the_watch_was_created(
         cut = proxy.cut_answer(cut_after, request=b"/v3/watch")
         while len(seen) < 6:
             try:
-                async with open_watch(calls, named("cut/", after), Clusters()) as watch:
+                async with open_watch(calls, named("cut/", after), ClusterIdTracker()) as watch:
                     while len(seen) < 6:
                         batch = await watch.receive()
                         seen += [change.key for change in batch.changes]
@@ -464,7 +464,7 @@ async def test_opening_goes_past_members_that_are_down_or_have_no_quorum() -> No
 
             async def opens() -> bool:
                 try:
-                    async with open_watch(calls, named("p/", after), Clusters()) as watch:
+                    async with open_watch(calls, named("p/", after), ClusterIdTracker()) as watch:
                         changed = await put(cluster.members[2], b"p/b")
                         return (await watch.receive()).revision >= changed
                 except _errors.StoreUnavailable:
@@ -473,7 +473,7 @@ async def test_opening_goes_past_members_that_are_down_or_have_no_quorum() -> No
             await eventually(opens, within=20)
             cluster.members[1].kill()
             with pytest.raises(_errors.StoreUnavailable):  # etcd itself would let the last one watch
-                async with open_watch(calls, named("p/", after), Clusters()):
+                async with open_watch(calls, named("p/", after), ClusterIdTracker()):
                     raise AssertionError
 
 
@@ -481,7 +481,10 @@ async def test_opening_and_closing_leaves_nothing_behind(etcd_default: EtcdServe
     after = await put(etcd_default, b"p/a")
 
     async def once() -> None:
-        async with calling_servers(etcd_default.endpoint) as calls, open_watch(calls, named("p/", after), Clusters()):
+        async with (
+            calling_servers(etcd_default.endpoint) as calls,
+            open_watch(calls, named("p/", after), ClusterIdTracker()),
+        ):
             pass
 
     await once()

@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import trio
 import trio.testing
-from hypothesis import event, given, settings
-from hypothesis import strategies as st
+from hypothesis import event, given, settings, strategies as st
 
 from actors.testing import eventually
 from leases import (
@@ -30,7 +29,7 @@ from leases import (
     StoreError,
     StoreUnavailable,
 )
-from leases._ids._allocator import ATTEMPTS, MOST_IDS, READ_BACKS
+from leases._ids._allocator import MAX_ATTEMPTS, MAX_IDS, MAX_READ_BACKS
 from leases.memory import MemoryFaults, MemoryStore
 from tests.leases._recording import StoreLog
 
@@ -174,7 +173,7 @@ async def test_what_cannot_be_is_refused(autojump_clock: trio.testing.MockClock)
     store = MemoryStore()
     bad: list[dict[str, Any]] = [
         {"name": ""}, {"name": "a//b"}, {"name": None}, {"lease": -1}, {"lease": None}, {"block": 0}, {"block": 2.0},
-        {"block": MOST_IDS + 1}, {"start": -1}, {"start": 2**63}, {"start": True},
+        {"block": MAX_IDS + 1}, {"start": -1}, {"start": 2**63}, {"start": True},
     ]  # fmt: skip
     for arguments in bad:
         all_of_them: dict[str, Any] = {"name": "orders", **arguments}
@@ -183,10 +182,10 @@ async def test_what_cannot_be_is_refused(autojump_clock: trio.testing.MockClock)
     with pytest.raises(KeyRefused):
         IdAllocator(store, "x" * store.limits.max_key)
     ids = IdAllocator(store, "orders")
-    for count in (0, -1, MOST_IDS + 1, 1.0, "1"):
+    for count in (0, -1, MAX_IDS + 1, 1.0, "1"):
         with pytest.raises(ArgumentRefused):
             await ids.take(count)  # type: ignore[arg-type]
-    assert len(await ids.take(MOST_IDS)) == MOST_IDS
+    assert len(await ids.take(MAX_IDS)) == MAX_IDS
 
 
 # ---------------------------------------------------------------- closing and cancellation
@@ -283,16 +282,16 @@ async def test_whoever_is_never_fast_enough_is_told(autojump_clock: trio.testing
     ids = IdAllocator(rivals, "orders")
     with pytest.raises(IdsContended) as caught:
         await ids.next()
-    assert caught.value.attempts == ids.snapshot().conflicts == ATTEMPTS
+    assert caught.value.attempts == ids.snapshot().conflicts == MAX_ATTEMPTS
     assert trio.current_time() < 30
     rivals.busy = False
-    assert await ids.next() == ATTEMPTS + 1
+    assert await ids.next() == MAX_ATTEMPTS + 1
 
 
 @pytest.mark.parametrize(
     ("fault", "delay"), [("lost_reply", 0.1), ("lost_request", 0.1), ("late", 0.001), ("late", 60.0)]
 )
-@pytest.mark.parametrize("times", [1, READ_BACKS, READ_BACKS + 1])
+@pytest.mark.parametrize("times", [1, MAX_READ_BACKS, MAX_READ_BACKS + 1])
 async def test_a_reservation_that_is_not_answered_is_read_back(
     fault: FaultKind, delay: float, times: int, autojump_clock: trio.testing.MockClock
 ) -> None:
@@ -300,7 +299,7 @@ async def test_a_reservation_that_is_not_answered_is_read_back(
     client, other = store.client("a"), IdAllocator(store, "orders", block=1)
     ids = IdAllocator(client, "orders", block=1)
     client.faults.next("transact", fault, delay=delay, times=times)
-    if times > READ_BACKS:
+    if times > MAX_READ_BACKS:
         with pytest.raises(OutcomeUnknown):
             await ids.next()
     given = [await ids.next(), await other.next(), await ids.next()]

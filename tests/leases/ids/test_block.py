@@ -8,20 +8,19 @@ from typing import TYPE_CHECKING
 
 import attrs
 import pytest
-from hypothesis import HealthCheck, event, given, settings
-from hypothesis import strategies as st
+from hypothesis import HealthCheck, event, given, settings, strategies as st
 
 from leases import ArgumentRefused, IdCounterBound, IdCounterDamaged, IdRewind, IdsExhausted, KeyValue, NewerFormat
-from leases._ids._block import IdBlock, IdBlocks, KeptIds
-from leases._ids._counter import COUNTER_FORMAT, LARGEST_ID, MOST_MARKS, Counter, CounterPlace, counter_key
+from leases._ids._block import AllocatorState, CachedIds, IdBlock
+from leases._ids._counter import COUNTER_FORMAT, MAX_ID, MAX_NONCES, CounterLocation, IdCounter, counter_key
 from tools.conformance import ROOT
 
 if TYPE_CHECKING:
     from leases import Compare
-    from leases._ids._block import Reservation
+    from leases._ids._block import IdReservation
 
 FORMATS = ROOT / "tests" / "formats" / "ids-1"
-PLACE = CounterPlace("memory:1", "ids/orders", 0)
+PLACE = CounterLocation("memory:1", "ids/orders", 0)
 
 
 def stored(value: bytes, lease: int = 0) -> KeyValue:
@@ -33,17 +32,17 @@ def stored(value: bytes, lease: int = 0) -> KeyValue:
 
 def test_counters_of_format_1_can_be_read() -> None:
     marks = ("9f3a0c1d2e3f4a5b", "00d1c2b3a4958677")
-    for name, counter in {"reserved": Counter(64, marks), "least": Counter(0)}.items():
+    for name, counter in {"reserved": IdCounter(64, marks), "least": IdCounter(0)}.items():
         value = (FORMATS / name).read_bytes()
-        assert Counter.of(PLACE, stored(value)) == counter
+        assert IdCounter.of(PLACE, stored(value)) == counter
         assert counter.pack() == value
-    assert Counter.of(PLACE, stored((FORMATS / "by-hand").read_bytes())) == Counter(100_000)
+    assert IdCounter.of(PLACE, stored((FORMATS / "by-hand").read_bytes())) == IdCounter(100_000)
     assert COUNTER_FORMAT == 1
 
 
 def test_a_later_format_is_refused_with_both_numbers() -> None:
     with pytest.raises(NewerFormat) as caught:
-        Counter.of(PLACE, stored(b"ids/12 whatever it holds"))
+        IdCounter.of(PLACE, stored(b"ids/12 whatever it holds"))
     assert (caught.value.key, caught.value.found, caught.value.known) == (PLACE.key, 12, 1)
 
 
@@ -54,7 +53,7 @@ def test_a_later_format_is_refused_with_both_numbers() -> None:
 )  # fmt: skip
 def test_damage_names_the_key_and_shows_nothing_of_the_value(value: bytes) -> None:
     with pytest.raises(IdCounterDamaged) as caught:
-        Counter.of(PLACE, stored(value))
+        IdCounter.of(PLACE, stored(value))
     assert caught.value.key == PLACE.key
     assert "secret" not in str(caught.value)
 
@@ -62,16 +61,16 @@ def test_damage_names_the_key_and_shows_nothing_of_the_value(value: bytes) -> No
 @given(st.binary(max_size=60) | st.from_regex(rb"\A(ids/[0-9]{1,3} )?[0-9]{0,20}( [0-9a-f]{15,17}){0,3}\Z"))
 def test_whatever_the_key_holds_is_a_counter_or_one_of_two_errors(value: bytes) -> None:
     try:
-        counter = Counter.of(PLACE, stored(value))
+        counter = IdCounter.of(PLACE, stored(value))
     except (IdCounterDamaged, NewerFormat):
         return
-    assert Counter.of(PLACE, stored(counter.pack())) == counter
+    assert IdCounter.of(PLACE, stored(counter.pack())) == counter
 
 
 def test_a_counter_under_another_lease_is_refused() -> None:
     for bound, given_lease in ((7, 0), (0, 7), (7, 8)):
         with pytest.raises(IdCounterBound) as caught:
-            Counter.of(attrs.evolve(PLACE, lease=given_lease), stored(b"5", bound))
+            IdCounter.of(attrs.evolve(PLACE, lease=given_lease), stored(b"5", bound))
         assert (caught.value.bound, caught.value.given) == (bound, given_lease)
 
 
@@ -97,10 +96,10 @@ class Store:
         return None if self.value is None else stored(self.value)
 
     @property
-    def counter(self) -> Counter:
-        return Counter(-1) if self.item is None else Counter.of(PLACE, self.item)
+    def counter(self) -> IdCounter:
+        return IdCounter(-1) if self.item is None else IdCounter.of(PLACE, self.item)
 
-    def transact(self, asked: Reservation) -> bool:
+    def transact(self, asked: IdReservation) -> bool:
         succeeded = holds(asked.compare, self.item)
         if succeeded:
             self.value = asked.counter.pack()
@@ -115,7 +114,7 @@ def holds(compare: Compare, item: KeyValue | None) -> bool:
     return bool(getattr(item, compare.field) == compare.operand)
 
 
-def take(blocks: IdBlocks, store: Store, count: int = 1, *, size: int = 4) -> tuple[int, ...]:
+def take(blocks: AllocatorState, store: Store, count: int = 1, *, size: int = 4) -> tuple[int, ...]:
     """As an allocator does it, when nothing goes wrong."""
     for _ in range(3):
         ids = blocks.take(count)
@@ -128,14 +127,14 @@ def take(blocks: IdBlocks, store: Store, count: int = 1, *, size: int = 4) -> tu
     raise AssertionError("no ids after two attempts")
 
 
-def kept(first: int, last: int, mark: str, high: int = 0) -> KeptIds:
-    return KeptIds(high, (IdBlock(first, last, mark),))
+def kept(first: int, last: int, mark: str, high: int = 0) -> CachedIds:
+    return CachedIds(high, (IdBlock(first, last, mark),))
 
 
 def test_ids_are_in_a_row_and_without_holes_while_nobody_else_asks() -> None:
-    store, blocks = Store(), IdBlocks(PLACE, 1)
+    store, blocks = Store(), AllocatorState(PLACE, 1)
     assert [take(blocks, store, count) for count in (3, 3, 9, 1)] == [(1, 2, 3), (4, 5, 6), tuple(range(7, 16)), (16,)]
-    other = IdBlocks(PLACE, 1)
+    other = AllocatorState(PLACE, 1)
     assert take(other, store) == (18,)
     assert take(blocks, store, 2) == (22, 23)  # and not 17, which is alone now
     assert take(other, store, 4) == (26, 27, 28, 29)
@@ -143,7 +142,7 @@ def test_ids_are_in_a_row_and_without_holes_while_nobody_else_asks() -> None:
 
 
 def test_a_reservation_whose_reply_was_lost_is_known_again() -> None:
-    store, blocks, other = Store(), IdBlocks(PLACE, 1), IdBlocks(PLACE, 1)
+    store, blocks, other = Store(), AllocatorState(PLACE, 1), AllocatorState(PLACE, 1)
     asked = blocks.reserve(4, 1)
     assert store.transact(asked)
     assert take(other, store) == (5,)
@@ -154,34 +153,34 @@ def test_a_reservation_whose_reply_was_lost_is_known_again() -> None:
 
 
 def test_ids_begin_at_the_start_also_where_the_counter_and_what_was_kept_are_lower() -> None:
-    store, first = Store(), IdBlocks(PLACE, 0)
+    store, first = Store(), AllocatorState(PLACE, 0)
     assert take(first, store) == (0,)
-    later = IdBlocks(PLACE, 100)
-    later.learn(first.rest())
+    later = AllocatorState(PLACE, 100)
+    later.merge_cached(first.take_unused())
     assert take(later, store) == (100,)
-    assert take(IdBlocks(PLACE, 50), store) == (104,)
+    assert take(AllocatorState(PLACE, 50), store) == (104,)
 
 
 def test_there_is_a_last_id() -> None:
-    store, blocks = Store(b"%d" % (LARGEST_ID - 3)), IdBlocks(PLACE, 1)
+    store, blocks = Store(b"%d" % (MAX_ID - 3)), AllocatorState(PLACE, 1)
     with pytest.raises(IdsExhausted) as caught:
         take(blocks, store, 4)
-    assert (caught.value.highest, caught.value.wanted) == (LARGEST_ID - 3, 4)
-    assert take(blocks, store, 2, size=100) == (LARGEST_ID - 2, LARGEST_ID - 1)
-    assert take(blocks, store) == (LARGEST_ID,)
+    assert (caught.value.highest, caught.value.wanted) == (MAX_ID - 3, 4)
+    assert take(blocks, store, 2, size=100) == (MAX_ID - 2, MAX_ID - 1)
+    assert take(blocks, store) == (MAX_ID,)
     with pytest.raises(IdsExhausted):
         take(blocks, store)
 
 
 def test_a_block_that_was_kept_is_given_to_one_and_only_if_it_is_long_enough() -> None:
-    store, first = Store(), IdBlocks(PLACE, 1)
+    store, first = Store(), AllocatorState(PLACE, 1)
     assert take(first, store) == (1,)
-    rest = first.rest()
+    rest = first.take_unused()
     assert rest.blocks[0].last == 4
-    assert (first.left, first.take(1), first.rest().blocks) == (0, None, ())
-    readers = [IdBlocks(PLACE, 1) for _ in range(3)]
+    assert (first.left, first.take(1), first.take_unused().blocks) == (0, None, ())
+    readers = [AllocatorState(PLACE, 1) for _ in range(3)]
     for blocks in readers:
-        blocks.learn(rest)
+        blocks.merge_cached(rest)
     assert [take(blocks, store, count) for blocks, count in zip(readers, (4, 2, 2), strict=True)] == [
         (5, 6, 7, 8), (2, 3), (9, 10)]  # fmt: skip
     assert [len(blocks.spent()) for blocks in readers] == [0, 1, 1]
@@ -189,29 +188,29 @@ def test_a_block_that_was_kept_is_given_to_one_and_only_if_it_is_long_enough() -
 
 
 def test_a_block_that_was_kept_and_lies_below_what_was_given_is_for_others() -> None:
-    store, first, second = Store(), IdBlocks(PLACE, 1), IdBlocks(PLACE, 1)
+    store, first, second = Store(), AllocatorState(PLACE, 1), AllocatorState(PLACE, 1)
     take(first, store)
     assert take(second, store, 4) == (5, 6, 7, 8)
-    second.learn(first.rest())
+    second.merge_cached(first.take_unused())
     assert take(second, store) == (9,)
     assert second.spent() == ()
 
 
 def test_a_mark_that_was_pushed_out_is_not_taken_for_a_rewind() -> None:
-    store, slow, *others = Store(), *(IdBlocks(PLACE, 1) for _ in range(MOST_MARKS + 1))
+    store, slow, *others = Store(), *(AllocatorState(PLACE, 1) for _ in range(MAX_NONCES + 1))
     for blocks in (slow, *others):
         take(blocks, store, 2, size=2)
     *_, one, other = others
     take(other, store, size=3)
-    one.learn(other.rest())
+    one.merge_cached(other.take_unused())
     assert take(one, store)[0] < store.counter.last  # it has claimed what the other had left
-    assert len(store.counter.marks) == MOST_MARKS
+    assert len(store.counter.nonces) == MAX_NONCES
     take(slow, store)
     assert slow.rewind is None
 
 
 def test_whoever_sets_the_counter_by_hand_is_heeded_and_told() -> None:
-    store, blocks = Store(), IdBlocks(PLACE, 1)
+    store, blocks = Store(), AllocatorState(PLACE, 1)
     assert take(blocks, store) == (1,)
     store.value = b"1000\n"
     assert take(blocks, store, 4) == (1001, 1002, 1003, 1004)
@@ -226,7 +225,7 @@ def test_whoever_sets_the_counter_by_hand_is_heeded_and_told() -> None:
 
 
 def test_a_counter_that_cannot_be_read_is_left_and_asked_for_again() -> None:
-    store, blocks = Store(), IdBlocks(PLACE, 1)
+    store, blocks = Store(), AllocatorState(PLACE, 1)
     take(blocks, store, 4)
     store.value = b"?"
     for _ in range(2):
@@ -247,10 +246,10 @@ class Allocator:
     """`mark` is that of the reservation that it has its ids from. `asked` is on its way, and `reply` is to be heard.
     `unsure`: it has given up to find out what became of a reservation."""
 
-    blocks: IdBlocks = attrs.field(factory=lambda: IdBlocks(PLACE, 1))
+    blocks: AllocatorState = attrs.field(factory=lambda: AllocatorState(PLACE, 1))
     mark: str = ""
     unsure: bool = False
-    asked: Reservation | None = None
+    asked: IdReservation | None = None
     reply: tuple[bool, KeyValue | None] | None = None
 
 
@@ -264,8 +263,8 @@ class World:
         self.most_marks = most_marks
         self.store = Store()
         self.allocators = [Allocator() for _ in range(ALLOCATORS)]
-        self.copies = [KeptIds()]
-        self.late: list[tuple[Reservation, int]] = []
+        self.copies = [CachedIds()]
+        self.late: list[tuple[IdReservation, int]] = []
         self.given: dict[int, set[str]] = {}
         self.made: dict[str, tuple[Store, int]] = {}  # the store before it, and the highest id that its maker knew of
         self.backups = [Store()] if restores else []
@@ -294,7 +293,7 @@ class World:
             if self.random.random() < 0.7:
                 found = self.random.choice([self.copies[-1], *self.copies])
                 allocator.unsure |= allocator.asked is not None and found.high > blocks.high
-                blocks.learn(found)
+                blocks.merge_cached(found)
             asked = allocator.asked = blocks.reserve(max(self.random.randint(1, 6), count), count)
             fate = self.random.choice(["answered"] * 5 + ["slow", "late", "lost request", "lost reply"])
             if fate == "late":
@@ -307,7 +306,7 @@ class World:
                     allocator.reply = reply
         self.give(allocator, blocks.take(count) or ())
 
-    def effect(self, asked: Reservation, known: int) -> bool:
+    def effect(self, asked: IdReservation, known: int) -> bool:
         before = copy(self.store)
         succeeded = self.store.transact(asked)
         if succeeded:
@@ -327,7 +326,7 @@ class World:
 
         before, known = self.made[asked.block.mark]
         behind = before.counter.last < known
-        lost = last_mark not in ("", *before.history) and len(before.counter.marks) < self.most_marks
+        lost = last_mark not in ("", *before.history) and len(before.counter.nonces) < self.most_marks
         assert (behind or (lost and not unsure)) <= blocks.rewinds - rewinds <= self.restored
         if behind:
             assert asked.block.first > known
@@ -343,18 +342,18 @@ class World:
 
     def close(self, allocator: Allocator) -> None:
         """Another process takes its place."""
-        kept, file = allocator.blocks.rest(), self.copies[-1]
+        kept, file = allocator.blocks.take_unused(), self.copies[-1]
         assert allocator.blocks.take(1) is None
         blocks = sorted({*file.blocks, *kept.blocks}, key=lambda block: block.first)
-        self.copies.append(KeptIds(max(file.high, kept.high), tuple(blocks)))
+        self.copies.append(CachedIds(max(file.high, kept.high), tuple(blocks)))
         self.allocators[self.allocators.index(allocator)] = Allocator()
 
 
-@pytest.fixture(params=[2, MOST_MARKS], ids=["2 marks", "all marks"])
+@pytest.fixture(params=[2, MAX_NONCES], ids=["2 marks", "all marks"])
 def most_marks(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> int:
     """With few marks they are soon pushed out."""
     most: int = request.param
-    monkeypatch.setattr("leases._ids._block.MOST_MARKS", most)
+    monkeypatch.setattr("leases._ids._block.MAX_NONCES", most)
     return most
 
 

@@ -19,9 +19,9 @@ import trio
 
 from actors.testing import FailingFiles, PowerCut, eventually
 from leases import BlockCache, IdAllocator, IdRewind, LeasesError
-from leases._ids._block import IdBlock, KeptIds
-from leases._ids._cache_file import CACHE_FORMAT, MOST_BLOCKS, cache_path, read_kept, write_kept
-from leases._ids._counter import CounterPlace
+from leases._ids._block import CachedIds, IdBlock
+from leases._ids._cache_file import CACHE_FORMAT, MAX_BLOCKS, cache_path, read_cache, write_cache
+from leases._ids._counter import CounterLocation
 from leases.memory import MemoryStore
 from lifecycle import (
     DirectoryInUse,
@@ -45,11 +45,11 @@ if TYPE_CHECKING:
 
 LAYER = LocalFiles()
 FORMAT = ROOT / "tests" / "formats" / "kept-ids-1"
-PLACE = CounterPlace("etcd://127.0.0.1:2379", "ids/orders", 0)
-KEPT = KeptIds(64, (IdBlock(7, 32, "9f3a0c1d2e3f4a5b"), IdBlock(40, 40, "00d1c2b3a4958677")))
+PLACE = CounterLocation("etcd://127.0.0.1:2379", "ids/orders", 0)
+KEPT = CachedIds(64, (IdBlock(7, 32, "9f3a0c1d2e3f4a5b"), IdBlock(40, 40, "00d1c2b3a4958677")))
 
 
-def file_in(directory: Path, place: CounterPlace = PLACE) -> Path:
+def file_in(directory: Path, place: CounterLocation = PLACE) -> Path:
     return cache_path(directory, place.store, place.key)
 
 
@@ -64,40 +64,40 @@ def test_a_file_of_format_1_can_be_read(tmp_path: Path) -> None:
     target = tmp_path / "5ee7cd600111f7a090a8d9752dcc96e5.ids"
     assert file_in(tmp_path).name == target.name
     shutil.copy(FORMAT, target)
-    assert read_kept(LAYER, tmp_path, PLACE) == KEPT
+    assert read_cache(LAYER, tmp_path, PLACE) == KEPT
     target.unlink()
-    write_kept(LAYER, tmp_path, PLACE, KEPT)
+    write_cache(LAYER, tmp_path, PLACE, KEPT)
     assert target.read_bytes() == FORMAT.read_bytes()
     assert CACHE_FORMAT == 1
 
 
 def test_what_is_kept_is_added_and_what_is_spent_is_taken_out(tmp_path: Path) -> None:
-    assert read_kept(LAYER, tmp_path / "new", PLACE) == KeptIds()
+    assert read_cache(LAYER, tmp_path / "new", PLACE) == CachedIds()
     directory = tmp_path / "new" / "deeper"
-    write_kept(LAYER, directory, PLACE, KeptIds(40, (block(3),)))
-    write_kept(LAYER, directory, PLACE, KeptIds(20, (block(1),)))
-    assert read_kept(LAYER, directory, PLACE) == KeptIds(40, (block(1), block(3)))
-    write_kept(LAYER, directory, PLACE, KeptIds(50, (block(4),)), spent=[block(3), block(9)])
-    assert read_kept(LAYER, directory, PLACE) == KeptIds(50, (block(1), block(4)))
+    write_cache(LAYER, directory, PLACE, CachedIds(40, (block(3),)))
+    write_cache(LAYER, directory, PLACE, CachedIds(20, (block(1),)))
+    assert read_cache(LAYER, directory, PLACE) == CachedIds(40, (block(1), block(3)))
+    write_cache(LAYER, directory, PLACE, CachedIds(50, (block(4),)), spent=[block(3), block(9)])
+    assert read_cache(LAYER, directory, PLACE) == CachedIds(50, (block(1), block(4)))
     written = file_in(directory).stat().st_ino
-    write_kept(LAYER, directory, PLACE, KeptIds(50))
+    write_cache(LAYER, directory, PLACE, CachedIds(50))
     assert file_in(directory).stat().st_ino == written  # nothing new, nothing written
-    for number in range(10, 10 + MOST_BLOCKS):
-        write_kept(LAYER, directory, PLACE, KeptIds(0, (block(number),)))
-    assert read_kept(LAYER, directory, PLACE) == KeptIds(50, tuple(block(n) for n in range(10, 10 + MOST_BLOCKS)))
+    for number in range(10, 10 + MAX_BLOCKS):
+        write_cache(LAYER, directory, PLACE, CachedIds(0, (block(number),)))
+    assert read_cache(LAYER, directory, PLACE) == CachedIds(50, tuple(block(n) for n in range(10, 10 + MAX_BLOCKS)))
 
 
 def test_counters_do_not_mix(tmp_path: Path) -> None:
     others = [attrs.evolve(PLACE, store="memory:1"), attrs.evolve(PLACE, key="ids/others")]
-    write_kept(LAYER, tmp_path, PLACE, KEPT)
+    write_cache(LAYER, tmp_path, PLACE, KEPT)
     for other in others:
-        assert read_kept(LAYER, tmp_path, other) == KeptIds()
+        assert read_cache(LAYER, tmp_path, other) == CachedIds()
         shutil.copy(file_in(tmp_path), file_in(tmp_path, other))
-        assert read_kept(LAYER, tmp_path, other) == KeptIds()
+        assert read_cache(LAYER, tmp_path, other) == CachedIds()
     leased = attrs.evolve(PLACE, lease=7)
-    assert read_kept(LAYER, tmp_path, leased) == KeptIds()
-    write_kept(LAYER, tmp_path, leased, KeptIds(3))
-    assert read_kept(LAYER, tmp_path, leased) == KeptIds(3)
+    assert read_cache(LAYER, tmp_path, leased) == CachedIds()
+    write_cache(LAYER, tmp_path, leased, CachedIds(3))
+    assert read_cache(LAYER, tmp_path, leased) == CachedIds(3)
 
 
 def sealed(text: str) -> bytes:
@@ -128,9 +128,9 @@ def test_a_damaged_file_is_set_aside_at_the_next_write(content: bytes, tmp_path:
     path = file_in(tmp_path)
     path.write_bytes(content)
     with pytest.raises(EnvelopeCorrupt):
-        read_kept(LAYER, tmp_path, PLACE)
-    write_kept(LAYER, tmp_path, PLACE, KeptIds(5))
-    assert read_kept(LAYER, tmp_path, PLACE) == KeptIds(5)
+        read_cache(LAYER, tmp_path, PLACE)
+    write_cache(LAYER, tmp_path, PLACE, CachedIds(5))
+    assert read_cache(LAYER, tmp_path, PLACE) == CachedIds(5)
     assert path.with_name(path.name + ".damaged").read_bytes() == content
 
 
@@ -138,7 +138,7 @@ def test_an_earlier_damaged_file_is_not_overwritten(tmp_path: Path) -> None:
     contents = {b"one", b"two", b"three"}
     for content in contents:
         file_in(tmp_path).write_bytes(content)
-        write_kept(LAYER, tmp_path, PLACE, KeptIds(5))
+        write_cache(LAYER, tmp_path, PLACE, CachedIds(5))
     assert {path.read_bytes() for path in tmp_path.glob("*.damaged")} == contents
 
 
@@ -147,33 +147,33 @@ def test_a_later_format_is_left_as_it_is_and_what_is_not_known_is_passed_over(tm
     path.write_bytes(sealed('{"format":3,"high":"another thing"}'))
     before = path.read_bytes()
     with pytest.raises(FormatTooNew) as caught:
-        read_kept(LAYER, tmp_path, PLACE)
+        read_cache(LAYER, tmp_path, PLACE)
     assert (caught.value.found, caught.value.supported) == (3, 1)
     with pytest.raises(FormatTooNew):
-        write_kept(LAYER, tmp_path, PLACE, KEPT)
+        write_cache(LAYER, tmp_path, PLACE, KEPT)
     assert path.read_bytes() == before
     path.write_bytes(sealed(GOOD.replace('"high"', '"colour":[1],"high"').replace('"first"', '"x":1,"first"')))
-    assert read_kept(LAYER, tmp_path, PLACE) == KEPT
+    assert read_cache(LAYER, tmp_path, PLACE) == KEPT
 
 
 # ---------------------------------------------------------------- disks that fail
 
 
 def test_a_disk_that_is_full_at_any_call_leaves_the_old_file_or_the_new_one(tmp_path: Path) -> None:
-    new = KeptIds(70, (*KEPT.blocks, IdBlock(65, 70, "f" * 16)))
+    new = CachedIds(70, (*KEPT.blocks, IdBlock(65, 70, "f" * 16)))
     failed = 0
     for number in range(1, 100):
         directory = tmp_path / str(number)
-        write_kept(LAYER, directory, PLACE, KEPT)
+        write_cache(LAYER, directory, PLACE, KEPT)
         layer = FailingFiles(LAYER, number)
         try:
-            write_kept(layer, directory, PLACE, KeptIds(70, new.blocks[2:]))
+            write_cache(layer, directory, PLACE, CachedIds(70, new.blocks[2:]))
         except (OSError, LifecycleError):
             failed += 1
-            found = read_kept(LAYER, directory, PLACE)
+            found = read_cache(LAYER, directory, PLACE)
             assert found == (new if layer.calls[-1].operation == "sync_directory" else KEPT)
-            write_kept(LAYER, directory, PLACE, KeptIds(70, new.blocks[2:]))
-        assert read_kept(LAYER, directory, PLACE) == new
+            write_cache(LAYER, directory, PLACE, CachedIds(70, new.blocks[2:]))
+        assert read_cache(LAYER, directory, PLACE) == new
         if len(layer.calls) < number:
             break
     assert failed > 8
@@ -184,13 +184,13 @@ def test_no_power_cut_takes_back_an_id_that_is_known_to_be_reserved() -> None:
     cut = PowerCut()
     directory = Path("/data/ids")
     for number in range(1, 4):
-        kept = KeptIds(10 * number + 9, (block(number),))
+        kept = CachedIds(10 * number + 9, (block(number),))
         cut.begin(kept.high)
-        write_kept(cut.layer(), directory, PLACE, kept, spent=[block(number - 1)])
+        write_cache(cut.layer(), directory, PLACE, kept, spent=[block(number - 1)])
         cut.acknowledge(kept.high)
 
     def recover(layer: FileLayer) -> int | None:
-        kept = read_kept(layer, directory, PLACE)
+        kept = read_cache(layer, directory, PLACE)
         assert [last.last for last in kept.blocks] == [kept.high] * (kept.high > 0)
         return kept.high if kept.high > 0 else None
 
@@ -203,8 +203,8 @@ async def test_writers_at_the_same_time_lose_nothing_of_each_other(tmp_path: Pat
     async with trio.open_nursery() as nursery:
         for number in range(40):
             cache = BlockCache(tmp_path, patience=60)
-            nursery.start_soon(cache.keep, PLACE, KeptIds(number, (block(number),)))
-    assert read_kept(LAYER, tmp_path, PLACE) == KeptIds(39, tuple(map(block, range(40))))
+            nursery.start_soon(cache.keep, PLACE, CachedIds(number, (block(number),)))
+    assert read_cache(LAYER, tmp_path, PLACE) == CachedIds(39, tuple(map(block, range(40))))
 
 
 KILLED = """
@@ -212,18 +212,18 @@ import os, signal, sys
 from pathlib import Path
 from actors.testing import FailingFiles
 from lifecycle import LocalFiles
-from leases._ids._cache_file import write_kept
-from tests.leases.ids.test_cache import KEPT, PLACE, KeptIds
+from leases._ids._cache_file import write_cache
+from tests.leases.ids.test_cache import KEPT, PLACE, CachedIds
 
 def kill(call):
     os.kill(os.getpid(), signal.SIGKILL)
 
 for number in range(1, 100):
     directory = Path(sys.argv[1], str(number))
-    write_kept(LocalFiles(), directory, PLACE, KeptIds(1))
+    write_cache(LocalFiles(), directory, PLACE, CachedIds(1))
     pid = os.fork()
     if not pid:
-        write_kept(FailingFiles(None, number, action=kill), directory, PLACE, KEPT)
+        write_cache(FailingFiles(None, number, action=kill), directory, PLACE, KEPT)
         os._exit(0)
     _, status = os.waitpid(pid, 0)
     if not os.WIFSIGNALED(status):
@@ -241,8 +241,8 @@ async def test_whoever_is_killed_while_it_has_the_lock_hinders_nobody(tmp_path: 
         left += len([name for name in os.listdir(directory) if name.endswith(".tenure-tmp")])
         cache = BlockCache(directory, patience=0.0)
         found = await cache.read(PLACE)
-        assert found in (KeptIds(1), KEPT)
-        await cache.keep(PLACE, KeptIds(100))
+        assert found in (CachedIds(1), KEPT)
+        await cache.keep(PLACE, CachedIds(100))
         assert cache.problem is None
         assert await cache.read(PLACE) == attrs.evolve(found, high=100)
         assert sorted(os.listdir(directory)) == [".tenure-lock", file_in(directory).name]

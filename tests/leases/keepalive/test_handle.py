@@ -251,11 +251,11 @@ async def test_callbacks_are_called_once_and_can_be_taken_back(
         other = await manager.register(1, TTL, backend)
         handle.on_lost(lambda: told.append("first"))
         handle.on_lost(fails)
-        take_back = handle.on_lost(lambda: told.append("taken back"))
+        unsubscribe = handle.on_lost(lambda: told.append("taken back"))
         other.on_lost(lambda: told.append("other"))
-        take_back()
-        take_back()
-        backend.ends[1] = 0.0
+        unsubscribe()
+        unsubscribe()
+        backend.cancel_callbacks[1] = 0.0
         await handle.lost.wait()
         assert told == ["first", "fails", "other"]
         assert other.lost.is_set()
@@ -298,7 +298,7 @@ async def test_a_released_handle_is_told_nothing(autojump_clock: MockClock) -> N
         handle.on_lost(lambda: told.append("lost"))
         handle.release()
         handle.on_lost(lambda: told.append("lost"))
-        backend.ends[1] = 0.0
+        backend.cancel_callbacks[1] = 0.0
         await kept.lost.wait()
         assert told == []
         assert handle.reason is None
@@ -311,8 +311,8 @@ async def test_waiting_for_the_loss_can_be_cancelled(autojump_clock: MockClock) 
         for _ in range(3):
             with trio.move_on_after(1):
                 await handle.lost.wait()
-        assert handle._contribution.watchers == {}
-        backend.ends[1] = 0.0
+        assert handle._state.loss_callbacks == {}
+        backend.cancel_callbacks[1] = 0.0
         async with trio.open_nursery() as nursery:
             for _ in range(3):
                 nursery.start_soon(handle.lost.wait)

@@ -224,7 +224,7 @@ async def test_a_task_that_is_dropped_in_a_block_leaves_nothing_in_the_registry(
         block = handle.holding()
         block.__enter__()
         gone = weakref.ref(handle)
-        assert len(handle._contribution.ends) == 1
+        assert len(handle._state.cancel_callbacks) == 1
         block.__exit__(None, None, None)
         del handle, block
         gc.collect()

@@ -173,7 +173,7 @@ async def test_a_lease_that_the_store_has_not_is_lost_at_once_and_once(autojump_
         for handle in handles:
             handle.on_lost(lambda: told.append("lost"))
         await trio.sleep(1)
-        backend.ends[1] = 0.0
+        backend.cancel_callbacks[1] = 0.0
         with pytest.raises(LeaseLost) as caught:
             async with handles[0]:
                 await trio.sleep_forever()
@@ -400,7 +400,7 @@ async def test_stopping_ends_a_call_that_hangs_at_once() -> None:
 
 async def test_a_closed_client_leaves_the_leases_to_another_of_the_same_store(autojump_clock: MockClock) -> None:
     one, other = FakeBackend("same"), FakeBackend("same")
-    other.ttls, other.ends = one.ttls, one.ends
+    other.ttls, other.cancel_callbacks = one.ttls, one.cancel_callbacks
     async with running() as manager:
         first = await manager.register(one.make(1, TTL), TTL, one)
         second = await manager.register(1, TTL, other)

@@ -296,7 +296,7 @@ async def test_a_probe_of_a_lease_that_is_gone_announces_it_to_those_who_hold_it
         backend.behaves = fail
         await trio.sleep(50)
         assert manager.snapshot().leases[0].state == "retrying"
-        backend.ends[1] = 0.0
+        backend.cancel_callbacks[1] = 0.0
         backend.behaves = answer
         with pytest.raises(LeaseNotFound):
             await manager.register(1, TTL, backend)

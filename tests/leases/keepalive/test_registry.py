@@ -17,8 +17,8 @@ from leases import (
     TtlMismatch,
 )
 from leases._keepalive._registry import Registry
-from leases._keepalive._registry_entry import Contribution, LeaseEntry
-from leases._keepalive._registry_heaps import SPARE
+from leases._keepalive._registry_entry import HandleState, LeaseEntry
+from leases._keepalive._registry_heaps import REBUILD_SLACK
 
 TTL = 90
 STEADY = KeepaliveSettings(jitter=0.0, retry_jitter=0.0)
@@ -40,7 +40,7 @@ def registry(settings: KeepaliveSettings = STEADY, **options: object) -> Registr
     return Registry(settings, Random(1), **options)  # type: ignore[arg-type]
 
 
-def add(registry: Registry, backend: Named, lease_id: int, ttl: int = TTL, now: float = 0.0) -> Contribution:
+def add(registry: Registry, backend: Named, lease_id: int, ttl: int = TTL, now: float = 0.0) -> HandleState:
     return registry.add(backend, lease_id, ttl, label="", sent_at=now, answered=float(ttl), now=now)
 
 
@@ -68,7 +68,7 @@ def test_success_failure_and_loss_one_by_one() -> None:
     leases.due(30.0)
     leases.succeeded(one, 30.0, 90.0, 31.0)
     leases.failed(two, down(), 31.0)
-    assert (one.deadline, two.deadline, one.failing, two.failing) == (111, 81, 0, 1)
+    assert (one.deadline, two.deadline, one.consecutive_failures, two.consecutive_failures) == (111, 81, 0, 1)
     (renewal,) = leases.due(31.0)
     assert renewal.entries == (two,)
     leases.gone(two, 31.0, 32.0)
@@ -128,10 +128,10 @@ def test_an_answer_to_an_earlier_call_takes_back_nothing() -> None:
     leases = registry()
     entry = add(leases, Named(), 1).entry
     (renewal,) = leases.due(30.0)
-    leases.proved(entry, 31.0, 90.0, 32.0)  # a probe, while the call is in flight
+    leases.confirm(entry, 31.0, 90.0, 32.0)  # a probe, while the call is in flight
     assert (entry.deadline, leases.due(32.0)) == (112, [])
     leases.finished(renewal, {1: 0.0}, None, 30.0, 33.0)
-    assert (entry.live, entry.failing, entry.deadline) == (True, 1, 112)  # it is asked for again
+    assert (entry.live, entry.consecutive_failures, entry.deadline) == (True, 1, 112)  # it is asked for again
     (renewal,) = leases.due(34.0)
     leases.finished(renewal, {1: 0.0}, None, 34.0, 35.0)
     assert not entry.live
@@ -141,7 +141,7 @@ def test_a_success_that_comes_after_that_of_a_later_call_prolongs_nothing() -> N
     leases = registry()
     entry = add(leases, Named(), 1).entry
     (renewal,) = leases.due(30.0)
-    leases.proved(entry, 31.0, 90.0, 32.0)
+    leases.confirm(entry, 31.0, 90.0, 32.0)
     leases.finished(renewal, {1: 90.0}, None, 30.0, 33.0)
     assert (entry.sent_at, entry.deadline, leases.next_time(33.0)) == (31, 112, 61)
 
@@ -162,7 +162,7 @@ def test_no_number_is_no_answer() -> None:
     one, two = add(leases, Named(), 1), add(leases, Named(), 2)
     (renewal,) = leases.due(30.0)
     leases.finished(renewal, {1: float("nan"), 2: 90.0}, None, 30.0, 30.0)
-    assert (one.reason, one.entry.failing, two.entry.failing) == (None, 1, 0)
+    assert (one.reason, one.entry.consecutive_failures, two.entry.consecutive_failures) == (None, 1, 0)
 
 
 def test_a_shorter_answer_moves_the_deadline_forward() -> None:
@@ -214,13 +214,13 @@ def test_a_backend_that_fails_is_asked_by_one_call_at_a_time() -> None:
         add(leases, backend, number)
     flights = leases.due(30.0)
     assert [len(flight.entries) for flight in flights] == [10, 10, 10]
-    assert not any(flight.troubled for flight in flights)
+    assert not any(flight.degraded for flight in flights)
     for flight in flights:
         leases.finished(flight, {}, down(), 30.0, 30.5)
     assert leases.due(30.5) == []
     assert leases.next_time(30.5) == pytest.approx(30.5 + 0.8)
     (renewal,) = leases.due(31.3)
-    assert renewal.troubled
+    assert renewal.degraded
     assert renewal.lease_ids() == list(range(31, 41))  # those that have waited longest
     leases.finished(renewal, dict.fromkeys(range(31, 41), 90.0), None, 31.3, 31.3)
     assert [len(flight.entries) for flight in leases.due(31.3)] == [10, 10, 10]
@@ -259,8 +259,8 @@ def test_backends_that_fail_take_half_of_the_calls() -> None:
     for number in range(5):
         add(leases, Named(f"up:{number}"), 1, now=0.5)
     flights = leases.due(30.5)
-    assert [flight.line.uid for flight in flights if flight.troubled] == ["down:0", "down:1", "down:2"]
-    assert sum(not flight.troubled for flight in flights) == 3  # six in all
+    assert [flight.state.uid for flight in flights if flight.degraded] == ["down:0", "down:1", "down:2"]
+    assert sum(not flight.degraded for flight in flights) == 3  # six in all
     assert leases.next_time(30.5) == 81  # there is room for none, so the next thing is a loss
     for flight in flights:
         leases.finished(flight, {1: 90.0}, None, 30.5, 30.6)
@@ -282,7 +282,7 @@ def test_calls_get_smaller_when_they_are_refused_or_answered_in_part() -> None:
         assert len(renewal.entries) == 16
         leases.finished(renewal, answers, error, 30.0, 30.0)
         leases.finished(other, dict.fromkeys(other.lease_ids(), 90.0), None, 30.0, 30.0)
-        leases._lines.get("b").batch //= 2  # what the complete answer has given back
+        leases._scheduler.get("b").batch //= 2  # what the complete answer has given back
         (renewal, *_) = leases.due(31.0)
         assert len(renewal.entries) == min(later, 8)
 
@@ -351,13 +351,13 @@ def test_the_heaps_stay_small() -> None:
     kept = [add(leases, backend, n) for n in range(1, 11)]
     for number in range(11, 5011):
         leases.release(add(leases, backend, number))
-        assert kept[0].entry.line.deadlines.nodes <= 2 * 11 + SPARE
-        assert kept[0].entry.line.waiting.nodes <= 2 * 11 + SPARE
+        assert kept[0].entry.state.deadlines.nodes <= 2 * 11 + REBUILD_SLACK
+        assert kept[0].entry.state.waiting.nodes <= 2 * 11 + REBUILD_SLACK
     for turn in range(1000):  # a shorter answer each time, and a failure each time
         now = 30.0 + turn / 1000
-        leases.proved(kept[0].entry, now, 90.0 - turn / 100, now)
-        assert kept[0].entry.line.deadlines.nodes <= 2 * 11 + SPARE
-        assert kept[0].entry.line.waiting.nodes <= 2 * 11 + SPARE
+        leases.confirm(kept[0].entry, now, 90.0 - turn / 100, now)
+        assert kept[0].entry.state.deadlines.nodes <= 2 * 11 + REBUILD_SLACK
+        assert kept[0].entry.state.waiting.nodes <= 2 * 11 + REBUILD_SLACK
     assert len(leases) == 10
 
 
@@ -373,7 +373,7 @@ def test_a_callback_may_use_the_registry() -> None:
         leases.expire(200.0)
         add(leases, backend, 7, now=200.0)
 
-    contributions[0].watchers[1] = look
+    contributions[0].loss_callbacks[1] = look
     leases.expire(27.0)
     assert told == ["5 left"]
     assert [contribution.reason for contribution in contributions] == ["expired", None, *["expired"] * 4]
@@ -381,7 +381,7 @@ def test_a_callback_may_use_the_registry() -> None:
 
 
 def test_margins_and_limits_of_small_ttls() -> None:
-    pace = registry(KeepaliveSettings()).pace
+    pace = registry(KeepaliveSettings()).timing
     assert [pace.margin(ttl) for ttl in (90.0, 10.0, 2.0, 1.0, 0.2)] == [9.0, 1.0, 0.2, 0.2, 0.1]
     assert [pace.limit(ttl) for ttl in (1800.0, 90.0, 6.0, 1.0)] == [3.0, 3.0, 1.5, 0.25]
     for failures in range(1, 2000):

@@ -11,17 +11,16 @@ from typing import TYPE_CHECKING
 
 import attrs
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from leases import KeepaliveSettings, StoreLimits, StoreUnavailable
 from leases._keepalive._registry import Registry
-from leases._keepalive._registry_heaps import SPARE
+from leases._keepalive._registry_heaps import REBUILD_SLACK
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
-    from leases._keepalive._registry_entry import Contribution, Renewal
+    from leases._keepalive._registry_entry import HandleState, Renewal
 
 SETTINGS = KeepaliveSettings(batch=3, concurrency=5, per_backend=2)
 NEAR = 1e-5
@@ -72,7 +71,7 @@ CALM = Weather(0.0, 0.0, 0.0, 0.0)
 class Held:
     """A handle, as the model knows it."""
 
-    contribution: Contribution
+    contribution: HandleState
     store: Store
     lease_id: int
     released: bool = False
@@ -163,7 +162,7 @@ class World:
             store, lease_id, ttl, label="", sent_at=self.now, answered=float(ttl), now=self.now, proven=False
         )
         held = Held(contribution, store, lease_id)
-        contribution.watchers[held] = lambda: self.lost(held)
+        contribution.loss_callbacks[held] = lambda: self.lost(held)
         self.held.append(held)
 
     def lost(self, held: Held) -> None:
@@ -172,8 +171,8 @@ class World:
         key = (held.store.uid, held.lease_id)
         if held.contribution.reason == "expired":
             success = self.renewed[key]
-            kept_for = held.store.ttls[held.lease_id]
-            due = success + kept_for - max(kept_for / 10, 0.2)
+            effective_ttl = held.store.ttls[held.lease_id]
+            due = success + effective_ttl - max(effective_ttl / 10, 0.2)
             assert abs(entry.deadline - due) < NEAR
             assert abs(self.now - due) < NEAR, "announced at the deadline, not later and not before"
         else:
@@ -188,8 +187,8 @@ class World:
 
     def revoke(self, which: int, lease_id: int) -> None:
         store = self.stores[which]
-        if store.ends.get(lease_id, 0.0) > self.now:
-            store.ends[lease_id] = self.now
+        if store.cancel_callbacks.get(lease_id, 0.0) > self.now:
+            store.cancel_callbacks[lease_id] = self.now
             self.revoked.add((store.uid, lease_id))
 
     def crash(self) -> None:
@@ -206,7 +205,7 @@ class World:
         living = [held for held in self.held if not held.released and held.contribution.reason is None]
         for held in living:
             key = (held.store.uid, held.lease_id)
-            assert held.store.ends[held.lease_id] > self.now or key in self.revoked, "held, and gone"
+            assert held.store.cancel_callbacks[held.lease_id] > self.now or key in self.revoked, "held, and gone"
             assert held.told == []
         assert all(len(held.told) <= 1 for held in self.held)
         leases = {(held.store.uid, held.lease_id) for held in living}
@@ -214,13 +213,13 @@ class World:
         assert snapshot.handles == len(living)
         assert sum(lease.contributions for lease in snapshot.leases) == len(living)
         assert snapshot.calls_in_flight == len(self.flying) <= SETTINGS.concurrency
-        assert self.registry._lines._troubled == sum(renewal.troubled for renewal in self.flying.values())
+        assert self.registry._scheduler._degraded == sum(renewal.degraded for renewal in self.flying.values())
         for store in self.stores:
             flying = [renewal for renewal in self.flying.values() if renewal.backend is store]
             assert len(flying) <= SETTINGS.per_backend
             assert all(len(renewal.entries) <= SETTINGS.batch for renewal in flying)
-        for line in self.registry._lines._lines.values():
-            assert line.deadlines.nodes <= 2 * line.leases + SPARE
+        for line in self.registry._scheduler._scheduler.values():
+            assert line.deadlines.nodes <= 2 * line.leases + REBUILD_SLACK
             assert len(line.deadlines) == line.leases
 
 
@@ -278,7 +277,7 @@ def test_whoever_is_not_told_of_a_loss_still_has_the_lease(
     calls = [store.calls for store in world.stores]
     world.run(world.now + 200)
     assert [store.calls for store in world.stores] == calls, "nothing is renewed after the last release"
-    assert len(world.registry._lines) == 0
+    assert len(world.registry._scheduler) == 0
 
 
 @given(

@@ -226,11 +226,11 @@ def test_joins_updates_and_leaves() -> None:
     (event,) = roster.apply([Changed(then)])
     assert isinstance(event, Updated)
     assert (event.before.address, event.member.address, event.member.incarnation) == ("x", "y", 5)
-    assert roster.now["a"].address == "y"
+    assert roster.current["a"].address == "y"
     assert roster.apply([Changed(replace(then, mod_revision=7))]) == []  # it tells the same
-    assert roster.now["a"].revision == 7
+    assert roster.current["a"].revision == 7
     assert shown(roster.apply([Removed(first.key, 8)])) == [("Left", "a", 5)]
-    assert roster.now == {}
+    assert roster.current == {}
 
 
 def test_a_restarted_member_takes_the_place_of_its_dead_predecessor() -> None:
@@ -238,7 +238,7 @@ def test_a_restarted_member_takes_the_place_of_its_dead_predecessor() -> None:
     dead, alive = written("a", 1, 5, 5), written("a", 2, 9, 9)
     roster.apply([Changed(dead)])
     assert shown(roster.apply([Changed(alive)])) == [("Left", "a", 5), ("Joined", "a", 9)]
-    assert roster.now["a"].incarnation == 9
+    assert roster.current["a"].incarnation == 9
     assert [member.incarnation for member in roster.superseded()] == [5]
     assert roster.apply([Removed(dead.key, 12)]) == []  # its TTL is over, and it was no member any more
     assert roster.superseded() == ()
@@ -264,7 +264,7 @@ def test_a_record_that_cannot_be_read_is_set_aside_and_blocks_nobody() -> None:
     assert shown(roster.apply([Changed(replace(good, value=b"?", mod_revision=10))])) == [("Left", "a", 5)]
     roster.apply([Removed(newer.key, 11), Removed(good.key, 12), Removed(stray.key, 13)])
     assert roster.unreadable == {}
-    assert set(roster.now) == {"b"}
+    assert set(roster.current) == {"b"}
 
 
 def test_in_another_store_all_have_left_and_joined() -> None:
@@ -317,6 +317,6 @@ def test_a_roster_is_the_same_in_whatever_steps_it_is_told(steps: list[tuple[str
                     there[member.name] = member
         fresh = Roster("memory:1", "main")
         fresh.replace(items)
-        assert roster.now == fresh.now == there
+        assert roster.current == fresh.current == there
         assert set(roster.unreadable) == set(fresh.unreadable)
         assert roster.superseded() == fresh.superseded()

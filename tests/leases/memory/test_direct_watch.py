@@ -11,7 +11,7 @@ import trio.testing
 from leases import NO_LEASE, Batch, Changed, Delete, HubSettings, Put, WatchLost
 from leases._store._direct_watch import DirectStream
 from leases.memory import MemoryStore
-from leases.memory._cursor import Cursor
+from leases.memory._cursor import WatchCursor
 from tests.leases._simulated_processes import played
 
 if TYPE_CHECKING:
@@ -157,13 +157,13 @@ async def test_a_change_is_offered_only_to_the_watches_that_it_concerns(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     offered: list[str] = []
-    offer = Cursor.offer
+    offer = WatchCursor.offer
 
-    def noted(cursor: Cursor, revision: int) -> bool:
+    def noted(cursor: WatchCursor, revision: int) -> bool:
         offered.append(cursor.prefix)
         return offer(cursor, revision)
 
-    monkeypatch.setattr(Cursor, "offer", noted)
+    monkeypatch.setattr(WatchCursor, "offer", noted)
     store = MemoryStore()
     async with trio.open_nursery() as nursery:
         for prefix in (*(f"{number:03}/" for number in range(200)), "", "007", "007/", "007/a", "007/ab"):

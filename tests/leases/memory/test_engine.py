@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 import pytest
-from hypothesis import event, given, settings
-from hypothesis import strategies as st
+from hypothesis import event, given, settings, strategies as st
 from msgspec.structs import replace
 
 from leases import (
@@ -36,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from leases import Action, Answer, Change
-    from leases.memory._cursor import Cursor
+    from leases.memory._cursor import WatchCursor
 
 KEYS = ("a", "a/1", "a/2", "a/\U0010ffff", "ab", "b", "é", "\uffff", "\U00010000")
 PREFIXES = ("", "a", "a/", "a/\U0010ffff", "b", "c", "\U0010ffff")
@@ -173,7 +172,7 @@ class Run:
         self.engine = engine()
         self.model = Model()
         self.time = 100.0
-        self.cursors: list[tuple[Cursor, str, int, list[Change]]] = []
+        self.cursors: list[tuple[WatchCursor, str, int, list[Change]]] = []
 
     def step(self, step: tuple[object, ...]) -> None:
         getattr(self, step[0])(*step[1:])  # type: ignore[call-overload]
@@ -366,10 +365,10 @@ def test_keys_that_come_and_go_leave_nothing_behind() -> None:
         put(store, f"key/{number}", b"value")
         store.transact("delete", (), (Delete(f"key/{number}"),), ())
     kept = 100 + 100 // 8 + 1
-    assert len(store._space._past) <= kept
+    assert len(store._space._history) <= kept
     assert len(store._space._log) <= kept
     store.compact(store.revision)
-    assert len(store._space._past) == 0
+    assert len(store._space._history) == 0
 
 
 @given(st.lists(st.tuples(st.sampled_from(["add", "remove", "look"]), st.integers(0, 199)), max_size=300))

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
-from leases.payload._redis._record import PartAssembler, Written
+from leases.payload._redis._record import EncodedValue, PartAssembler
 
 LARGE = 32 * 1024
 
@@ -21,7 +20,9 @@ def test_parts_are_reassembled_from_pieces_of_any_size(parts, step, excess):
 
 def test_what_may_change_later_is_copied_and_bytes_are_not() -> None:
     fixed, changing = bytes(LARGE), bytearray(LARGE)
-    written = Written.of(b"a", (fixed, memoryview(fixed)[5:], memoryview(changing), memoryview(changing).toreadonly()))
+    written = EncodedValue.of(
+        b"a", (fixed, memoryview(fixed)[5:], memoryview(changing), memoryview(changing).toreadonly())
+    )
     ((same, view, *copies),) = written.content
     assert same is fixed
     assert isinstance(view, memoryview)

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from leases import (
     NO_LEASE,
@@ -30,8 +29,8 @@ from leases import (
 from leases._store._validation import (
     _action_size,
     _compare_size,
-    _plain_compare,
-    _plain_write,
+    _fast_compare_size,
+    _fast_write_size,
     check_binding,
     check_key,
     check_lease_id,
@@ -246,15 +245,17 @@ odd_parts = st.one_of(
 
 @given(odd_parts)
 def test_what_is_taken_at_a_glance_is_what_a_closer_look_takes(part: Any) -> None:
-    glance, look = (_plain_compare, _compare_size) if isinstance(part, Compare) else (_plain_write, _action_size)
+    glance, look = (
+        (_fast_compare_size, _compare_size) if isinstance(part, Compare) else (_fast_write_size, _action_size)
+    )
     if size := glance(part, LIMITS):
         assert size == look(part, LIMITS)
 
 
 def test_a_glance_is_enough_for_what_is_frequent() -> None:
-    assert _plain_compare(Compare.created_at("12345678", 2**63 - 1), LIMITS) == 8
-    assert _plain_write(Put("12345678", b"x" * 10, lease=2**63 - 1), LIMITS) == 18
-    assert _plain_write(Delete("a"), LIMITS) == 1
+    assert _fast_compare_size(Compare.created_at("12345678", 2**63 - 1), LIMITS) == 8
+    assert _fast_write_size(Put("12345678", b"x" * 10, lease=2**63 - 1), LIMITS) == 18
+    assert _fast_write_size(Delete("a"), LIMITS) == 1
 
 
 # ---------------------------------------------------------------- at the store

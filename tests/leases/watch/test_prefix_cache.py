@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import attrs
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from leases import Batch, Change, Changed, KeyValue, Page, Removed
-from leases._watch._prefix_cache import Difference, Listing, PrefixCache
+from leases._watch._prefix_cache import PrefixCache, PrefixDiff, PrefixListing
 
 
 def item(key: str, revision: int, *, created: int | None = None, value: bytes = b"") -> KeyValue:
@@ -15,15 +14,15 @@ def item(key: str, revision: int, *, created: int | None = None, value: bytes = 
     return KeyValue(key, value, created, revision, 1 + revision - created)
 
 
-def listing(revision: int, *items: KeyValue) -> Listing:
-    made = Listing()
+def listing(revision: int, *items: KeyValue) -> PrefixListing:
+    made = PrefixListing()
     assert made.add(Page(items, False, len(items), revision)) is None
     return made
 
 
 def filled(revision: int, *items: KeyValue) -> PrefixCache:
     mirror = PrefixCache()
-    assert mirror.replace(listing(revision, *items), "one") == Difference()
+    assert mirror.replace(listing(revision, *items), "one") == PrefixDiff()
     return mirror
 
 
@@ -31,20 +30,20 @@ def filled(revision: int, *items: KeyValue) -> PrefixCache:
 
 
 def test_all_pages_are_of_the_revision_of_the_first() -> None:
-    made = Listing()
+    made = PrefixListing()
     assert made.add(Page((item("a", 2), item("b", 3)), True, 3, 7)) == "b"
     assert made.add(Page((item("c", 4),), False, 3, 9)) is None
     assert (made.revision, set(made.items)) == (7, {"a", "b", "c"})
 
 
 def test_a_list_may_be_of_a_revision_that_was_chosen() -> None:
-    made = Listing(5)
+    made = PrefixListing(5)
     assert made.add(Page((), False, 0, 9)) is None
     assert made.revision == 5
 
 
 def test_a_page_without_keys_is_the_last_whatever_it_says() -> None:
-    assert Listing().add(Page((), True, 4, 7)) is None
+    assert PrefixListing().add(Page((), True, 4, 7)) is None
 
 
 def test_the_first_list_tells_no_change() -> None:
@@ -86,7 +85,7 @@ def test_the_difference_is_told_oldest_first() -> None:
     mirror = filled(7, item("gone", 2), item("same", 3), item("old", 4))
     live = mirror.items
     difference = mirror.replace(listing(12, item("same", 3), item("old", 11, created=4), item("new", 9)), "one")
-    assert difference == Difference(
+    assert difference == PrefixDiff(
         (Changed(item("new", 9)), Changed(item("old", 11, created=4)), Removed("gone", 12)), False
     )
     assert mirror.items is live
@@ -102,14 +101,14 @@ def test_a_key_that_went_and_came_again_is_removed_between() -> None:
 
 def test_nothing_is_told_of_a_list_that_says_the_same() -> None:
     mirror = filled(7, item("a", 2))
-    assert mirror.replace(listing(9, item("a", 2)), "one") == Difference()
+    assert mirror.replace(listing(9, item("a", 2)), "one") == PrefixDiff()
     assert mirror.revision == 9
 
 
 def test_of_another_cluster_nothing_is_compared() -> None:
     mirror = filled(7, item("a", 2, value=b"x"))
     live = mirror.items
-    assert mirror.replace(listing(7, item("a", 2, value=b"y")), "two") == Difference((), True)
+    assert mirror.replace(listing(7, item("a", 2, value=b"y")), "two") == PrefixDiff((), True)
     assert live == {"a": item("a", 2, value=b"y")}
     assert mirror.cluster == "two"
 

@@ -18,7 +18,7 @@ class Source:
     """Stands for the list and watch behind a view."""
 
     prefix: str = "p/"
-    mirror: PrefixCache = attrs.field(factory=lambda: PrefixCache(cluster="one", filled=True, revision=1))
+    cache: PrefixCache = attrs.field(factory=lambda: PrefixCache(cluster="one", filled=True, revision=1))
     stale_since: float | None = None
 
 
@@ -31,16 +31,16 @@ class Told:
         self.view.enter()
 
     def put(self, key: str, resynced: bool | None = None) -> Changed:
-        revision = self.source.mirror.revision + 1
+        revision = self.source.cache.revision + 1
         change = Changed(KeyValue(f"p/{key}", b"", revision, revision, 1))
-        changes = self.source.mirror.apply(Batch((change,), revision))
+        changes = self.source.cache.apply(Batch((change,), revision))
         self.fitted = self.view.tell(changes, resynced)
         return change
 
     def delete(self, key: str) -> Removed:
-        revision = self.source.mirror.revision + 1
+        revision = self.source.cache.revision + 1
         change = Removed(f"p/{key}", revision)
-        self.view.tell(self.source.mirror.apply(Batch((change,), revision)), None)
+        self.view.tell(self.source.cache.apply(Batch((change,), revision)), None)
         return change
 
 
@@ -175,11 +175,11 @@ async def test_until_sees_a_removal_and_a_mark_without_changes() -> None:
         nursery.start_soon(told.view.until, lambda view: "p/a" not in view.items)
         await trio.testing.wait_all_tasks_blocked()
         told.delete("a")
-    told.source.mirror.items.clear()
+    told.source.cache.items.clear()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(told.view.until, lambda view: view.cluster == "two")
         await trio.testing.wait_all_tasks_blocked()
-        told.source.mirror.cluster = "two"
+        told.source.cache.cluster = "two"
         told.view.tell((), True)
 
 
@@ -202,15 +202,15 @@ async def test_listeners_are_told_each_change_until_they_are_taken_back(caplog: 
         raise ZeroDivisionError
 
     told.view.on_change(fail)
-    take_back = told.view.on_change(lambda changes, resynced: heard.append((changes, resynced)))
+    unsubscribe = told.view.on_change(lambda changes, resynced: heard.append((changes, resynced)))
     with caplog.at_level(logging.ERROR, "tenure.leases.hub"):
         first, second = told.put("a"), told.put("b", resynced=False)
     assert heard == [((first,), None), ((second,), False)]  # also what did not fit into the queue
     assert [record.getMessage() for record in caplog.records] == [
         "A listener on the view of 'p/' raised an exception"
     ] * 2
-    take_back()
-    take_back()
+    unsubscribe()
+    unsubscribe()
     told.put("c")
     assert len(heard) == 2
 

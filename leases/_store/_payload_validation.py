@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
+from leases._errors import ArgumentRefused, ValueRefused, ValueTooLarge
 from leases._store._validation import check_key, check_lease_id
-
-from .._errors import ArgumentRefused, ValueRefused, ValueTooLarge
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from leases._store._values import StoreLimits
-
-    from ._store import Parts
+    from leases.payload import Parts
 
 
 def check_name(name: str, limits: StoreLimits) -> None:
@@ -64,7 +62,7 @@ def size_of(name: str, parts: Parts, limits: StoreLimits) -> int:
     return size
 
 
-def kept(name: str, parts: Parts, limits: StoreLimits) -> tuple[tuple[bytes, ...], int]:
+def freeze_parts(name: str, parts: Parts, limits: StoreLimits) -> tuple[tuple[bytes, ...], int]:
     """Validate a value and return its parts as `bytes`, copying only other buffers, with its size."""
     size = 0
     if type(parts) is tuple:
@@ -79,7 +77,7 @@ def kept(name: str, parts: Parts, limits: StoreLimits) -> tuple[tuple[bytes, ...
     return tuple([part if type(part) is bytes else bytes(part) for part in parts]), size
 
 
-def flat(part: bytes | memoryview) -> bytes | memoryview:
+def contiguous(part: bytes | memoryview) -> bytes | memoryview:
     """Return a one-dimensional byte buffer, copying only if `part` is not contiguous."""
     if type(part) is bytes:
         return part

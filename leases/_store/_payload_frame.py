@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from ._store import Parts
+    from leases.payload import Parts
 
 FORMAT = 1
 """The format version of stored payloads."""
@@ -17,7 +17,7 @@ FORMAT = 1
 _SIZES = re.compile(rb"(?:[0-9]{1,15}(?:,[0-9]{1,15})*)?")
 
 
-class Unreadable(ValueError):
+class UnreadablePayload(ValueError):
     """A stored payload cannot be parsed. `newer` is its format version, if that is the reason."""
 
     def __init__(self, problem: str, newer: int = 0) -> None:
@@ -28,17 +28,17 @@ class Unreadable(ValueError):
 def read_sizes(written: bytes) -> tuple[int, ...]:
     """Parse comma-separated sizes. Raises Unreadable."""
     if not _SIZES.fullmatch(written):
-        raise Unreadable("its list of part sizes is invalid")
+        raise UnreadablePayload("its list of part sizes is invalid")
     return tuple(map(int, written.split(b","))) if written else ()
 
 
-def framed(parts: Sequence[bytes | memoryview]) -> bytes:
+def encode_frame(parts: Sequence[bytes | memoryview]) -> bytes:
     """Join contiguous byte buffers into one frame."""
     head = f"{FORMAT} {','.join([str(len(part)) for part in parts])}\n"
     return b"".join([head.encode(), *parts])
 
 
-def unframed(value: bytes) -> Parts:
+def decode_frame(value: bytes) -> Parts:
     """Split a frame into its parts, copying each once. Raises Unreadable."""
     end = value.find(b"\n")
     version, _, written = value[: max(end, 0)].partition(b" ")
@@ -46,13 +46,13 @@ def unframed(value: bytes) -> Parts:
     sizes = read_sizes(written)
     rest = memoryview(value)[end + 1 :]
     if len(rest) != sum(sizes):
-        raise Unreadable(f"it has {len(rest)} bytes instead of {sum(sizes)}")
+        raise UnreadablePayload(f"it has {len(rest)} bytes instead of {sum(sizes)}")
     return tuple([bytes(rest[stop - size : stop]) for size, stop in zip(sizes, accumulate(sizes), strict=True)])
 
 
 def check_format(version: bytes) -> None:
     """Raise Unreadable unless `version` is the supported format."""
     if not version.isdigit() or len(version) > 9:
-        raise Unreadable("it was not written by a payload store")
+        raise UnreadablePayload("it was not written by a payload store")
     if int(version) != FORMAT:
-        raise Unreadable("its format is not supported", int(version))
+        raise UnreadablePayload("its format is not supported", int(version))
