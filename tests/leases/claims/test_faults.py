@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Literal
 import pytest
 import trio
 import trio.testing
-from hypothesis import event, given, settings
-from hypothesis import strategies as st
+from hypothesis import event, given, settings, strategies as st
 
 from leases import NO_LEASE, ClaimLost, ClaimTaken, HoldingError, Put, StoreError
 from leases.memory import MemoryClient, MemoryFaults, MemoryStore

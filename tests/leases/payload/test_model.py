@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 import trio.testing
-from hypothesis import HealthCheck, given, settings
-from hypothesis import strategies as st
+from hypothesis import HealthCheck, given, settings, strategies as st
 
 from leases import LeaseNotFound, MemoryStore, PayloadUsage
 from leases.payload import CoordinatedPayloads, MemoryPayloads, RedisPayloads

@@ -5,8 +5,7 @@ from __future__ import annotations
 import attrs
 import trio
 import trio.testing
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from leases import Changed, HubSettings, KeyValue, PrefixView, Removed, Resynced
 from tests.leases._simulated_processes import Played, played
