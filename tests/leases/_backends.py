@@ -1,4 +1,4 @@
-"""The backends that the conformance suite runs on, each opened in a namespace of its own per test."""
+"""Backends for the conformance suite, with a separate namespace per test."""
 
 from __future__ import annotations
 
@@ -20,17 +20,14 @@ if TYPE_CHECKING:
     from ._etcd import EtcdServer
 
 LIMITS = StoreLimits(min_ttl=2)
-"""The least that a real etcd grants, so that what expires can be waited for."""
+"""The minimum TTL that etcd grants, which keeps expiry tests short."""
 
 MEMORY = ("memory", "memory-client")
 ETCD = ("etcd-gateway", "etcd-etcd3py", "etcd-alternate")
 
 
 class Backend:
-    """Where the stores of one test come from. `open(name)` plays another process on the same data.
-
-    `server` is the etcd that is behind it; it is shared by the whole session, and by nobody else while a test runs.
-    """
+    """A store factory for one test. `server` is the session's etcd, if the backend uses one."""
 
     def __init__(self, name: str, server: EtcdServer | None = None, *, url: str = "") -> None:
         self.name = name
@@ -40,7 +37,7 @@ class Backend:
         self._memory: MemoryStore | None = None
 
     def open(self, name: str = "store") -> AbstractAsyncContextManager[CoordinationStore]:
-        """A store for the length of a block. Each name is another client."""
+        """Open another client on the same data."""
         if self.url:
             return open_store(self.url, limits=LIMITS)
         return self._open_memory(name) if self.server is None else self.open_etcd()
@@ -48,8 +45,7 @@ class Backend:
     def open_etcd(
         self, *endpoints: str, beside: str = "", **options: object
     ) -> AbstractAsyncContextManager[CoordinationStore]:
-        """On etcd: a store by other endpoints (proxies), or whose prefix is that of the others and more, or with more
-        parameters in its URL."""
+        """Open an etcd store with different endpoints, an extended prefix or extra URL options."""
         assert self.server is not None
         options |= {"etcd-gateway": {"rpc": "gateway"}, "etcd-etcd3py": {"rpc": "etcd3py"}}.get(self.name, {})
         url = store_url(",".join(endpoints or (self.server.endpoint,)), self.namespace + beside, **options)

@@ -1,4 +1,4 @@
-"""A certificate authority for tests of TLS, with certificates of servers and clients as files."""
+"""A certificate authority for TLS tests."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Pair:
 
 
 class Certificates:
-    """An authority of its own, in a directory that goes with it."""
+    """A temporary certificate authority and its directory."""
 
     def __init__(self) -> None:
         self._authority = trustme.CA()

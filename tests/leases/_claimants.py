@@ -1,4 +1,4 @@
-"""Processes that contend for claims, played in one: each has a client, a manager and a hub of its own."""
+"""Simulated processes that contend for claims, each with its own client, manager and hub."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Client = TypeVar("Client", bound=CoordinationStore)
 
 
 class Process(Generic[Client]):
-    """`asleep` is how long its machine was suspended, in seconds: its clock has not counted that, and the store has."""
+    """A simulated process. `asleep` is its simulated suspend time in seconds."""
 
     def __init__(self, client: Client, name: str, ttl: int = TTL, seed: int | None = None) -> None:
         self.client = client

@@ -72,7 +72,7 @@ def _missing(reason: str) -> NoReturn:
 
 
 def free_port() -> int:
-    """A port of loopback that nobody listens on."""
+    """Return an unused loopback port."""
     while True:
         port = random.choice(_PORTS)
         with socket.socket() as probe:
@@ -83,7 +83,7 @@ def free_port() -> int:
 
 
 def free_ports(count: int) -> list[int]:
-    """So many of them, all different."""
+    """Return several distinct unused ports."""
     found = set[int]()
     while len(found) < count:
         found.add(free_port())
@@ -91,10 +91,10 @@ def free_ports(count: int) -> list[int]:
 
 
 class EtcdServer(Questions):
-    """One server, with a directory and ports that stay the same over its restarts.
+    """An etcd process whose directory and ports persist across restarts.
 
-    `arguments` are flags of etcd, which win over those given here. With `tls` clients talk TLS to it, and need a
-    certificate if `client_certificates` is true. `peers` is for clusters: see `EtcdCluster`.
+    `arguments` override the default flags. `tls` enables TLS, and `client_certificates` requires them. See
+    `EtcdCluster` for `peers`.
     """
 
     def __init__(
@@ -133,7 +133,7 @@ class EtcdServer(Questions):
         return f"127.0.0.1:{self.port}"
 
     def url(self, prefix: str = "", *, proxy: str | None = None, **options: object) -> str:
-        """The URL of the store that it is, with query parameters; `proxy` is an endpoint to use instead of its own."""
+        """Return the store URL with query options. `proxy` replaces the endpoint."""
         return store_url(proxy or self.endpoint, prefix, **options)
 
     @property
@@ -143,12 +143,12 @@ class EtcdServer(Questions):
 
     @property
     def running(self) -> bool:
-        """Whether there is a process; a paused one is one."""
+        """Whether the process exists, even if paused."""
         return bool(self._processes) and self._processes[0].poll() is None
 
     @property
     def log(self) -> str:
-        """All that it has logged."""
+        """Return the server's log."""
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
     # ---------------------------------------------------------------- its life
@@ -161,7 +161,7 @@ class EtcdServer(Questions):
         self.stop()
 
     def start(self, within: float = READY) -> None:
-        """Start it, and wait until it answers and has a leader. Finds other ports if somebody was faster."""
+        """Start the server and wait until it is ready, retrying on a port conflict."""
         is_new = not self.data.exists()
         for attempt in range(5):
             if attempt:
@@ -179,10 +179,10 @@ class EtcdServer(Questions):
         raise self.failure("ended instead of being ready")
 
     def launch(self, *, empty: bool = False, same_identity: bool = False) -> None:
-        """Start the process and wait for nothing: `await ready()` does.
+        """Start the process without waiting; see `ready`.
 
-        `empty` forgets all its data before: then it is another cluster, unless `same_identity` is true: etcd makes its
-        id of its addresses and a word that the operator gives, and so a restored or emptied one may have the old id.
+        `empty` wipes the data and changes the cluster ID, unless `same_identity` is true, as can happen after a
+        restore.
         """
         assert not self.running
         if empty:
@@ -241,11 +241,11 @@ class EtcdServer(Questions):
         await self.ready()
 
     def stop(self) -> None:
-        """End it for good, and remove its directory. May be repeated."""
+        """Stop the server and remove its directory. This is idempotent."""
         self._end()
 
     def failure(self, problem: str) -> EtcdFailed:
-        """An error about it, with the end of its log."""
+        """Return an error that includes the end of the server's log."""
         return EtcdFailed(f"{self.name} ({self.program}) {problem}\n{self._last_log()[-2000:]}")
 
     # ----------------------------------------------------------------
@@ -321,7 +321,7 @@ class EtcdCluster:
                 time.sleep(0.02)
 
     async def leader(self, within: float = READY) -> EtcdServer:
-        """The member that leads, as soon as a majority of all members says so."""
+        """Return the leader once a majority agrees on it."""
         found = await eventually(self._leader, within=within, poll=0.05)
         assert found is not None
         return found
@@ -340,13 +340,13 @@ class EtcdCluster:
         return by_id[agreed[0]] if agreed else None
 
     async def kill_leader(self) -> EtcdServer:
-        """kill -9 the leader; which it was."""
+        """Kill the leader with SIGKILL and return it."""
         leader = await self.leader()
         leader.kill()
         return leader
 
     async def pause_leader(self) -> EtcdServer:
-        """SIGSTOP the leader; which it was."""
+        """Pause the leader with SIGSTOP and return it."""
         leader = await self.leader()
         leader.pause()
         return leader
@@ -362,7 +362,7 @@ class EtcdCluster:
             await member.ready(within)
 
     def stop(self) -> None:
-        """End all for good. May be repeated."""
+        """Stop all members. This is idempotent."""
         for member in self.members:
             member.stop()
 
@@ -374,9 +374,9 @@ def store_url(endpoints: str, prefix: str = "", **options: object) -> str:
 
 
 def _bound_to_this_process() -> list[str]:
-    """A command that has the server killed by the kernel when this process is: then nobody else ends it.
+    """Wrap a command so that the kernel kills it when this process dies.
 
-    The kernel means the thread that started it, so this is for the main thread, which lives as long as the process.
+    Call it from the main thread, because the signal is tied to the parent thread.
     """
     program = shutil.which("setpriv")
     if program is None or threading.current_thread() is not threading.main_thread():

@@ -1,4 +1,4 @@
-"""What is asked of a real etcd past the library that is tested: its health, and its JSON gateway."""
+"""Direct etcd queries that bypass the client under test."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
 
 class EtcdFailed(Exception):
-    """A server did not do what it was told. The message ends with the last lines of its log."""
+    """An etcd test server failed. The message ends with the tail of its log."""
 
 
 class Questions:
-    """The part of a server that is asked."""
+    """The query methods of an etcd test server."""
 
     port: int
     metrics_port: int
@@ -27,11 +27,11 @@ class Questions:
     client_certificates: bool
 
     def failure(self, problem: str) -> EtcdFailed:
-        """An error about it."""
+        """Return an error that includes the end of the server's log."""
         raise NotImplementedError
 
     def healthy(self, timeout: float = 2) -> bool:
-        """Whether it can take decisions."""
+        """Return whether the server has a quorum."""
         connection = http.client.HTTPConnection("127.0.0.1", self.metrics_port, timeout=timeout)
         try:
             connection.request("GET", "/health")
@@ -66,7 +66,7 @@ class Questions:
         return found
 
     async def call(self, path: str, request: dict[str, object], *, token: str = "") -> dict[str, Any]:
-        """The same, without blocking Trio."""
+        """Run `ask` without blocking Trio."""
         return await trio.to_thread.run_sync(functools.partial(self.ask, path, request, token=token))
 
     async def revision(self) -> int:
@@ -75,7 +75,7 @@ class Questions:
         return int(answer["header"]["revision"])
 
     async def compact(self, revision: int = 0) -> int:
-        """Forget what was before a revision, or before the current one, and wait until that is done; which it was."""
+        """Compact to a revision (by default the current one), wait for completion, and return the revision."""
         revision = revision or await self.revision()
         await self.call("/v3/kv/compaction", {"revision": str(revision), "physical": True})
         return revision
@@ -86,14 +86,14 @@ class Questions:
         return {int(lease["ID"]) for lease in answer.get("leases", ())}
 
     async def enable_auth(self, password: str) -> None:
-        """Make a user `root` who may do all, and demand a login from now on."""
+        """Create the `root` user and enable authentication."""
         await self.call("/v3/auth/user/add", {"name": "root", "password": password})
         await self.call("/v3/auth/role/add", {"name": "root"})
         await self.call("/v3/auth/user/grant", {"user": "root", "role": "root"})
         await self.call("/v3/auth/enable", {})
 
     async def log_in(self, user: str, password: str) -> str:
-        """A token."""
+        """Log in and return the token."""
         answer = await self.call("/v3/auth/authenticate", {"name": user, "password": password})
         return str(answer["token"])
 

@@ -1,4 +1,4 @@
-"""A TCP proxy on loopback that spoils connections: for lost replies, half-open peers and slow servers."""
+"""A loopback TCP proxy that simulates lost replies, half-open connections and slow servers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _CHUNK = 65536
 
 @attrs.define(eq=False)
 class Cut:
-    """A connection that is to be cut at an answer: see `TcpProxy.cut_answer`. `done` says that it happened."""
+    """A scheduled disconnect; see `TcpProxy.cut_answer`. `done` reports that it happened."""
 
     after: int | None
     request: bytes
@@ -41,10 +41,10 @@ class _Link:
 
 
 class TcpProxy:
-    """Passes bytes between clients and one server, as long as nothing else is said. Made by `open_proxy`.
+    """A fault-injecting proxy for one server. Created by `open_proxy`.
 
-    `delay` is how many seconds each piece is held, in both directions; `drip` how many seconds pass between two bytes
-    of an answer. Both may be set at any time. `accepted` counts connections.
+    `delay` is the latency per chunk in each direction, and `drip` the time between response bytes, both in seconds and
+    adjustable at any time. `accepted` counts connections.
     """
 
     def __init__(self, target: str) -> None:
@@ -71,14 +71,14 @@ class TcpProxy:
         return len(self._links)
 
     def cut(self, *, reset: bool = True) -> int:
-        """Cut all connections that there are now, by a reset or in an orderly way; how many. New ones are passed."""
+        """Close or reset all current connections and return their number."""
         links = list(self._links)
         for link in links:
             link.sever(reset=reset)
         return len(links)
 
     def blackhole(self) -> None:
-        """From now on accept connections, keep old and new ones open, and pass nothing: the peer is gone silently."""
+        """Keep accepting connections, but stop forwarding data."""
         if self._passing.is_set():
             self._passing = trio.Event()
 
@@ -87,17 +87,16 @@ class TcpProxy:
         self.rejecting = True
 
     def heal(self) -> None:
-        """Pass everything again, also what was held, without delay or drip. Cuts that are planned stay planned."""
+        """Resume normal forwarding, including buffered data. Scheduled disconnects remain."""
         self._passing.set()
         self.rejecting = False
         self.delay = self.drip = 0.0
 
     def cut_answer(self, after: int | None = 0, *, request: bytes = b"") -> Cut:
-        """Plan one cut: a connection is reset when the server answers, after so many bytes of the answer were passed.
+        """Schedule one connection reset after the given number of response bytes.
 
-        0 loses the whole answer, and the server has done what it was asked; None passes the first piece that comes
-        from the server as it is (the first message of a stream). `request` picks the connection: the first on which
-        the client sends a piece with these bytes in it (a path, say), and only what is answered after that counts.
+        With 0, the request takes effect but its reply is lost. None forwards the first chunk. `request` selects the
+        first connection that sends those bytes; only later response data counts.
         """
         cut = Cut(after, request)
         self._cuts.append(cut)

@@ -1,6 +1,6 @@
-"""Who writes what to a store, and whether the key table allows it.
+"""A store wrapper that records writes and audits them against a key table.
 
-Each object under test is given a store of its own by `StoreLog.store`; all are on the same data and in the same log:
+Each object under test gets its own wrapper from `StoreLog.store`, and all share one log:
 
     log = StoreLog(store)
     claim = Claim(log.store(client, "a claim", "Claim"), manager, hub, "orders")
@@ -43,8 +43,7 @@ WriteCall = Literal["put", "create", "delete", "delete_prefix", "transact", "com
 
 @attrs.frozen
 class Party:
-    """An object that uses the store. `roles` are what the key table may call it: its class, the classes of the objects
-    that it is made of, or the call that an operator makes of it."""
+    """A user of the store. `roles` are the owner and operator names under which it may appear in a key table."""
 
     name: str
     roles: frozenset[str]
@@ -74,10 +73,8 @@ class Deleted:
 
 @attrs.frozen
 class Violation:
-    """What the key table does not allow:
-
-    *unknown*: the key is not in it; *lease*: it is bound to another lease; *permanent*: it is bound to none, and is not
-    on the list of those that may be; *deleter*: it was deleted by somebody else; *left*: its owner has not deleted it.
+    """A key table violation: *unknown* key, wrong *lease*, unexpectedly *permanent*, wrong *deleter*, or *left* behind
+    by its owner.
     """
 
     kind: Literal["unknown", "lease", "permanent", "deleter", "left"]
@@ -86,11 +83,10 @@ class Violation:
 
 
 class StoreLog:
-    """What was done to a store, by whom, in order. Only what took effect is in `writes`; `calls` has every call, by the
-    name of the party and that of the call; `grants` says who was granted which lease.
+    """An ordered log of store activity: applied `writes`, all `calls`, and lease `grants`.
 
-    `store` is for looking: give one that nothing goes wrong with. What a call deletes is looked up just before it, so a
-    key that changes hands in between is taken for the one before.
+    `store` is used for inspection and must be fault-free. Deleted keys are looked up just before the call, so a key
+    that is recreated in between is attributed to its previous owner.
     """
 
     def __init__(self, store: CoordinationStore) -> None:
@@ -104,19 +100,17 @@ class StoreLog:
         return RecordingStore(client, self, Party(name, frozenset(roles)))
 
     async def look(self, prefix: str = "") -> tuple[KeyValue, ...]:
-        """All that the store holds now, without values."""
+        """Return all current keys, without values."""
         return (await self._store.range(prefix, keys_only=True)).items
 
     def deleted(self) -> list[tuple[str, str]]:
-        """Who has deleted which key, in order."""
+        """Return the deleting parties and their keys, in order."""
         return [(write.by.name, write.key) for write in self.writes if isinstance(write, Deleted)]
 
     def violations(
         self, table: KeyTable, *, left: Iterable[KeyValue] = (), leases: Mapping[int, str] | None = None
     ) -> list[Violation]:
-        """What the table does not allow of all that was written and deleted, and of what is `left` after everybody has
-        closed. `leases` are the names, as the table has them, of leases that parties were given; a lease that a party
-        was granted itself is its own."""
+        """Audit the log and the keys `left` after shutdown. `leases` gives the table's names for supplied leases."""
         audit = _Audit(table, self, leases or {})
         found = [audit.written(write) if isinstance(write, Written) else audit.deleted(write) for write in self.writes]
         found += [audit.left(item) for item in left]
@@ -150,7 +144,7 @@ class _Audit:
         return violation
 
     def _maker(self, key: str, created: int) -> Party | None:
-        """Who has created a key at a revision; None if the answer to that was lost."""
+        """Return the party that created a key, or None if the reply was lost."""
         for write in self.log.writes:
             if isinstance(write, Written) and (write.key, write.revision) == (key, created):
                 return write.by
@@ -171,7 +165,7 @@ class _Audit:
 
 
 class RecordingStore:
-    """A `CoordinationStore` that hands all calls on, as they are, and notes what they did. Made by `StoreLog.store`."""
+    """A `CoordinationStore` that forwards and records all calls. Created by `StoreLog.store`."""
 
     def __init__(self, store: CoordinationStore, log: StoreLog, party: Party) -> None:
         self._store = store

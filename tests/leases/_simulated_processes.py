@@ -1,4 +1,4 @@
-"""Processes played by clients of one memory store, each with a hub that runs."""
+"""Simulated processes on one embedded store, each with a running watch hub."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Played:
         self.hub = hub
 
     async def put(self, key: str, value: bytes = b"") -> int:
-        """By another process."""
+        """Write a key from another client."""
         return await self.store.put(key, value, lease=0)
 
 

@@ -1,4 +1,4 @@
-"""Fixtures of the tests of leases: servers of the session, and a store of every backend."""
+"""Session-wide servers and per-backend store fixtures."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Whatever holds a lease is cancelled at every step of its beginning and its end, while the store fails in every way:
-afterwards no handle is held, no key is without a lease, the next attempt works, and nothing is left."""
+"""Cancellation at every step, combined with every store fault, leaks no handles or keys."""
 
 from __future__ import annotations
 

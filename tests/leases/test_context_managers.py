@@ -1,5 +1,4 @@
-"""Everything that is held for the length of a block: `open_leases`, handles, claims, mutexes, offices, memberships.
-What leaves the block is what the body raised, or the loss, or the cancellation; and nothing is held after it."""
+"""Exception propagation and cleanup in the package's context managers."""
 
 from __future__ import annotations
 
@@ -72,7 +71,7 @@ async def enter(kind: str, a: Process, store: MemoryStore, stack: AsyncExitStack
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("cancelled", [False, True])
 @pytest.mark.parametrize("lost", [False, True])
-async def test_what_the_body_raises_leaves_as_it_is(
+async def test_body_exception_propagates_unchanged(
     error: type[BaseException], kind: str, cancelled: bool, lost: bool
 ) -> None:
     store, raised = MemoryStore(), error("body")
@@ -98,7 +97,7 @@ async def test_what_the_body_raises_leaves_as_it_is(
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("first", ["loss", "cancellation"])
-async def test_a_loss_and_a_cancellation_at_one_moment(kind: str, first: str) -> None:
+async def test_simultaneous_loss_and_cancellation(kind: str, first: str) -> None:
     store = MemoryStore()
     async with process(store) as a:
         with trio.CancelScope() as outside:
@@ -124,7 +123,7 @@ async def test_a_loss_and_a_cancellation_at_one_moment(kind: str, first: str) ->
         assert store.state().leases == ()
 
 
-async def test_a_member_is_told_when_the_lease_that_it_was_given_is_released() -> None:
+async def test_releasing_a_supplied_lease_ends_the_membership() -> None:
     store = MemoryStore()
     async with process(store) as a:
         lease = await a.manager.grant(a.client, TTL)
@@ -144,7 +143,7 @@ async def test_a_block_without_a_body() -> None:
         pass
 
 
-async def test_the_end_of_the_block_is_the_end_of_what_is_held() -> None:
+async def test_exit_loses_all_held_leases() -> None:
     store = MemoryStore()
     async with open_leases(store) as leases:
         handle: LeaseHandle = await leases.grant(TTL)
@@ -159,7 +158,7 @@ async def test_the_end_of_the_block_is_the_end_of_what_is_held() -> None:
     assert await store.get("k") is None
 
 
-async def test_parts_of_one_store_know_each_other() -> None:
+async def test_components_share_one_store() -> None:
     async with open_leases("embedded:", limits=StoreLimits(min_ttl=2)) as leases:
         assert leases.store.limits.min_ttl == 2
         async with leases.join(MemberInfo("one", "h:1")) as membership, leases.members() as members:

@@ -1,4 +1,4 @@
-"""The proxy that the tests of leases put before a server."""
+"""The fault-injecting TCP proxy used by these tests."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ async def test_the_proxy_cuts_inside_an_answer(echo: str, connect: Connect, afte
         assert await answer(await connect(proxy.endpoint), b"x") == b"<x"
 
 
-async def test_the_proxy_holds_everything_and_lets_it_go(echo: str, connect: Connect) -> None:
+async def test_blackhole_buffers_traffic_until_healed(echo: str, connect: Connect) -> None:
     async with open_proxy(echo) as proxy:
         old = await connect(proxy.endpoint)
         assert await answer(old, b"1") == b"<1"

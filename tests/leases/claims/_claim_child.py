@@ -1,7 +1,6 @@
-"""A process that holds a claim and does what it is told: `python -m tests.leases.claims._claim_child URL NAME TTL`.
+"""A remote-controlled claim holder: `python -m tests.leases.claims._claim_child URL NAME TTL`.
 
-It says what happens on its output, an object of JSON a line, and reads its orders from its input, one a line: *check*,
-*write VALUE* (fenced), *leave*.
+It writes events to stdout as JSON lines, and reads the commands *check*, *write VALUE* (fenced) and *leave* from stdin.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ def say(**what: object) -> None:
 
 
 async def obey(leases: Leases, held: HeldClaim, done: trio.Event) -> None:
-    """Runs outside the claim's block, as a request might that has got hold of the claim: its loss does not end it."""
+    """Execute commands outside the claim's block, so that losing the claim does not cancel them."""
     rest = b""
     async with trio.lowlevel.FdStream(os.dup(0)) as orders:
         async for data in orders:

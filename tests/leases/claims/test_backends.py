@@ -1,4 +1,4 @@
-"""Claims, mutexes and elections on every backend: what they need of a store, each of them gives."""
+"""Claims, mutexes and elections on every backend."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def fenced(process: Process[CoordinationStore], held: HeldClaim, value: by
     await process.client.commit([held.compare()], [Put("offset", value, lease=NO_LEASE)])
 
 
-async def test_one_holds_and_the_others_follow_in_order(store: CoordinationStore, store_factory: Factory) -> None:
+async def test_waiters_acquire_in_order(store: CoordinationStore, store_factory: Factory) -> None:
     order: list[tuple[int, int]] = []
 
     async def contend(process: Process[CoordinationStore], number: int) -> None:
@@ -79,7 +79,7 @@ async def length_is(store: CoordinationStore, length: int) -> bool:
     return await store.count("claims/orders/") == length
 
 
-async def test_a_lost_lease_and_an_unseated_holder_are_told_and_refused(
+async def test_lease_loss_and_unseat_notify_and_fence_the_holder(
     store: CoordinationStore, store_factory: Factory
 ) -> None:
     async with two(store_factory) as (a, b):
@@ -104,7 +104,7 @@ async def test_a_lost_lease_and_an_unseated_holder_are_told_and_refused(
         assert await keys(store) == []
 
 
-async def test_a_claim_under_the_callers_lease_leaves_it(store: CoordinationStore, store_factory: Factory) -> None:
+async def test_claim_does_not_revoke_a_supplied_lease(store: CoordinationStore, store_factory: Factory) -> None:
     async with two(store_factory) as (a, b):
         lease = await a.manager.grant(a.client, TTL)
         async with a.claim(lease=lease, value=b"\x00\xff") as held:

@@ -1,4 +1,4 @@
-"""Claims: one holder, in order, known by a token; the loss of one, and its end."""
+"""Claim acquisition, ordering, fencing, loss and release."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ async def test_a_free_claim_is_held_at_once_with_one_transaction(autojump_clock:
         assert a.contributions() == 0
 
 
-async def test_the_next_gets_it_when_the_holder_leaves_in_the_order_of_arrival(
+async def test_release_hands_over_in_fifo_order(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     store = MemoryStore()
@@ -88,7 +88,7 @@ async def test_the_next_gets_it_when_the_holder_leaves_in_the_order_of_arrival(
     assert trio.current_time() == pytest.approx(8.0, abs=0.5)
 
 
-async def test_only_the_one_whose_turn_it_is_calls_the_store(autojump_clock: trio.testing.MockClock) -> None:
+async def test_only_the_next_waiter_calls_the_store(autojump_clock: trio.testing.MockClock) -> None:
     """No thundering herd: with twenty who wait, a hand-over costs one confirmation, one deletion, one revocation."""
     store = MemoryStore()
     calls: list[str] = []
@@ -139,7 +139,7 @@ async def test_the_block_is_entered_only_when_the_store_has_confirmed_it(
         assert trio.current_time() == pytest.approx(gone + 3.0, abs=0.1)
 
 
-async def test_one_claim_has_one_block_at_a_time_and_hold_gives_more(autojump_clock: trio.testing.MockClock) -> None:
+async def test_claim_is_not_reentrant_but_hold_is_reusable(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a:
         claim = a.claim()
@@ -158,7 +158,7 @@ async def test_one_claim_has_one_block_at_a_time_and_hold_gives_more(autojump_cl
             first.check()
 
 
-async def test_claims_of_other_names_are_other_claims(autojump_clock: trio.testing.MockClock) -> None:
+async def test_claims_with_different_names_are_independent(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, a.claim("a") as one, a.claim("a/b") as two, a.claim("ab") as three:
         assert len({one.key, two.key, three.key}) == 3
@@ -171,7 +171,7 @@ async def test_claims_of_other_names_are_other_claims(autojump_clock: trio.testi
 # ---------------------------------------------------------------- try_hold, holder, value, unseat
 
 
-async def test_a_claim_that_is_taken_is_refused_without_waiting_and_without_a_trace(
+async def test_try_hold_fails_without_leaving_a_key(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     store = MemoryStore()
@@ -189,7 +189,7 @@ async def test_a_claim_that_is_taken_is_refused_without_waiting_and_without_a_tr
         now.check()
 
 
-async def test_one_of_two_who_try_at_the_same_moment_gets_it(autojump_clock: trio.testing.MockClock) -> None:
+async def test_exactly_one_concurrent_try_hold_succeeds(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     got: list[str] = []
 
@@ -292,7 +292,7 @@ async def test_a_waiter_may_be_unseated_too(autojump_clock: trio.testing.MockClo
 
 
 @pytest.mark.row("channels:A95")
-async def test_it_is_exclusive_for_as_long_as_it_is_kept(autojump_clock: trio.testing.MockClock) -> None:
+async def test_claim_stays_exclusive_while_renewed(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         async with a.claim() as held:
@@ -306,7 +306,7 @@ async def test_it_is_exclusive_for_as_long_as_it_is_kept(autojump_clock: trio.te
             assert later.token > held.token
 
 
-async def test_a_holder_that_is_cut_off_gives_up_before_the_next_can_have_it(
+async def test_partitioned_holder_stops_before_takeover(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     store = MemoryStore()
@@ -341,7 +341,7 @@ async def test_a_holder_that_is_cut_off_gives_up_before_the_next_can_have_it(
 
 
 @pytest.mark.row("channels:A95")
-async def test_a_holder_that_slept_past_its_ttl_is_told_and_its_write_is_refused(
+async def test_suspended_holder_detects_the_loss_and_is_fenced(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     store = MemoryStore()
@@ -363,7 +363,7 @@ async def test_a_holder_that_slept_past_its_ttl_is_told_and_its_write_is_refused
                         await fenced(b, later, b"in time")
 
 
-async def test_a_body_that_ends_after_a_silent_loss_is_not_taken_for_done(
+async def test_undetected_loss_is_raised_on_exit(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     store = MemoryStore()
@@ -373,7 +373,7 @@ async def test_a_body_that_ends_after_a_silent_loss_is_not_taken_for_done(
                 a.asleep = 2.0 * TTL
 
 
-async def test_what_the_body_raises_leaves_as_it_is(autojump_clock: trio.testing.MockClock) -> None:
+async def test_body_exception_propagates_unchanged(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a:
         error = KeyError("its own")
@@ -392,7 +392,7 @@ async def test_what_the_body_raises_leaves_as_it_is(autojump_clock: trio.testing
         assert scope.cancelled_caught
 
 
-async def test_a_key_that_is_written_by_somebody_else_is_lost_and_does_not_stay(
+async def test_rebound_key_loses_the_claim_and_is_deleted(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     """A put without a lease unbinds a key: it would outlive its lease, and block the claim for ever."""
@@ -418,7 +418,7 @@ async def test_publishing_fails_once_the_claim_is_lost(autojump_clock: trio.test
         assert await keys(store) == []
 
 
-async def test_a_waiter_that_loses_its_lease_is_told(autojump_clock: trio.testing.MockClock) -> None:
+async def test_waiter_raises_when_its_lease_is_lost(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b, a.claim(), trio.open_nursery() as nursery:
 
@@ -437,7 +437,7 @@ async def test_a_waiter_that_loses_its_lease_is_told(autojump_clock: trio.testin
 # ---------------------------------------------------------------- the caller's lease
 
 
-async def test_under_the_callers_lease_the_lease_and_its_handle_stay(autojump_clock: trio.testing.MockClock) -> None:
+async def test_supplied_lease_and_handle_outlive_the_claim(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a:
         lease = await a.manager.grant(a.client, TTL)
@@ -474,7 +474,7 @@ async def test_a_claim_keeps_the_callers_lease_while_it_is_held(autojump_clock: 
         assert isinstance(caught.value.__cause__, LeaseReleased)
 
 
-async def test_one_lease_has_one_place_in_a_queue(autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_lease_can_queue_only_once(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         lease = await a.manager.grant(a.client, TTL)
@@ -491,7 +491,7 @@ async def test_one_lease_has_one_place_in_a_queue(autojump_clock: trio.testing.M
 # ---------------------------------------------------------------- the end of a block
 
 
-async def test_a_release_lets_the_next_in_and_the_body_goes_on(autojump_clock: trio.testing.MockClock) -> None:
+async def test_early_release_hands_over_and_the_body_continues(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b, a.claim() as held:
         await held.release()
@@ -507,7 +507,7 @@ async def test_a_release_lets_the_next_in_and_the_body_goes_on(autojump_clock: t
 
 
 @pytest.mark.parametrize("fault", ["error", "lost_request", "lost_reply"])
-async def test_an_end_that_fails_once_is_made_up_by_the_end_of_the_lease(
+async def test_revoke_cleans_up_after_a_failed_delete(
     fault: str, autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     store = MemoryStore()
@@ -518,7 +518,7 @@ async def test_an_end_that_fails_once_is_made_up_by_the_end_of_the_lease(
     assert caplog.records == []
 
 
-async def test_what_cannot_be_deleted_is_named_in_one_warning_and_goes_with_its_lease(
+async def test_undeletable_key_is_logged_once_and_expires(
     autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     store = MemoryStore()
@@ -537,7 +537,7 @@ async def test_what_cannot_be_deleted_is_named_in_one_warning_and_goes_with_its_
         assert a.contributions() == 0
 
 
-async def test_a_cause_is_warned_of_once_in_half_a_minute(
+async def test_warnings_are_rate_limited_per_cause(
     autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     store = MemoryStore()
@@ -573,13 +573,13 @@ async def test_a_cancelled_block_still_deletes_its_key(autojump_clock: trio.test
 
 
 @pytest.mark.parametrize("name", ["", "/a", "a/", "a//b", "/", 7, None, b"a"])
-async def test_a_name_that_cannot_be_is_refused(name: str, autojump_clock: trio.testing.MockClock) -> None:
+async def test_invalid_name_is_rejected(name: str, autojump_clock: trio.testing.MockClock) -> None:
     async with process(MemoryStore()) as a:
         with pytest.raises(ClaimRefused, match="name"):
             a.claim(name)
 
 
-async def test_a_claim_that_cannot_be_is_refused_when_it_is_made(autojump_clock: trio.testing.MockClock) -> None:
+async def test_constructor_rejects_invalid_arguments(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore(limits=StoreLimits(min_ttl=5, max_value=100))
     async with process(store) as a, process(MemoryStore(), "b") as b:
         lease = await a.manager.grant(a.client, TTL)
@@ -603,7 +603,7 @@ async def test_a_claim_that_cannot_be_is_refused_when_it_is_made(autojump_clock:
             assert (await store.time_to_live(granted)).ttl == CLAIM_TTL
 
 
-async def test_a_store_that_cannot_be_reached_is_said_at_once(autojump_clock: trio.testing.MockClock) -> None:
+async def test_unreachable_store_raises_immediately(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a:
         a.client.faults.next("transact", "error")

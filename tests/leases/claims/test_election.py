@@ -1,4 +1,4 @@
-"""Elections: one leader, known to all by its value and its token."""
+"""Leader election and observation."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def election(process: Process[MemoryClient], name: str = "scheduler") -> Electio
     return Election(process.client, process.manager, process.hub, name, ttl=TTL)
 
 
-async def test_one_leads_and_all_know_who_it_is(autojump_clock: trio.testing.MockClock) -> None:
+async def test_all_clients_see_the_same_leader(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         assert await election(b).leader() is None
@@ -121,7 +121,7 @@ async def test_a_candidacy_may_be_bound_to_the_callers_lease(autojump_clock: tri
         assert await keys(store) == []
 
 
-async def test_a_record_of_a_newer_version_is_refused_and_left(autojump_clock: trio.testing.MockClock) -> None:
+async def test_newer_record_format_is_rejected_and_preserved(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a:
         key = key_of("scheduler", 7)

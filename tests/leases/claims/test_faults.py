@@ -1,5 +1,4 @@
-"""Claims while things go wrong: cancellation at every point, replies that are lost or late, watches that break, and any
-mixture of them."""
+"""Claims under cancellation, lost and late replies, and broken watches."""
 
 from __future__ import annotations
 
@@ -60,7 +59,7 @@ async def acquire_and_cancel(claim: Claim, *, step: int, wait: bool) -> bool:
 @pytest.mark.parametrize("slow", ["slow", "slow_reply", None])
 @pytest.mark.parametrize("lease", ["own", "the caller's"])
 @pytest.mark.parametrize("way", ["free", "wait", "try"])
-def test_cancelled_at_any_point_it_leaves_nothing(
+def test_cancellation_at_any_step_leaks_nothing(
     way: Literal["free", "wait", "try"], lease: str, slow: Literal["slow", "slow_reply"] | None
 ) -> None:
     """With *slow* it is cancelled before the effect of a call, with *slow_reply* after it."""
@@ -110,7 +109,7 @@ def test_cancelled_at_any_point_it_leaves_nothing(
 @pytest.mark.parametrize(
     ("fault", "delay"), [("lost_reply", 0.1), ("lost_request", 0.1), ("late", 0.01), ("late", 2.0)]
 )
-async def test_an_unknown_creation_is_read_back_before_anything_is_decided(
+async def test_unknown_create_outcome_is_read_back(
     fault: FaultKind, delay: float, lease: str, autojump_clock: trio.testing.MockClock
 ) -> None:
     store = MemoryStore()
@@ -130,7 +129,7 @@ async def test_an_unknown_creation_is_read_back_before_anything_is_decided(
 
 
 @pytest.mark.parametrize("fault", ["lost_reply", "lost_request", "late", "error"])
-async def test_a_store_that_fails_again_and_again_is_asked_until_the_lease_is_lost(
+async def test_retries_continue_until_the_lease_is_lost(
     fault: FaultKind, autojump_clock: trio.testing.MockClock
 ) -> None:
     store = MemoryStore()
@@ -147,7 +146,7 @@ async def test_a_store_that_fails_again_and_again_is_asked_until_the_lease_is_lo
         assert await keys(store) == []
 
 
-async def test_a_waiter_bears_a_store_that_fails_at_its_turn(autojump_clock: trio.testing.MockClock) -> None:
+async def test_waiter_survives_a_store_failure_during_handover(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b, trio.open_nursery() as nursery:
         entered = trio.Event()
@@ -166,7 +165,7 @@ async def test_a_waiter_bears_a_store_that_fails_at_its_turn(autojump_clock: tri
 
 
 @pytest.mark.parametrize("delay", [0.3, 1.0, 10.0])
-async def test_a_creation_that_comes_after_its_contender_left_stands_in_nobodys_way(
+async def test_late_create_does_not_block_other_contenders(
     delay: float, autojump_clock: trio.testing.MockClock
 ) -> None:
     store = MemoryStore()
@@ -185,7 +184,7 @@ async def test_a_creation_that_comes_after_its_contender_left_stands_in_nobodys_
         lease.check()
 
 
-async def test_a_place_that_could_not_be_given_up_is_given_up_later(autojump_clock: trio.testing.MockClock) -> None:
+async def test_failed_release_is_retried_in_the_background(autojump_clock: trio.testing.MockClock) -> None:
     """Its lease is the caller's, and goes on."""
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
@@ -197,7 +196,7 @@ async def test_a_place_that_could_not_be_given_up_is_given_up_later(autojump_clo
                 lease.check()
 
 
-async def test_a_lost_reply_of_a_publication_hides_no_later_one(autojump_clock: trio.testing.MockClock) -> None:
+async def test_lost_publish_reply_does_not_mask_a_later_publish(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, a.claim() as held:
         for fault, delay in (("lost_reply", 0.0), ("lost_request", 0.0), ("late", 1.0)):
@@ -214,7 +213,7 @@ async def test_a_lost_reply_of_a_publication_hides_no_later_one(autojump_clock: 
 # ---------------------------------------------------------------- watches
 
 
-async def test_a_hand_over_that_no_watch_tells_is_found_within_a_ttl(autojump_clock: trio.testing.MockClock) -> None:
+async def test_missed_watch_event_is_detected_within_a_ttl(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b, trio.open_nursery() as nursery:
         entered = trio.Event()
@@ -250,9 +249,7 @@ async def test_a_holder_whose_watch_was_lost_still_learns_that_it_is_unseated(
 
 
 @pytest.mark.parametrize("down", [0.0, 3.0])
-async def test_a_restart_of_the_store_loses_no_claim_and_an_empty_one_loses_all(
-    down: float, autojump_clock: trio.testing.MockClock
-) -> None:
+async def test_claims_survive_a_restart_but_not_data_loss(down: float, autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         async with a.claim() as held:
@@ -374,7 +371,7 @@ class World:
 
 @settings(max_examples=60, deadline=None)
 @given(st.integers(0, 2**32), TROUBLES)
-def test_at_most_one_acts_at_a_time_whatever_happens(seed: int, troubles: list[tuple[str, int, float]]) -> None:
+def test_mutual_exclusion_under_random_faults(seed: int, troubles: list[tuple[str, int, float]]) -> None:
     async def main() -> None:
         world = World(seed)
         async with AsyncExitStack() as stack:

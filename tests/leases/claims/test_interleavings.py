@@ -1,4 +1,4 @@
-"""Claims in many orders of events: one holder at a time, and what is left behind is nothing."""
+"""Mutual exclusion and cleanup under different task schedules."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def hold(claimant: Process[MemoryClient], holding: Holding, tokens: list[i
 
 
 @explored(schedules=30)
-async def test_claimants_hold_one_after_the_other_by_rising_tokens(system: System) -> None:
+async def test_holders_are_serialized_with_increasing_tokens(system: System) -> None:
     store = MemoryStore(seed=0)
     holding: Holding = []
     tokens: list[int] = []
@@ -48,7 +48,7 @@ async def test_claimants_hold_one_after_the_other_by_rising_tokens(system: Syste
 
 
 @explored(schedules=30)
-async def test_who_gives_up_at_the_moment_of_its_turn_holds_up_nobody(system: System) -> None:
+async def test_cancellation_during_handover_blocks_no_waiter(system: System) -> None:
     store = MemoryStore(seed=0)
     holding: Holding = []
     tokens: list[int] = []

@@ -1,4 +1,4 @@
-"""A mutex: one task of all processes at a time, in order, again and again."""
+"""Mutex fairness, reentrancy and fencing."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def test_tasks_of_all_processes_take_turns_in_the_order_of_arrival(
     assert store.state().leases == ()
 
 
-async def test_a_task_that_asks_twice_is_told(autojump_clock: trio.testing.MockClock) -> None:
+async def test_reentering_raises(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a:
         lock = mutex(a)
@@ -64,7 +64,7 @@ async def test_a_task_that_asks_twice_is_told(autojump_clock: trio.testing.MockC
             pass
 
 
-async def test_a_task_that_was_cancelled_while_it_waited_may_ask_again(autojump_clock: trio.testing.MockClock) -> None:
+async def test_canceled_waiter_can_acquire_again(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         lock = mutex(b)
@@ -78,7 +78,7 @@ async def test_a_task_that_was_cancelled_while_it_waited_may_ask_again(autojump_
             pass
 
 
-async def test_what_it_guards_is_fenced(autojump_clock: trio.testing.MockClock) -> None:
+async def test_guard_fences_writes(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
 
     async def write(process: Process[MemoryClient], guard: HeldClaim) -> None:

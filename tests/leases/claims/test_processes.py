@@ -1,4 +1,4 @@
-"""Claims of real processes on a real etcd: stopped, killed, and leaving in peace."""
+"""Claim failover between real processes on etcd."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ async def stored(store: CoordinationStore) -> bytes | None:
 
 
 @pytest.mark.row("channels:A95")
-async def test_it_is_exclusive_and_a_holder_that_was_stopped_cannot_write(etcd_default: EtcdServer) -> None:
+async def test_paused_holder_is_fenced(etcd_default: EtcdServer) -> None:
     async with two(etcd_default, "claim-stopped") as (store, first, second):
         await trio.sleep(3 * TTL)  # the row's own time
         assert second.heard("token") is None
@@ -133,7 +133,7 @@ async def test_it_is_exclusive_and_a_holder_that_was_stopped_cannot_write(etcd_d
         assert await stored(store) == b"second"
 
 
-async def test_after_a_kill_the_next_has_it_when_the_ttl_is_over(etcd_default: EtcdServer) -> None:
+async def test_killed_holder_fails_over_after_the_ttl(etcd_default: EtcdServer) -> None:
     async with two(etcd_default, "claim-killed") as (store, first, second):
         key = first.heard("key")
         first.signal(signal.SIGKILL)
@@ -143,7 +143,7 @@ async def test_after_a_kill_the_next_has_it_when_the_ttl_is_over(etcd_default: E
         assert await second.done("write second") == "done"
 
 
-async def test_who_leaves_in_peace_lets_the_next_in_at_once(etcd_default: EtcdServer) -> None:
+async def test_clean_exit_hands_over_immediately(etcd_default: EtcdServer) -> None:
     async with two(etcd_default, "claim-left") as (store, first, second):
         lease = {item.key: item.lease for item in (await store.range("claims/")).items}[first.heard("key")]
         assert await first.done("leave") == "done"
@@ -155,7 +155,7 @@ async def test_who_leaves_in_peace_lets_the_next_in_at_once(etcd_default: EtcdSe
             await store.time_to_live(lease)
 
 
-async def test_who_is_unseated_is_told_and_the_next_has_it(etcd_default: EtcdServer) -> None:
+async def test_unseat_notifies_the_holder_and_hands_over(etcd_default: EtcdServer) -> None:
     async with two(etcd_default, "claim-unseated") as (store, first, second):
         token = await first.token()
         items = (await store.range("claims/orders/")).items

@@ -1,4 +1,4 @@
-"""The queue of a claim, without a store: who holds, who is next, when to look again, and what its records say."""
+"""Wait queue ordering and the claim record format."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ def order(lease: int, token: int) -> PositionTracker:
 # ---------------------------------------------------------------- places
 
 
-def test_a_key_names_its_lease_in_as_many_digits_as_any() -> None:
+def test_lease_id_in_the_key_has_fixed_width() -> None:
     assert key_of("a/b", 255) == "claims/a/b/00000000000000ff"
     assert key_of("a", 2**63 - 1) == "claims/a/7fffffffffffffff"
 
 
-def test_the_order_is_that_of_creation_and_not_that_of_the_keys() -> None:
+def test_order_follows_creation_revision() -> None:
     queue = contenders(PREFIX, [item(1, 30), item(2, 10), item(3, 20)])
     assert queue == [
         Contender(key_of(NAME, 2), 10, 2),
@@ -64,34 +64,34 @@ def test_the_order_is_that_of_creation_and_not_that_of_the_keys() -> None:
         "claims/orderS/0123456789abcdef",
     ],
 )
-def test_what_is_no_place_in_this_queue_is_passed_over(key: str) -> None:
+def test_unrelated_keys_are_ignored(key: str) -> None:
     assert contenders(PREFIX, [KeyValue(key, b"", 1, 1, 1)]) == []
 
 
 # ---------------------------------------------------------------- where I stand
 
 
-def test_the_lowest_is_the_first_and_others_wait_for_the_one_before_them() -> None:
+def test_lowest_token_holds_and_others_track_their_predecessor() -> None:
     items = shown(item(1, 10), item(2, 11), item(3, 12))
     assert order(1, 10).update(items, 12) == AtHead()
     assert order(2, 11).update(items, 12) == Queued(1, Contender(key_of(NAME, 1), 10, 1))
     assert order(3, 12).update(items, 12) == Queued(2, Contender(key_of(NAME, 2), 11, 2))
 
 
-def test_what_is_older_than_my_key_says_nothing_of_it() -> None:
+def test_view_older_than_own_key_is_inconclusive() -> None:
     mine = order(2, 11)
     assert mine.update(shown(item(1, 10)), 10) == NotYetVisible()
     assert mine.update(shown(item(2, 5)), 10) == NotYetVisible()  # that was a life before
     assert mine.update(shown(item(1, 10)), 11) == Evicted("unseated")
 
 
-def test_a_key_that_was_seen_and_is_not_is_gone_whatever_the_revision_says() -> None:
+def test_previously_seen_key_that_is_missing_is_evicted() -> None:
     mine = order(2, 11)
     assert mine.update(shown(item(2, 11)), 11) == AtHead()
     assert mine.update({}, 1) == Evicted("unseated")  # the store was made anew, and counts anew
 
 
-def test_a_key_that_was_created_anew_is_not_mine() -> None:
+def test_recreated_key_counts_as_evicted() -> None:
     assert order(2, 11).update(shown(item(2, 12)), 12) == Evicted("unseated")
 
 
@@ -100,12 +100,12 @@ def test_a_key_under_another_lease_is_lost(bound: int) -> None:
     assert order(2, 11).update(shown(item(2, 11, bound=bound)), 12) == Evicted("rebound")
 
 
-def test_a_key_before_me_counts_whatever_it_is_bound_to() -> None:
+def test_predecessor_counts_regardless_of_its_lease() -> None:
     mine = order(2, 11).update(shown(item(1, 10, bound=0), item(2, 11)), 12)
     assert mine == Queued(1, Contender(key_of(NAME, 1), 10, 0))
 
 
-def test_it_is_time_to_look_when_the_one_before_me_goes_or_comes_again() -> None:
+def test_predecessor_removal_or_recreation_triggers_an_update() -> None:
     mine, before = order(3, 12), [item(1, 10), item(2, 11)]
     mine.update(shown(*before, item(3, 12)), 12)
     assert not mine.is_affected(shown(*before, item(3, 12), item(4, 13)), 13)
@@ -122,7 +122,7 @@ STEPS = st.lists(st.tuples(st.sampled_from(["join", "leave", "other"]), st.integ
 
 
 @given(STEPS, st.integers(0, 3))
-def test_whoever_asks_when_stirred_knows_all_that_matters(steps: list[Step], lag: int) -> None:
+def test_is_affected_misses_no_relevant_change(steps: list[Step], lag: int) -> None:
     """Each contender is shown old states; one that looks only when it is stirred stands as one that always looks."""
     queue: dict[int, tuple[PositionTracker, PositionTracker]] = {}
     items: dict[str, KeyValue] = {}
@@ -152,7 +152,7 @@ def test_whoever_asks_when_stirred_knows_all_that_matters(steps: list[Step], lag
 # ---------------------------------------------------------------- records
 
 
-def test_a_record_is_read_as_it_was_written() -> None:
+def test_record_round_trip() -> None:
     record = ClaimRecord.new(b"host:1\n\x00\xff")
     assert ClaimRecord.of("store", item(1, 10, value=record.pack())) == record
     assert ClaimRecord.new(b"").nonce != ClaimRecord.new(b"").nonce
@@ -162,7 +162,7 @@ def test_the_first_format_is_a_line_and_the_value() -> None:
     assert ClaimRecord(b"0123456789abcdef", b"host:1").pack() == b"claim/1 0123456789abcdef\nhost:1"
 
 
-def test_a_newer_format_is_refused_with_both_numbers() -> None:
+def test_newer_format_error_reports_both_versions() -> None:
     with pytest.raises(NewerFormat) as caught:
         ClaimRecord.of("store", item(1, 10, value=b"claim/2 0123456789abcdef\nhost:1"))
     assert (caught.value.found, caught.value.known, caught.value.key) == (2, FORMAT, key_of(NAME, 1))
@@ -170,5 +170,5 @@ def test_a_newer_format_is_refused_with_both_numbers() -> None:
 
 
 @pytest.mark.parametrize("value", [b"", b"by hand", b"claim/1 0123\nx", b"claim/x 0123456789abcdef\n"])
-def test_what_is_no_record_is_a_value_that_nobody_knows_for_its_own(value: bytes) -> None:
+def test_headerless_value_has_no_nonce(value: bytes) -> None:
     assert ClaimRecord.of("store", item(1, 10, value=value)) == ClaimRecord(b"", value)

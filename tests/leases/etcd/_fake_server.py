@@ -1,4 +1,4 @@
-"""A peer in place of an etcd: it answers calls over loopback or in memory with what a test gives it, byte for byte."""
+"""A fake etcd that sends scripted bytes over loopback or in-memory streams."""
 
 from __future__ import annotations
 
@@ -68,9 +68,11 @@ def header(revision: int = 1, *, term: int = 2, cluster: int = 7) -> dict[str, s
 
 
 class Peer:
-    """What answers. `behave` is given each request and the stream that it came on, and writes the answer; the
-    connection stays unless it closes it. `requests` are all that came, `connections` how many connections were made,
-    and `open` how many of them are."""
+    """A fake server.
+
+    `behave(request, stream)` writes each response. It records all `requests`, and counts total `connections` and `open`
+    ones.
+    """
 
     def __init__(self, behave: Callable[[Request, trio.abc.Stream], Awaitable[None]]) -> None:
         self.behave = behave
@@ -145,7 +147,7 @@ async def calls_to(*peers: Peer, **settings: float) -> AsyncGenerator[RpcClient,
 
 
 def sending(*answers: bytes | None, then: bytes | None = None) -> Callable[[Request, trio.abc.Stream], Awaitable[None]]:
-    """A behaviour: one of these for each request, and then always `then`. None is silence until the connection ends."""
+    """Return a behavior that sends these responses in order, then always `then`. None hangs until disconnect."""
     left = list(answers)
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:

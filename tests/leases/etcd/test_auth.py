@@ -1,4 +1,4 @@
-"""The login: one at a time, renewed when the store no longer takes the token, and never repeated in vain."""
+"""Authentication: shared logins, token refresh and rejected credentials."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ async def ask(calls: RpcClient, kind: str = "read") -> bytes:
 # ---------------------------------------------------------------- where the password comes from
 
 
-async def test_where_a_password_comes_from(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_password_sources(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = tmp_path / "password"
     for text in ("p\u00e4ss word", "p\u00e4ss word\n", "p\u00e4ss word\r\nmore\n"):
         file.write_bytes(text.encode())
@@ -139,7 +139,7 @@ async def test_a_password_that_cannot_be_read(tmp_path: Path) -> None:
 # ---------------------------------------------------------------- tokens
 
 
-async def test_without_a_user_nobody_logs_in(autojump_clock: object) -> None:
+async def test_no_login_without_credentials(autojump_clock: object) -> None:
     transport = Guarded()
     with pytest.raises(_errors.LoginRefused) as caught:
         await ask(calls_over(transport, None))
@@ -175,9 +175,7 @@ async def test_an_expired_token_is_renewed_once_and_the_calls_repeated(
     assert transport.tokens == ["token.1"] * 2 + ["token.3"] * 2
 
 
-async def test_a_late_word_about_an_old_token_does_no_harm_to_the_new_one(
-    variable: str, autojump_clock: object
-) -> None:
+async def test_stale_rejection_does_not_invalidate_the_new_token(variable: str, autojump_clock: object) -> None:
     transport = Guarded()
     calls = calls_over(transport, variable)
     assert calls.login is not None
@@ -189,7 +187,7 @@ async def test_a_late_word_about_an_old_token_does_no_harm_to_the_new_one(
     assert (old, new, transport.attempts) == ("token.1", "token.2", 2)
 
 
-async def test_a_token_that_is_never_taken_ends_in_a_refusal(variable: str, autojump_clock: object) -> None:
+async def test_persistently_rejected_token_raises_login_refused(variable: str, autojump_clock: object) -> None:
     class Never(Guarded):
         async def call(self, endpoint: Endpoint, path: str, *args: object, **options: object) -> bytes:
             answer = await super().call(endpoint, path, *args, **options)  # type: ignore[arg-type]
@@ -203,9 +201,7 @@ async def test_a_token_that_is_never_taken_ends_in_a_refusal(variable: str, auto
     assert transport.attempts == 4
 
 
-async def test_a_wrong_password_is_refused_and_not_tried_over_and_over(
-    variable: str, autojump_clock: trio.testing.MockClock
-) -> None:
+async def test_wrong_password_is_not_retried_in_a_loop(variable: str, autojump_clock: trio.testing.MockClock) -> None:
     transport = Guarded("another")
     calls = calls_over(transport, variable)
     refused = 0
@@ -244,7 +240,7 @@ async def test_a_password_may_be_replaced_while_the_process_runs(
     assert await ask(calls) == b"ok"
 
 
-async def test_a_store_that_wants_no_login_gets_no_token(variable: str, autojump_clock: object) -> None:
+async def test_no_token_is_sent_when_authentication_is_disabled(variable: str, autojump_clock: object) -> None:
     transport = Guarded()
     transport.enabled = False
     calls = calls_over(transport, variable)
@@ -256,9 +252,7 @@ async def test_a_store_that_wants_no_login_gets_no_token(variable: str, autojump
     assert transport.attempts == 2
 
 
-async def test_a_login_that_is_not_answered_is_no_refusal(
-    variable: str, autojump_clock: trio.testing.MockClock
-) -> None:
+async def test_login_timeout_is_not_a_rejection(variable: str, autojump_clock: trio.testing.MockClock) -> None:
     transport = Guarded()
     transport.login_fails = NotSent("refused")
     calls = calls_over(transport, variable)
@@ -298,7 +292,7 @@ async def test_a_closed_connection_and_an_expired_token_at_once(variable: str, a
     assert transport.attempts == 2
 
 
-async def test_a_cancelled_login_is_done_by_the_next(variable: str, autojump_clock: trio.testing.MockClock) -> None:
+async def test_next_caller_retries_a_canceled_login(variable: str, autojump_clock: trio.testing.MockClock) -> None:
     transport = Guarded()
     calls = calls_over(transport, variable)
     answers: list[bytes] = []

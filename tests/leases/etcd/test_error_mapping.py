@@ -1,4 +1,4 @@
-"""Errors of etcd, as 3.4, 3.5 and 3.6 write them, and what they mean to the caller."""
+"""Mapping of etcd 3.4, 3.5 and 3.6 errors to exceptions."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ MEANT: list[tuple[int, str, type[LeasesError], type[LeasesError]]] = [
 
 
 @pytest.mark.parametrize(("code", "message", "of_a_read", "of_a_write"), MEANT)
-def test_an_error_means_the_same_in_every_shape(
+def test_all_error_body_formats_map_alike(
     code: int, message: str, of_a_read: type[LeasesError], of_a_write: type[LeasesError]
 ) -> None:
     for body in shapes(code, message):
@@ -93,7 +93,7 @@ def test_compacted_and_not_reached_share_a_code() -> None:
 @pytest.mark.parametrize(
     "body", [b"", b"404 page not found\n", b"<html>", b"[1]", b'{"error":7}', b'{"code":"x"}', b"\xff"]
 )
-def test_what_is_no_error_of_etcd(body: bytes) -> None:
+def test_non_etcd_error_responses(body: bytes) -> None:
     assert isinstance(read(body, status=404), NotAStore)
     assert "gateway" in str(read(body, status=404))
     assert isinstance(read(body, status=301), NotAStore)

@@ -1,4 +1,4 @@
-"""The transport by etcd3-py: what its failures say about a call, and that no thread stays behind."""
+"""The etcd3-py transport: failure classification and thread cleanup."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ def clock(mock_clock: trio.testing.MockClock) -> trio.testing.MockClock:
 # ---------------------------------------------------------------- what is sent
 
 
-async def test_calls_follow_each_other_on_one_connection() -> None:
+async def test_sequential_requests_share_a_connection() -> None:
     peer = Peer(sending(answer(b"one"), chunked(b"t", b"wo"), answer(b"")))
     async with talking(peer) as client:
         assert await client.call(body=b'{"key":"YQ=="}', token="secret.1") == b"one"
@@ -137,7 +137,7 @@ async def test_calls_follow_each_other_on_one_connection() -> None:
     assert peer.connections == 1
 
 
-async def test_an_address_of_ipv6() -> None:
+async def test_ipv6_address() -> None:
     peer = Peer(sending(then=answer(b"ok")))
     async with trio.open_nursery() as nursery:
         listeners = await nursery.start(partial(trio.serve_tcp, peer.serve, 0, host="::1"))
@@ -148,7 +148,7 @@ async def test_an_address_of_ipv6() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_the_environment_has_no_say(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+async def test_environment_settings_are_ignored(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     netrc = tmp_path / "netrc"
     netrc.write_text("machine 127.0.0.1 login somebody password secret\n")
     for name in ("HTTP_PROXY", "http_proxy", "ALL_PROXY"):
@@ -162,7 +162,7 @@ async def test_the_environment_has_no_say(monkeypatch: pytest.MonkeyPatch, tmp_p
         assert not {"authorization", "cookie"} & set(request.headers)
 
 
-async def test_a_token_that_http_does_not_allow_is_not_sent() -> None:
+async def test_invalid_token_is_not_sent() -> None:
     peer = Peer(sending(then=answer(b"ok")))
     async with talking(peer) as client:
         for token in ("se\r\ncret", "\N{SNOWMAN}cret"):
@@ -176,7 +176,7 @@ async def test_a_token_that_http_does_not_allow_is_not_sent() -> None:
 # ---------------------------------------------------------------- answers
 
 
-async def test_an_answer_that_is_no_success_is_given_as_it_is() -> None:
+async def test_error_response_is_passed_through() -> None:
     body = b'{"code":16,"message":"etcdserver: invalid auth token"}'  # of etcd 3.6
     elsewhere = answer(b"", "307 Temporary Redirect", "Location: /v3/elsewhere")
     peer = Peer(sending(answer(body, "401 Unauthorized"), elsewhere, answer(b"ok")))
@@ -203,7 +203,7 @@ async def test_an_answer_that_is_no_success_is_given_as_it_is() -> None:
         (b"HTTP/1.1 102 Processing\r\n\r\n" + answer(b"ok"), "not valid HTTP"),
     ],
 )
-async def test_an_answer_that_is_cut_or_broken_leaves_the_outcome_open(data: bytes, problem: str) -> None:
+async def test_truncated_or_malformed_response_has_unknown_outcome(data: bytes, problem: str) -> None:
     async with talking(sending_and_closing(data)) as client:
         error = await client.fails()
         assert isinstance(error, SentUnanswered)
@@ -215,7 +215,7 @@ async def test_an_answer_that_is_cut_or_broken_leaves_the_outcome_open(data: byt
 @pytest.mark.parametrize(
     "data", [b"-ERR unknown command\r\n", b"\x00\x00\x06\x04\x00\x00\x00\x00\x00\n", b"SSH-2.0-x\r\n"]
 )
-async def test_what_speaks_no_http_is_no_store(data: bytes) -> None:
+async def test_non_http_server_is_not_a_store(data: bytes) -> None:
     for peer in (sending_and_closing(data), Peer(sending(data))):
         async with talking(peer) as client:
             error = await client.fails()
@@ -224,7 +224,7 @@ async def test_what_speaks_no_http_is_no_store(data: bytes) -> None:
             assert error.error.endpoint == str(client.endpoint)
 
 
-async def test_garbage_after_proper_answers_is_not_taken_for_another_program() -> None:
+async def test_garbage_after_valid_responses_is_not_a_wrong_server() -> None:
     async with talking(Peer(sending(answer(b"one"), b"garbage\r\n\r\n"))) as client:
         await client.call()
         error = await client.fails()
@@ -233,7 +233,7 @@ async def test_garbage_after_proper_answers_is_not_taken_for_another_program() -
         assert not error.reused
 
 
-async def test_answers_are_bounded() -> None:
+async def test_response_size_is_bounded() -> None:
     long = [answer(b"x" * 101), chunked(b"x" * 60, b"x" * 41), b"HTTP/1.0 200 OK\r\n\r\n" + b"x" * 101]
     async with talking(Peer(sending(*long, answer(b"x" * 100))), Etcd3Py(max_response_size=100)) as client:
         for _ in long:
@@ -243,7 +243,7 @@ async def test_answers_are_bounded() -> None:
         assert await client.call() == b"x" * 100
 
 
-async def test_the_body_of_an_error_is_cut_at_its_limit() -> None:
+async def test_error_body_is_truncated() -> None:
     async with talking(Peer(sending(then=answer(b"e" * (MAX_ERROR_SIZE + 1), "500 Internal Server Error")))) as client:
         for opening in (client.call, client.stream().__aenter__):
             with pytest.raises(HttpStatusError) as caught:
@@ -259,7 +259,7 @@ async def test_the_body_of_an_error_is_cut_at_its_limit() -> None:
         answer(b"last") + answer(b"what nobody asked for"),
     ],
 )
-async def test_a_connection_that_ends_with_its_answer_is_not_used_again(data: bytes) -> None:
+async def test_connection_closed_by_its_response_is_not_reused(data: bytes) -> None:
     peer = Peer(sending(then=data))  # and stays open on the other side
     async with talking(peer) as client:
         for number in (1, 2):
@@ -267,7 +267,7 @@ async def test_a_connection_that_ends_with_its_answer_is_not_used_again(data: by
             assert peer.connections == number
 
 
-async def test_a_kept_connection_that_the_server_has_closed() -> None:
+async def test_pooled_connection_closed_by_the_server() -> None:
     async def behave(request: object, stream: trio.abc.Stream) -> None:
         if len(peer.requests) != 2:
             await stream.send_all(answer(b"ok"))
@@ -299,7 +299,7 @@ async def test_a_refused_connection_was_not_sent() -> None:
 # ---------------------------------------------------------------- threads
 
 
-async def test_a_call_that_is_not_answered_in_time(clock: trio.testing.MockClock) -> None:
+async def test_response_timeout(clock: trio.testing.MockClock) -> None:
     async def drip(request: object, stream: trio.abc.Stream) -> None:
         await stream.send_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n")
         while True:
@@ -322,7 +322,7 @@ async def test_a_call_that_is_not_answered_in_time(clock: trio.testing.MockClock
             await eventually(lambda peer=peer: peer.open == 0)
 
 
-async def test_a_call_that_has_left_in_part(clock: trio.testing.MockClock) -> None:
+async def test_partially_sent_request(clock: trio.testing.MockClock) -> None:
     with socket.create_server(("127.0.0.1", 0)) as deaf:
         async with client(Endpoint("127.0.0.1", deaf.getsockname()[1])) as talker, trio.open_nursery() as nursery:
 
@@ -335,7 +335,7 @@ async def test_a_call_that_has_left_in_part(clock: trio.testing.MockClock) -> No
             clock.jump(60)
 
 
-async def test_calls_of_a_class_never_wait_for_those_of_another(clock: trio.testing.MockClock) -> None:
+async def test_call_kinds_do_not_block_each_other(clock: trio.testing.MockClock) -> None:
     peer = Peer(sending(None, then=answer(b"ok")))
     async with talking(peer, Etcd3Py(limits={"write": 1})) as client, trio.open_nursery() as nursery:
         nursery.start_soon(partial(client.fails, kind="write", within=60))
@@ -362,7 +362,7 @@ async def test_cancelled_calls_keep_no_thread_and_no_connection() -> None:
         assert await client.call() == b"ok"
 
 
-async def test_closing_ends_what_is_under_way() -> None:
+async def test_close_fails_requests_in_flight() -> None:
     peer = Peer(sending(then=chunked(b"first", end=False)))
     async with talking(peer) as client, trio.open_nursery() as nursery:
         received = trio.Event()
@@ -388,7 +388,7 @@ async def test_closing_ends_what_is_under_way() -> None:
         assert peer.connections == 2
 
 
-async def test_opening_and_closing_leaves_nothing_behind() -> None:
+async def test_open_and_close_leak_nothing() -> None:
     peer = Peer(sending())
 
     async def once(endpoint: Endpoint) -> None:
@@ -440,7 +440,7 @@ async def test_a_cancelled_receive_loses_nothing() -> None:
 
 
 @pytest.mark.parametrize("data", [chunked(b"one", end=False), answer(b"one more")[:-5]])
-async def test_an_answer_without_an_end_that_breaks_while_nobody_receives(data: bytes) -> None:
+async def test_stream_breaks_between_receives(data: bytes) -> None:
     go = trio.Event()
 
     async def behave(request: object, stream: trio.abc.Stream) -> None:

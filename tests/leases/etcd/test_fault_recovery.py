@@ -1,4 +1,4 @@
-"""What happens to stores on etcd in the field, and was met once: each test is the shortest form of a fault that was."""
+"""Regression tests for etcd failure recovery."""
 
 from __future__ import annotations
 
@@ -104,9 +104,7 @@ async def test_connections_that_died_silently_cost_one_call(rpc: str | None, etc
 
 
 @RPC
-async def test_a_store_that_is_left_by_a_cancellation_closes_all_connections(
-    rpc: str | None, etcd_default: EtcdServer
-) -> None:
+async def test_canceled_store_block_closes_all_connections(rpc: str | None, etcd_default: EtcdServer) -> None:
     between = Forgetful(etcd_default.port)
     async with serving(between.serve) as endpoint:
         with trio.CancelScope() as scope:
@@ -122,7 +120,7 @@ async def test_a_store_that_is_left_by_a_cancellation_closes_all_connections(
                 await trio.sleep(0.01)
 
 
-async def test_a_store_that_is_closed_while_it_opens(etcd_default: EtcdServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_store_closed_during_open(etcd_default: EtcdServer, monkeypatch: pytest.MonkeyPatch) -> None:
     store = EtcdStore(etcd_default.url("closed", rpc="gateway"))
     status = store.status
 
@@ -139,7 +137,7 @@ async def test_a_store_that_is_closed_while_it_opens(etcd_default: EtcdServer, m
 
 
 @pytest.mark.parametrize("call", ["get", "keep_alive", "watch"])
-async def test_an_endpoint_that_is_another_program_stops_nothing(call: str, etcd_default: EtcdServer) -> None:
+async def test_non_etcd_endpoint_is_skipped(call: str, etcd_default: EtcdServer) -> None:
     async def stranger(stream: trio.SocketStream) -> None:
         while await stream.receive_some():
             await stream.send_all(answer(b"not found", "404 Not Found"))
@@ -161,7 +159,7 @@ async def test_an_endpoint_that_is_another_program_stops_nothing(call: str, etcd
                     pass
 
 
-async def test_a_user_who_may_not_ask_for_the_version_gets_in(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_store_opens_without_permission_to_read_the_version(monkeypatch: pytest.MonkeyPatch) -> None:
     """Since 3.6 only an administrator may."""
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:
@@ -225,7 +223,7 @@ class Full:
 
 
 @pytest.mark.parametrize("kind", ["claim", "member"])
-async def test_what_was_refused_and_done_is_taken_back(
+async def test_write_applied_despite_store_full_is_rolled_back(
     kind: str, autojump_clock: object, caplog: pytest.LogCaptureFixture
 ) -> None:
     store: Any = Full(MemoryStore())
@@ -241,7 +239,7 @@ async def test_what_was_refused_and_done_is_taken_back(
         assert caplog.records == []
 
 
-async def test_a_view_of_more_than_one_answer_may_have(autojump_clock: object) -> None:
+async def test_view_larger_than_the_response_limit(autojump_clock: object) -> None:
     store = MemoryStore()
     client = store.client("one")
     for number in range(8):

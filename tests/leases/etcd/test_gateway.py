@@ -1,4 +1,4 @@
-"""Connections that are kept: which are used again, which are not, how many there are, and TLS."""
+"""The native transport: connection pooling, limits and TLS."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def over_memory(peer: Peer, **options: int) -> AsyncGenerator[Gateway, Non
         nursery.cancel_scope.cancel()
 
 
-async def test_a_connection_is_used_again() -> None:
+async def test_connections_are_reused() -> None:
     peer = Peer(sending(then=answer(b"ok")))
     async with over_memory(peer) as gateway:
         for _ in range(5):
@@ -93,7 +93,7 @@ async def test_a_call_that_is_not_answered_in_time_was_sent(autojump_clock: trio
         await eventually(lambda: peer.open == 0)  # its connection was closed
 
 
-async def test_a_cancelled_call_closes_its_connection_and_frees_its_place(
+async def test_canceled_call_closes_its_connection_and_frees_its_slot(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     peer = Peer(sending(None, then=answer(b"ok")))
@@ -120,7 +120,7 @@ async def test_an_error_answer_keeps_the_connection_and_a_broken_one_does_not() 
         assert peer.connections == 2
 
 
-async def test_a_reset_leaves_no_connection_to_be_used_again() -> None:
+async def test_reset_discards_pooled_connections() -> None:
     go = trio.Event()
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:
@@ -181,7 +181,7 @@ async def test_a_refused_connection_was_not_sent_and_costs_no_time() -> None:
     assert trio.current_time() - started < 1
 
 
-async def test_a_connection_that_is_not_made_in_time(autojump_clock: trio.testing.MockClock) -> None:
+async def test_connect_timeout(autojump_clock: trio.testing.MockClock) -> None:
     async def never(endpoint: Endpoint) -> trio.abc.Stream:
         await trio.sleep_forever()
         raise AssertionError
@@ -191,7 +191,7 @@ async def test_a_connection_that_is_not_made_in_time(autojump_clock: trio.testin
     assert trio.current_time() == pytest.approx(3)
 
 
-async def test_a_closed_gateway_ends_its_calls_and_takes_none() -> None:
+async def test_closed_gateway_fails_current_and_new_calls() -> None:
     peer = Peer(sending(chunked(b"first", end=False)))
     async with over_memory(peer) as gateway:
 
@@ -238,7 +238,7 @@ async def test_streams_have_connections_of_their_own_and_are_bounded(autojump_cl
         await eventually(lambda: peer.open == 1)
 
 
-async def test_opening_and_closing_leaves_nothing_behind() -> None:
+async def test_open_and_close_leak_nothing() -> None:
     peer = Peer(sending(then=answer(b"ok")))
 
     async def once() -> None:
@@ -338,7 +338,7 @@ async def test_client_certificates(certificates: Certificates) -> None:
     assert len(peer.requests) == 1
 
 
-async def test_no_tls_on_the_other_side(certificates: Certificates) -> None:
+async def test_server_without_tls(certificates: Certificates) -> None:
     async def deaf(stream: trio.abc.Stream) -> None:
         await stream.receive_some()
         await stream.aclose()
@@ -356,7 +356,7 @@ async def test_no_tls_on_the_other_side(certificates: Certificates) -> None:
             nursery.cancel_scope.cancel()
 
 
-async def test_files_that_are_no_certificates(certificates: Certificates, tmp_path: Path) -> None:
+async def test_invalid_certificate_files(certificates: Certificates, tmp_path: Path) -> None:
     pair, other = certificates.client(), certificates.client("other")
     nonsense = str(tmp_path / "nonsense")
     await trio.Path(nonsense).write_text("nonsense")
@@ -421,5 +421,5 @@ async def test_tls_of_a_real_server(binary: Binary, certificates: Certificates) 
         await gateway.aclose()
 
 
-async def test_tls_to_a_real_server_without(etcd_default: EtcdServer, certificates: Certificates) -> None:
+async def test_tls_to_a_real_plaintext_server(etcd_default: EtcdServer, certificates: Certificates) -> None:
     await refused(Endpoint("127.0.0.1", etcd_default.port, tls=True), TlsFiles(str(certificates.ca)))

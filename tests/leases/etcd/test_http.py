@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection, against peers that answer well, badly, late, or not at all."""
+"""HTTP/1.1 handling of valid, malformed, slow and missing responses."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def raw(data: bytes, *, close: bool = True, **options: int) -> Exception |
             return error
 
 
-async def test_calls_follow_each_other_on_one_connection() -> None:
+async def test_sequential_requests_share_a_connection() -> None:
     peer = Peer(sending(answer(b"one"), chunked(b"t", b"wo"), answer(b"")))
     async with connected(peer) as connection:
         assert await connection.call("/v3/kv/range", b'{"key":"YQ=="}', "secret.1") == b"one"
@@ -85,7 +85,7 @@ async def test_an_error_keeps_the_connection() -> None:
         assert await connection.call("/v3/kv/put", b"{}", None) == b"ok"
 
 
-async def test_a_dripping_answer_is_put_together() -> None:
+async def test_fragmented_response_is_reassembled() -> None:
     async def behave(request: object, stream: trio.abc.Stream) -> None:
         for byte in b"HTTP/1.1 100 Continue\r\n\r\n" + chunked(b"a" * 20, b"b"):
             await stream.send_all(bytes([byte]))
@@ -109,7 +109,7 @@ async def test_a_dripping_answer_is_put_together() -> None:
         (b"HTTP/1.1 102 Processing\r\n\r\n" * 20, "not valid HTTP"),
     ],
 )
-async def test_an_answer_that_is_cut_or_broken_leaves_the_outcome_open(data: bytes, problem: str) -> None:
+async def test_truncated_or_malformed_response_has_unknown_outcome(data: bytes, problem: str) -> None:
     error = await raw(data, close=len(data) < 1000)
     assert isinstance(error, SentUnanswered)
     assert problem in error.problem
@@ -120,7 +120,7 @@ async def test_an_answer_that_is_cut_or_broken_leaves_the_outcome_open(data: byt
 @pytest.mark.parametrize(
     "data", [b"-ERR unknown command\r\n", b"\x00\x00\x06\x04\x00\x00\x00\x00\x00", b"SSH-2.0-x\r\n"]
 )
-async def test_what_speaks_no_http_is_no_store(data: bytes) -> None:
+async def test_non_http_server_is_not_a_store(data: bytes) -> None:
     for close in (True, False):
         error = await raw(data + b"\n" * 20, close=close)
         assert isinstance(error, SentUnanswered)
@@ -128,7 +128,7 @@ async def test_what_speaks_no_http_is_no_store(data: bytes) -> None:
         assert error.error.endpoint == "etcd.test:2379"
 
 
-async def test_answers_are_bounded() -> None:
+async def test_response_size_is_bounded() -> None:
     for data in (answer(b"x" * 101), chunked(b"x" * 60, b"x" * 41)):
         error = await raw(data, close=False, max_response_size=100)
         assert isinstance(error, ResponseTooLarge)
@@ -136,7 +136,7 @@ async def test_answers_are_bounded() -> None:
     assert await raw(answer(b"x" * 100), close=False, max_response_size=100) == b"x" * 100
 
 
-async def test_the_body_of_an_error_is_cut_at_its_limit() -> None:
+async def test_error_body_is_truncated() -> None:
     error = await raw(answer(b"e" * (MAX_ERROR_SIZE + 1), "500 Internal Server Error"), close=False)
     assert isinstance(error, HttpStatusError)
     assert error.body == b"e" * MAX_ERROR_SIZE
@@ -150,7 +150,7 @@ async def test_the_body_of_an_error_is_cut_at_its_limit() -> None:
         answer(b"last") + b"HTTP/1.1 200 OK\r\n",  # more than was asked for
     ],
 )
-async def test_a_connection_that_ends_with_its_answer_is_not_used_again(data: bytes) -> None:
+async def test_connection_closed_by_its_response_is_not_reused(data: bytes) -> None:
     async def behave(request: object, stream: trio.abc.Stream) -> None:
         await stream.send_all(data)
         await stream.aclose()
@@ -160,7 +160,7 @@ async def test_a_connection_that_ends_with_its_answer_is_not_used_again(data: by
         assert not connection.reusable
 
 
-async def test_a_second_call_on_a_closed_connection_is_known_as_such() -> None:
+async def test_failure_on_a_reused_connection_is_flagged() -> None:
     async with connected(Peer(sending(answer(b"one"), b""))) as connection:
         await connection.call("/v3/x", b"{}", None)
         await connection._stream.aclose()
@@ -170,7 +170,7 @@ async def test_a_second_call_on_a_closed_connection_is_known_as_such() -> None:
         assert caught.value.error is None
 
 
-async def test_garbage_after_proper_answers_is_not_taken_for_another_program() -> None:
+async def test_garbage_after_valid_responses_is_not_a_wrong_server() -> None:
     async with connected(Peer(sending(answer(b"one"), b"garbage\r\n\r\n"))) as connection:
         await connection.call("/v3/x", b"{}", None)
         with pytest.raises(SentUnanswered) as caught:
@@ -179,7 +179,7 @@ async def test_garbage_after_proper_answers_is_not_taken_for_another_program() -
         assert not caught.value.reused
 
 
-async def test_a_token_that_http_does_not_allow_is_not_sent() -> None:
+async def test_invalid_token_is_not_sent() -> None:
     peer = Peer(sending(answer(b"one")))
     async with connected(peer) as connection:
         with pytest.raises(NotSent) as caught:
@@ -199,7 +199,7 @@ async def test_a_cancelled_call_leaves_the_connection_unusable(autojump_clock: t
         assert not connection.reusable
 
 
-async def test_an_answer_without_an_end_is_received_piece_by_piece() -> None:
+async def test_streaming_response_is_received_incrementally() -> None:
     go = trio.Event()
 
     async def behave(request: object, stream: trio.abc.Stream) -> None:
@@ -219,7 +219,7 @@ async def test_an_answer_without_an_end_is_received_piece_by_piece() -> None:
         assert await connection.receive() == b""
 
 
-async def test_an_answer_without_an_end_that_breaks() -> None:
+async def test_broken_streaming_response() -> None:
     async def behave(request: object, stream: trio.abc.Stream) -> None:
         await stream.send_all(chunked(b"one", end=False))
         await stream.aclose()
@@ -231,7 +231,7 @@ async def test_an_answer_without_an_end_that_breaks() -> None:
             await connection.receive()
 
 
-async def test_an_answer_without_an_end_may_be_refused() -> None:
+async def test_streaming_request_can_be_rejected() -> None:
     async with connected(Peer(sending(answer(b"no", "403 Forbidden")))) as connection:
         with pytest.raises(HttpStatusError) as caught:
             await connection.open("/v3/watch", b"{}", None)
@@ -256,9 +256,7 @@ OBJECTS = st.lists(
 
 
 @hypothesis.given(OBJECTS, st.sampled_from(["\n", "", " ", "\n\n", "\r\n"]), st.lists(st.integers(1, 30)))
-def test_objects_are_found_wherever_the_pieces_end(
-    objects: list[dict[str, object]], seam: str, cuts: list[int]
-) -> None:
+def test_objects_are_split_at_any_chunk_boundary(objects: list[dict[str, object]], seam: str, cuts: list[int]) -> None:
     data = seam.join(json.dumps(one) for one in objects).encode() + seam.encode()
     splitter, found, at = JsonSplitter(1 << 20), list[bytes](), 0
     for cut in [*cuts, len(data)]:
@@ -269,7 +267,7 @@ def test_objects_are_found_wherever_the_pieces_end(
 
 
 @pytest.mark.parametrize("split", [split_objects, lambda data: JsonSplitter(100).feed(data)])
-def test_what_is_no_object_is_refused(split: Callable[[bytes], list[bytes]]) -> None:
+def test_non_object_json_is_rejected(split: Callable[[bytes], list[bytes]]) -> None:
     for data in (b"nonsense\n", b'[{"a":1}]\n', b'{"a":1}}{{"b":2}\n'):
         with pytest.raises(InvalidJsonStream):
             split(data)

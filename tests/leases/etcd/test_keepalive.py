@@ -1,4 +1,4 @@
-"""Keeping leases alive in batches: what is asked, what counts as an answer, and what it costs."""
+"""Batched lease renewal and quorum confirmation on etcd."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ async def keep(calls: RpcClient, ids: Sequence[int]) -> dict[int, float]:
 
 
 @hypothesis.given(st.lists(st.integers(1, 2**63 - 1), unique=True, max_size=200))
-def test_no_body_is_too_long_and_no_lease_is_forgotten(ids: list[int]) -> None:
+def test_request_bodies_are_bounded_and_cover_all_leases(ids: list[int]) -> None:
     made = list(bodies(ids))
     assert all(0 < len(body) <= 512 for _, body in made)
     assert [json.loads(part + b"}")["ID"] for _, body in made for part in body.split(b"}")[:-1]] == ids
@@ -105,7 +105,7 @@ def test_no_body_is_too_long_and_no_lease_is_forgotten(ids: list[int]) -> None:
         assert len(body) + len(following.partition(b"}")[0]) + 1 > BODY_LIMIT  # as few as can be
 
 
-async def test_many_leases_few_calls_and_one_proof(autojump_clock: trio.testing.MockClock) -> None:
+async def test_renewals_are_batched_with_one_quorum_read(autojump_clock: trio.testing.MockClock) -> None:
     lessor = Lessor()
     async with kept_by(lessor) as calls:
         assert await keep(calls, LEASES) == dict.fromkeys(LEASES, 10.0)
@@ -132,7 +132,7 @@ async def test_bodies_in_flight_are_bounded(autojump_clock: trio.testing.MockClo
 # ---------------------------------------------------------------- what counts
 
 
-async def test_a_lease_that_is_not_there_is_gone(autojump_clock: object) -> None:
+async def test_missing_lease_is_reported_as_gone(autojump_clock: object) -> None:
     lessor = Lessor(LEASES[:3])
     lessor.leases[LEASES[1]] = -1  # some say so
     async with kept_by(lessor) as calls:
@@ -179,7 +179,7 @@ async def test_renewals_without_a_quorum_do_not_count(autojump_clock: trio.testi
     assert whole.bodies == [LEASES[:2]]
 
 
-async def test_a_member_that_is_paused_does_not_use_up_a_short_time(autojump_clock: trio.testing.MockClock) -> None:
+async def test_paused_member_does_not_consume_a_short_deadline(autojump_clock: trio.testing.MockClock) -> None:
     paused, whole = Lessor(), Lessor()
 
     async def silent(request: Request, stream: trio.abc.Stream) -> None:
@@ -195,7 +195,7 @@ async def test_a_member_that_is_paused_does_not_use_up_a_short_time(autojump_clo
         assert trio.current_time() - started < 0.2  # the next goes where the answer came from
 
 
-async def test_renewals_of_another_term_than_the_proof_do_not_count(autojump_clock: object) -> None:
+async def test_renewals_from_another_raft_term_are_ignored(autojump_clock: object) -> None:
     lessor = Lessor()
 
     async def behave(request: Request, stream: trio.abc.Stream) -> None:
@@ -210,7 +210,7 @@ async def test_renewals_of_another_term_than_the_proof_do_not_count(autojump_clo
         assert await keep(calls, LEASES[:2]) == dict.fromkeys(LEASES[:2], 10)
 
 
-async def test_what_was_answered_before_an_error_counts(autojump_clock: object) -> None:
+async def test_results_before_a_stream_error_count(autojump_clock: object) -> None:
     lessor = Lessor()
     lessor.error_after = 2
     async with kept_by(lessor) as calls:
@@ -226,7 +226,7 @@ async def test_what_was_answered_before_an_error_counts(autojump_clock: object) 
 
 
 @pytest.mark.row("channels:A83")
-async def test_the_answer_for_another_lease_has_the_connection_opened_anew(autojump_clock: object) -> None:
+async def test_mismatched_lease_id_resets_the_connection(autojump_clock: object) -> None:
     lessor = Lessor()
     async with kept_by(lessor) as calls:
         assert await keep(calls, LEASES[:3]) == dict.fromkeys(LEASES[:3], 10)
@@ -242,7 +242,7 @@ async def test_the_answer_for_another_lease_has_the_connection_opened_anew(autoj
         assert {request.connection for request in lessor.peer.requests[-2:]} == {1}
 
 
-async def test_a_mismatch_in_one_body_leaves_the_others_be(autojump_clock: object) -> None:
+async def test_mismatch_in_one_request_does_not_affect_others(autojump_clock: object) -> None:
     lessor = Lessor()
     lessor.rename = {LEASES[0]: LEASES[1]}  # an id that was asked for, answered twice
     async with kept_by(lessor) as calls:
@@ -264,7 +264,7 @@ async def test_garbage_in_place_of_renewals(body: bytes, autojump_clock: object)
             await keep(calls, LEASES[:2])
 
 
-async def test_cancelling_ends_it_at_once(autojump_clock: trio.testing.MockClock) -> None:
+async def test_cancellation_is_immediate(autojump_clock: trio.testing.MockClock) -> None:
     lessor = Lessor()
     lessor.quorum = False
     async with kept_by(lessor) as calls:
@@ -324,7 +324,7 @@ async def test_leases_are_kept_alive_by_a_server_that_is_full() -> None:
             assert await keep(calls, ids) == dict.fromkeys(ids, 60.0)
 
 
-async def test_a_member_that_is_cut_off_keeps_nothing_alive() -> None:
+async def test_partitioned_member_renews_nothing() -> None:
     with EtcdCluster(3) as cluster:
         ids = await granted(cluster.members[0], 60, 2)
         leader = await cluster.leader()
@@ -352,7 +352,7 @@ async def test_a_member_that_is_cut_off_keeps_nothing_alive() -> None:
             await eventually(kept, within=20)
 
 
-async def test_opening_and_closing_leaves_nothing_behind(etcd_default: EtcdServer) -> None:
+async def test_open_and_close_leak_nothing(etcd_default: EtcdServer) -> None:
     ids = await granted(etcd_default, 60, 25)
 
     async def once() -> None:

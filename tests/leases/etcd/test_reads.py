@@ -1,6 +1,6 @@
-"""Reads of the store on etcd: what is sent for them, that they show one moment, and that they may be given up.
+"""Snapshot consistency and cancellation of etcd reads.
 
-etcd 3.5.0 to 3.5.6 can crash if the caller of a transaction that only reads goes away, so none is sent as such.
+etcd 3.5.0 to 3.5.6 can crash if a client disconnects during a read-only transaction, so the store must not send one.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ async def test_reads_are_answered_as_in_any_transaction(store: EtcdStore) -> Non
 # ---------------------------------------------------------------- one moment
 
 
-async def test_a_page_and_its_count_are_of_one_moment(store: EtcdStore, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_page_and_count_share_a_revision(store: EtcdStore, monkeypatch: pytest.MonkeyPatch) -> None:
     sent = Sent(monkeypatch)
 
     async def meanwhile(body: dict[str, object]) -> None:
@@ -154,7 +154,7 @@ async def test_a_page_and_its_count_are_of_one_moment(store: EtcdStore, monkeypa
 
 
 @pytest.mark.parametrize("named", [False, True])
-async def test_a_moment_that_is_compacted_meanwhile(
+async def test_compaction_between_page_and_count(
     store: EtcdStore, monkeypatch: pytest.MonkeyPatch, named: bool
 ) -> None:
     sent = Sent(monkeypatch)
@@ -176,7 +176,7 @@ async def test_a_moment_that_is_compacted_meanwhile(
     assert sent.paths == [RANGE] * 3, "the status, the page, its count"
 
 
-async def test_a_page_and_its_count_have_one_limit_of_time(
+async def test_page_and_count_share_a_timeout(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
 ) -> None:
     pause = 0.0
@@ -201,7 +201,7 @@ async def test_a_page_and_its_count_have_one_limit_of_time(
 # ---------------------------------------------------------------- given up
 
 
-async def test_reads_that_are_given_up_at_any_moment_do_not_end_a_server() -> None:
+async def test_canceled_reads_do_not_crash_the_server() -> None:
     calls: list[Call] = [
         lambda store: store.transact([Compare.absent("none")], [Get("000"), List("")]),
         lambda store: store.transact([Compare.present("none")], [], [List("")]),

@@ -1,4 +1,4 @@
-"""Calls: which endpoint is asked, how often, how long, and what a failure means to the caller."""
+"""Endpoint failover, retries, timeouts and error reporting."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ async def test_calls_stay_with_the_endpoint_that_answers(autojump_clock: trio.te
 
 
 @pytest.mark.parametrize("kind", ["write", "read", "keepalive", "admin"])
-async def test_what_was_not_sent_goes_to_the_next_endpoint(kind: CallKind, autojump_clock: object) -> None:
+async def test_unsent_request_fails_over(kind: CallKind, autojump_clock: object) -> None:
     transport = Scripted(a=NotSent("refused"), b=b"ok")
     assert await ask(calls_over(transport, A, B), kind) == b"ok"
     assert transport.asked == ["a", "b"]
@@ -135,7 +135,7 @@ async def test_what_was_not_sent_goes_to_the_next_endpoint(kind: CallKind, autoj
 
 @pytest.mark.parametrize("kind", ["read", "keepalive"])
 @pytest.mark.parametrize("failure", [SentUnanswered("closed"), LEADER_LOST])
-async def test_reads_go_to_the_next_endpoint(kind: CallKind, failure: Exception, autojump_clock: object) -> None:
+async def test_reads_fail_over(kind: CallKind, failure: Exception, autojump_clock: object) -> None:
     transport = Scripted(a=failure, b=b"ok")
     assert await ask(calls_over(transport, A, B), kind) == b"ok"
     assert transport.asked == ["a", "b"]
@@ -159,7 +159,7 @@ async def test_a_write_that_was_sent_is_never_repeated(
     assert transport.asked == (["a", "a"] if reused else ["a", "b"])
 
 
-async def test_a_read_that_met_a_closed_connection_is_repeated_at_once_where_it_was(autojump_clock: object) -> None:
+async def test_read_on_a_stale_connection_retries_the_same_endpoint(autojump_clock: object) -> None:
     transport = Scripted(a=Steps(SentUnanswered("closed", reused=True), b"ok"), b=b"other")
     assert await ask(calls_over(transport, A, B)) == b"ok"
     assert transport.asked == ["a", "a"]
@@ -167,7 +167,7 @@ async def test_a_read_that_met_a_closed_connection_is_repeated_at_once_where_it_
     assert trio.current_time() == 0
 
 
-async def test_all_endpoints_are_tried_so_often_and_no_more(autojump_clock: trio.testing.MockClock) -> None:
+async def test_attempts_per_endpoint_are_bounded(autojump_clock: trio.testing.MockClock) -> None:
     transport = Scripted(a=NotSent("refused"), b=SentUnanswered("closed"), c=LEADER_LOST)
     with pytest.raises(_errors.StoreUnavailable) as caught:
         await ask(calls_over(transport, A, B, C))
@@ -191,7 +191,7 @@ async def test_an_endpoint_that_failed_is_tried_last_for_a_while(autojump_clock:
 # ---------------------------------------------------------------- how long
 
 
-async def test_one_call_has_a_limit_of_its_own(autojump_clock: trio.testing.MockClock) -> None:
+async def test_call_has_its_own_timeout(autojump_clock: trio.testing.MockClock) -> None:
     for kind, error in (("write", _errors.OutcomeUnknown), ("read", _errors.StoreUnavailable)):
         started = trio.current_time()
         with pytest.raises(error):
@@ -199,14 +199,14 @@ async def test_one_call_has_a_limit_of_its_own(autojump_clock: trio.testing.Mock
         assert trio.current_time() - started == pytest.approx(4)
 
 
-async def test_the_callers_deadline_ends_a_call_as_any_other(autojump_clock: trio.testing.MockClock) -> None:
+async def test_caller_deadline_cancels_the_call(autojump_clock: trio.testing.MockClock) -> None:
     with trio.move_on_after(1) as scope:
         await ask(calls_over(Scripted(a=None, b=None), A, B))
     assert scope.cancelled_caught
     assert trio.current_time() == pytest.approx(1)
 
 
-async def test_a_silent_endpoint_does_not_take_the_time_of_the_next(autojump_clock: trio.testing.MockClock) -> None:
+async def test_hung_endpoint_leaves_time_for_failover(autojump_clock: trio.testing.MockClock) -> None:
     transport = Scripted(a=None, b=b"ok")
     assert await ask(calls_over(transport, A, B, attempt=2)) == b"ok"
     assert trio.current_time() == pytest.approx(2)
@@ -215,14 +215,14 @@ async def test_a_silent_endpoint_does_not_take_the_time_of_the_next(autojump_clo
     assert trio.current_time() == pytest.approx(3)
 
 
-async def test_a_silent_endpoint_leaves_half_of_a_short_time(autojump_clock: trio.testing.MockClock) -> None:
+async def test_hung_endpoint_gets_half_of_a_short_deadline(autojump_clock: trio.testing.MockClock) -> None:
     for kind in ("read", "keepalive"):
         with trio.fail_after(1):
             assert await ask(calls_over(Scripted(a=None, b=b"ok"), A, B), kind) == b"ok"  # type: ignore[arg-type]
     assert trio.current_time() == pytest.approx(1)
 
 
-async def test_an_endpoint_that_is_silent_until_the_callers_deadline_is_left_alone(
+async def test_caller_timeout_puts_a_hung_endpoint_in_backoff(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     transport = Scripted(a=None, b=b"ok")
@@ -238,7 +238,7 @@ async def test_an_endpoint_that_is_silent_until_the_callers_deadline_is_left_alo
     assert calls.endpoints()[0] == B
 
 
-async def test_classes_of_calls_do_not_wait_for_each_other(autojump_clock: trio.testing.MockClock) -> None:
+async def test_call_kinds_do_not_block_each_other(autojump_clock: trio.testing.MockClock) -> None:
     transport = Scripted(a=None)
     calls = calls_over(transport, writes=3, timeout=4)
     errors: list[Exception] = []
@@ -276,7 +276,7 @@ async def test_queueing_does_not_count_against_the_timeout(autojump_clock: trio.
     assert trio.current_time() == pytest.approx(30)
 
 
-async def test_a_cancelled_call_gives_its_place_back(autojump_clock: trio.testing.MockClock) -> None:
+async def test_canceled_call_frees_its_slot(autojump_clock: trio.testing.MockClock) -> None:
     transport = Scripted(a=None)
     calls = calls_over(transport, reads=1)
     for _ in range(3):
@@ -289,7 +289,7 @@ async def test_a_cancelled_call_gives_its_place_back(autojump_clock: trio.testin
 # ---------------------------------------------------------------- what it means
 
 
-async def test_an_answer_that_decides_is_not_asked_for_again(autojump_clock: object) -> None:
+async def test_definitive_error_is_not_retried(autojump_clock: object) -> None:
     for kind in ("read", "write"):
         transport = Scripted(a=NO_SPACE, b=b"ok")
         with pytest.raises(_errors.StoreFull):
@@ -297,7 +297,7 @@ async def test_an_answer_that_decides_is_not_asked_for_again(autojump_clock: obj
         assert transport.asked == ["a"]
 
 
-async def test_an_answer_over_the_limit_is_not_asked_for_again(autojump_clock: object) -> None:
+async def test_oversized_response_is_not_retried(autojump_clock: object) -> None:
     for kind, error in (("read", _errors.ServerError), ("write", _errors.OutcomeUnknown)):
         transport = Scripted(a=ResponseTooLarge(100), b=b"ok")
         with pytest.raises(error):
@@ -305,7 +305,7 @@ async def test_an_answer_over_the_limit_is_not_asked_for_again(autojump_clock: o
         assert transport.asked == ["a"]
 
 
-async def test_what_is_wrong_with_every_endpoint_is_what_the_caller_is_told(autojump_clock: object) -> None:
+async def test_error_common_to_all_endpoints_is_raised(autojump_clock: object) -> None:
     certificate = _errors.CertificateRefused("a.test:2379", "expired")
     stranger = _errors.NotAStore("a.test:2379", "it does not answer in HTTP/1.1")
     for kind in ("read", "write"):
@@ -323,9 +323,7 @@ async def test_what_is_wrong_with_every_endpoint_is_what_the_caller_is_told(auto
             assert await ask(calls_over(Scripted(a=failure, b=b"ok"), A, B), kind) == b"ok"  # type: ignore[arg-type]
 
 
-async def test_one_warning_for_an_endpoint_in_half_a_minute(
-    autojump_clock: object, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_endpoint_warnings_are_rate_limited(autojump_clock: object, caplog: pytest.LogCaptureFixture) -> None:
     calls = calls_over(Scripted(a=NotSent("refused"), b=NotSent("refused")), A, B)
     with caplog.at_level(logging.WARNING, "tenure.leases.etcd"):
         for _ in range(5):
@@ -373,7 +371,7 @@ async def test_a_stream_is_opened_or_refused(autojump_clock: object) -> None:
 
 
 @hypothesis.given(st.lists(st.tuples(st.sampled_from("abc"), st.booleans(), st.floats(0, 3)), max_size=60))
-def test_the_rotation_keeps_its_promises(events: list[tuple[str, bool, float]]) -> None:
+def test_endpoint_selector_invariants(events: list[tuple[str, bool, float]]) -> None:
     ends = {"a": A, "b": B, "c": C}
     rotation, now = EndpointSelector((A, B, C, A), random.Random(0)), 0.0
     for name, good, wait in events:
@@ -395,7 +393,7 @@ def test_the_rotation_keeps_its_promises(events: list[tuple[str, bool, float]]) 
         EndpointSelector((), random.Random(0))
 
 
-def test_many_calls_that_fail_at_once_are_one_failure() -> None:
+def test_concurrent_failures_count_once() -> None:
     rotation = EndpointSelector((A, B), random.Random(0))
     for _ in range(16):
         rotation.failed(A, 0.0)
@@ -459,7 +457,7 @@ async def _answers(calls: RpcClient) -> bool:
     return True
 
 
-async def test_calls_go_on_while_one_of_three_members_answers_not() -> None:
+async def test_calls_continue_with_one_of_three_members_down() -> None:
     with EtcdCluster(3) as cluster:
         ends = [endpoint_of(member) for member in cluster.members]
         async with calling(*ends, timeout=20, attempt=1) as calls:

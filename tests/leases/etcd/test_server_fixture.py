@@ -58,7 +58,7 @@ async def count(server: EtcdServer) -> int:
 
 
 @pytest.mark.parametrize("binary", ["default", "alternate"])
-async def test_a_server_is_the_program_itself_and_leaves_nothing(binary: _etcd.Binary) -> None:
+async def test_server_runs_directly_and_cleans_up(binary: _etcd.Binary) -> None:
     with EtcdServer(binary) as server:
         process_id, place = server.process_id, server.place
         assert program(process_id) == server.program.resolve()
@@ -70,7 +70,7 @@ async def test_a_server_is_the_program_itself_and_leaves_nothing(binary: _etcd.B
     server.stop()
 
 
-async def test_a_killed_server_keeps_its_data_and_an_emptied_one_is_another(server: EtcdServer) -> None:
+async def test_data_survives_a_kill_and_a_wipe_changes_the_cluster(server: EtcdServer) -> None:
     revision = await put(server)
     cluster = (await server.call("/v3/kv/range", {"key": KEY}))["header"]["cluster_id"]
     first = server.process_id
@@ -122,7 +122,7 @@ def test_a_server_that_does_not_start_says_why() -> None:
         EtcdServer("default", "--no-such-flag").start()
 
 
-def test_a_taken_port_is_no_reason_to_fail(server: EtcdServer) -> None:
+def test_port_conflict_is_retried(server: EtcdServer) -> None:
     other = EtcdServer()
     other.port = server.port
     with other:
@@ -131,7 +131,7 @@ def test_a_taken_port_is_no_reason_to_fail(server: EtcdServer) -> None:
 
 
 @pytest.mark.parametrize("end", ["os.kill(os.getpid(), 9)", "raise SystemExit(3)", "server.pause()"])
-def test_the_end_of_the_tests_is_the_end_of_their_servers(end: str) -> None:
+def test_servers_exit_with_the_test_process(end: str) -> None:
     code = (
         "import os\n"
         "from tests.leases._etcd import EtcdServer\n"
@@ -175,7 +175,7 @@ def test_variables_select_the_etcd_binaries(monkeypatch: pytest.MonkeyPatch, tmp
     assert (find_etcd("default"), find_etcd("alternate")) == (first, second)
 
 
-def test_a_program_that_cannot_run_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unusable_binary_counts_as_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     def refused(path: object, mode: int) -> bool:
         return False
 

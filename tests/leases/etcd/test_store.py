@@ -1,4 +1,4 @@
-"""The store on etcd beyond the conformance suite: what is wrong at the start, what a call leaves behind, clusters."""
+"""Behavior specific to etcd: startup errors, resource cleanup and cluster failover."""
 
 from __future__ import annotations
 
@@ -82,14 +82,14 @@ async def refused(url: str, error: type[Exception]) -> str:
 
 
 @RPC
-async def test_nobody_is_there(rpc: str | None) -> None:
+async def test_open_with_no_server(rpc: str | None) -> None:
     port = free_port()
     said = await refused(store_url(f"127.0.0.1:{port}", "p", **options(rpc, timeout=1)), StoreUnavailable)
     assert f"127.0.0.1:{port}" in said
 
 
 @RPC
-async def test_somebody_is_there_and_says_nothing(rpc: str | None) -> None:
+async def test_open_with_a_hung_server(rpc: str | None) -> None:
     async with Peer(sending()).listening() as endpoint:
         url = store_url(str(endpoint), "p", **options(rpc, timeout=1))
         before = trio.current_time()
@@ -102,7 +102,7 @@ async def test_somebody_is_there_and_says_nothing(rpc: str | None) -> None:
 
 
 @RPC
-async def test_somebody_else_is_there(rpc: str | None) -> None:
+async def test_open_with_a_non_etcd_server(rpc: str | None) -> None:
     for said in (
         answer(b"hello"),
         answer(b"404 page not found", "404 Not Found"),
@@ -168,7 +168,7 @@ async def test_logins(rpc: str | None, guarded: EtcdServer, tmp_path: Path) -> N
 
 
 @RPC
-async def test_opening_and_closing_leaves_nothing(rpc: str | None, etcd_default: EtcdServer) -> None:
+async def test_open_and_close_leak_nothing(rpc: str | None, etcd_default: EtcdServer) -> None:
     async def once() -> None:
         async with open_etcd(etcd_default.url("once", **options(rpc))) as store:
             revision = await store.put("a", b"", lease=NO_LEASE)
@@ -183,7 +183,7 @@ async def test_opening_and_closing_leaves_nothing(rpc: str | None, etcd_default:
 
 
 @RPC
-async def test_calls_that_are_cancelled_leave_nothing(rpc: str | None) -> None:
+async def test_canceled_calls_leak_nothing(rpc: str | None) -> None:
     with EtcdServer(name="paused") as server:
         async with open_etcd(server.url("p", **options(rpc))) as store:
             lease = await store.grant(60)
@@ -234,7 +234,7 @@ async def test_which_of_several_leases_is_missing(etcd_default: EtcdServer) -> N
         assert (await store.range("")).count == 0
 
 
-async def test_what_a_failed_commit_reads_comes_with_its_answer(
+async def test_failed_commit_returns_its_reads_in_the_same_response(
     etcd_default: EtcdServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     calls: list[tuple[str, str]] = []
@@ -253,7 +253,7 @@ async def test_what_a_failed_commit_reads_comes_with_its_answer(
         assert calls == [("/v3/kv/txn", "commit")]
 
 
-async def test_a_full_store_keeps_leases_alive_and_says_what_it_refuses() -> None:
+async def test_full_store_renews_leases_and_rejects_writes() -> None:
     with EtcdServer("default", "--quota-backend-bytes", str(16 << 20), name="full") as server:
         async with open_etcd(server.url("p", rpc="gateway")) as store:
             lease = await store.grant(60)

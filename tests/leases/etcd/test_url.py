@@ -1,4 +1,4 @@
-"""The URL of a store on etcd: what is read from it, what is refused, and what is never shown."""
+"""Parsing, validation and redaction of etcd URLs."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint, TlsFiles
 
 
-def test_what_is_left_out_has_a_default() -> None:
+def test_defaults() -> None:
     url = EtcdUrl.parse("etcd://h")
     assert url == EtcdUrl((Endpoint("h", 2379),), "tenure", None, None, None, 5.0)
     assert EtcdUrl.parse("etcd://h/") == url
     assert str(url) == "etcd://h:2379/tenure"
 
 
-def test_all_of_it() -> None:
+def test_all_components_are_parsed() -> None:
     url = EtcdUrl.parse(
         "etcd://app@H1:1,[::1]:2,10.0.0.3,h1:1/a/b%20%C3%A9?rpc=gateway&ca=/ca%201.pem&cert=/c&key=/k&password-file=/p&timeout=1.5"
     )
@@ -39,7 +39,7 @@ def test_tls_without_files_trusts_what_the_system_trusts() -> None:
     assert EtcdUrl.parse("etcd://h?tls=true").endpoints[0].url == "https://h:2379"
 
 
-def test_the_identity_is_that_of_the_cluster() -> None:
+def test_uid_identifies_the_cluster() -> None:
     one, other = EtcdUrl.parse("etcd://b:1,a/x"), EtcdUrl.parse("etcd://user@A:2379,b:1/y?password-env=P")
     assert one.uid == other.uid == "etcd://a:2379,b:1"
     assert EtcdUrl.parse("etcd://a:2379").uid != one.uid
@@ -83,7 +83,7 @@ def test_the_identity_is_that_of_the_cluster() -> None:
         ("etcd://user@h?password-file=/p&password-env=P", "not both"),
     ],
 )
-def test_what_cannot_be_is_refused_with_a_reason(url: str, problem: str) -> None:
+def test_invalid_url_is_rejected_with_a_reason(url: str, problem: str) -> None:
     with pytest.raises(StoreUrlInvalid, match=problem) as caught:
         EtcdStore(url)
     assert caught.value.url.startswith(url[:4])

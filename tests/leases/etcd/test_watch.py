@@ -1,4 +1,4 @@
-"""Watches: what is handed on, from where on, and what ends them."""
+"""Event delivery, resumption and failures of etcd watches."""
 
 from __future__ import annotations
 
@@ -118,9 +118,7 @@ async def test_changes_come_in_batches_of_whole_revisions(autojump_clock: object
     assert watcher.created == [{"create_request": request}]
 
 
-async def test_a_message_over_the_limit_is_as_good_as_compacted(
-    autojump_clock: object, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_oversized_message_raises_compacted(autojump_clock: object, monkeypatch: pytest.MonkeyPatch) -> None:
     """Opened again it would be as long: what it tells can only be seen by a new list."""
     monkeypatch.setattr(_watch, "MESSAGE_LIMIT", 1000)
     watcher = Watcher(
@@ -133,7 +131,7 @@ async def test_a_message_over_the_limit_is_as_good_as_compacted(
         assert caught.value.revision == 12
 
 
-async def test_the_revision_at_which_the_watch_began_moves_nothing(autojump_clock: object) -> None:
+async def test_creation_revision_does_not_advance_the_watch(autojump_clock: object) -> None:
     # It is 20, and the events since 10 are yet to come.
     watcher = Watcher(CREATED, line(events=[put_event("a", 11)]), line(canceled=True, compact_revision="15"))
     async with watching(watcher) as watch:
@@ -143,7 +141,7 @@ async def test_the_revision_at_which_the_watch_began_moves_nothing(autojump_cloc
         assert (caught.value.revision, caught.value.oldest) == (12, 15)
 
 
-async def test_what_was_known_before_is_not_handed_on_again(autojump_clock: object) -> None:
+async def test_old_events_are_not_redelivered(autojump_clock: object) -> None:
     watcher = Watcher(CREATED, line(events=[put_event("a", 10)]), line(events=[put_event("a", 10), put_event("b", 11)]))
     async with watching(watcher) as watch:
         assert [change.key for change in (await watch.receive()).changes] == ["b"]
@@ -231,7 +229,7 @@ DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denie
         [CREATED, b'{"error":{"grpc_code":7,"http_code":403,"message":"etcdserver: permission denied"}}\n'],
     ],
 )
-async def test_a_watch_that_is_not_allowed(pieces: list[bytes], autojump_clock: object) -> None:
+async def test_watch_permission_denied(pieces: list[bytes], autojump_clock: object) -> None:
     async with calling(Watcher(*pieces)) as calls:
         with pytest.raises(_errors.PermissionRefused) as caught:
             async with open_watch(calls, PREFIX, ClusterIdTracker()) as watch:
@@ -240,7 +238,7 @@ async def test_a_watch_that_is_not_allowed(pieces: list[bytes], autojump_clock: 
 
 
 @pytest.mark.parametrize("together", [True, False])
-async def test_a_watch_of_what_is_compacted(together: bool, autojump_clock: object) -> None:
+async def test_watch_from_a_compacted_revision(together: bool, autojump_clock: object) -> None:
     end = {"canceled": True, "compact_revision": "15"}
     pieces = [line(created=True, **end)] if together else [CREATED, line(**end)]
     async with calling(Watcher(*pieces)) as calls:
@@ -262,7 +260,7 @@ async def test_a_revision_that_the_store_has_not_reached(autojump_clock: object)
         pass  # the very next change is the first
 
 
-async def test_another_cluster_than_before(autojump_clock: object) -> None:
+async def test_cluster_id_change_is_detected(autojump_clock: object) -> None:
     watcher = Watcher(CREATED)
     clusters = ClusterIdTracker()
     other = WatchRange(b"q/", b"q0", 2, "", 10)
@@ -285,7 +283,7 @@ async def test_another_cluster_than_before(autojump_clock: object) -> None:
 # ---------------------------------------------------------------- opening
 
 
-async def test_opening_goes_on_to_the_next_endpoint(autojump_clock: trio.testing.MockClock) -> None:
+async def test_opening_fails_over(autojump_clock: trio.testing.MockClock) -> None:
     silent, garbled, good = Watcher(), Watcher(b"nonsense\n"), Watcher(CREATED, line(events=[put_event("a", 11)]))
     for bad in (silent, garbled):
         async with calling(bad, good, attempt=2) as calls:
@@ -297,7 +295,7 @@ async def test_opening_goes_on_to_the_next_endpoint(autojump_clock: trio.testing
     assert trio.current_time() == pytest.approx(2, abs=0.2)
 
 
-async def test_opening_has_a_limit(autojump_clock: trio.testing.MockClock) -> None:
+async def test_opening_times_out(autojump_clock: trio.testing.MockClock) -> None:
     async with calling(Watcher(), attempt=2) as calls:
         with pytest.raises(_errors.StoreUnavailable):
             async with open_watch(calls, PREFIX, ClusterIdTracker()):
@@ -305,7 +303,7 @@ async def test_opening_has_a_limit(autojump_clock: trio.testing.MockClock) -> No
     assert trio.current_time() == pytest.approx(2, abs=0.2)
 
 
-async def test_leaving_the_block_ends_it_at_once(autojump_clock: trio.testing.MockClock) -> None:
+async def test_block_exit_closes_the_watch_immediately(autojump_clock: trio.testing.MockClock) -> None:
     watcher = Watcher(CREATED)
     with trio.move_on_after(3) as scope:
         async with watching(watcher) as watch:
@@ -477,7 +475,7 @@ async def test_opening_goes_past_members_that_are_down_or_have_no_quorum() -> No
                     raise AssertionError
 
 
-async def test_opening_and_closing_leaves_nothing_behind(etcd_default: EtcdServer) -> None:
+async def test_open_and_close_leak_nothing(etcd_default: EtcdServer) -> None:
     after = await put(etcd_default, b"p/a")
 
     async def once() -> None:

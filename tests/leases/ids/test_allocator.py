@@ -1,4 +1,4 @@
-"""Ids that are given once: on every backend, and on the embedded store while things go wrong."""
+"""ID uniqueness on every backend and under injected faults."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def ended(store: CoordinationStore, lease: int) -> bool:
 
 
 @pytest.mark.row("channels:A85")
-async def test_ids_grow_for_ever_whatever_expires(store: CoordinationStore, store_factory: Factory) -> None:
+async def test_permanent_counter_survives_lease_expiry(store: CoordinationStore, store_factory: Factory) -> None:
     last = 0
     for life in range(2):
         async with store_factory(f"life {life}") as client, IdAllocator(client, "channels", block=1 + life) as ids:
@@ -74,9 +74,7 @@ async def test_ids_grow_for_ever_whatever_expires(store: CoordinationStore, stor
 
 
 @pytest.mark.row("channels:A86")
-async def test_64_tasks_take_100_ids_each_and_no_two_are_alike(
-    store: CoordinationStore, store_factory: Factory
-) -> None:
+async def test_concurrent_tasks_get_unique_ids(store: CoordinationStore, store_factory: Factory) -> None:
     given: dict[int, list[int]] = {number: [] for number in range(4)}
 
     async def take(ids: IdAllocator, mine: list[int]) -> None:
@@ -95,7 +93,7 @@ async def test_64_tasks_take_100_ids_each_and_no_two_are_alike(
     assert (item.key, item.lease) == ("ids/orders", NO_LEASE)
 
 
-async def test_a_counter_under_a_lease_ends_with_it_and_so_do_its_allocators(store: CoordinationStore) -> None:
+async def test_leased_counter_and_allocators_expire_with_the_lease(store: CoordinationStore) -> None:
     first, second = (await store.grant(TTL)).id, (await store.grant(60)).id
     old, silent = (IdAllocator(store, "producers", lease=first, block=4) for _ in range(2))
     assert await old.take(2) == (1, 2)
@@ -118,7 +116,7 @@ async def test_a_counter_under_a_lease_ends_with_it_and_so_do_its_allocators(sto
         assert (caught.value.bound, caught.value.given) == (second, first)
 
 
-async def test_an_operator_sets_the_counter_by_its_digits(store: CoordinationStore) -> None:
+async def test_counter_accepts_a_bare_number(store: CoordinationStore) -> None:
     ids = IdAllocator(store, "orders", block=1)
     assert await ids.next() == 1
     await store.put(ids.key, b"what is this", lease=NO_LEASE)
@@ -132,7 +130,7 @@ async def test_an_operator_sets_the_counter_by_its_digits(store: CoordinationSto
 # ---------------------------------------------------------------- one allocator
 
 
-async def test_the_store_is_asked_once_for_a_block_and_once_for_all_that_wait(
+async def test_one_request_serves_a_block_and_all_waiters(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     store = MemoryStore()
@@ -156,7 +154,7 @@ async def test_the_store_is_asked_once_for_a_block_and_once_for_all_that_wait(
     assert len(log.calls) == 3
 
 
-async def test_figures(autojump_clock: trio.testing.MockClock) -> None:
+async def test_snapshot_statistics(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with IdAllocator(store, "shop/orders", block=4) as ids:
         assert ids.snapshot() == IdsSnapshot(0, None, 0, None, 0, 0, 0)
@@ -169,7 +167,7 @@ async def test_figures(autojump_clock: trio.testing.MockClock) -> None:
     assert "closed" in repr(ids)
 
 
-async def test_what_cannot_be_is_refused(autojump_clock: trio.testing.MockClock) -> None:
+async def test_invalid_arguments_are_rejected(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     bad: list[dict[str, Any]] = [
         {"name": ""}, {"name": "a//b"}, {"name": None}, {"lease": -1}, {"lease": None}, {"block": 0}, {"block": 2.0},
@@ -222,9 +220,7 @@ async def test_closing_ends_the_calls_that_wait_and_does_not_wait_for_the_store(
 
 
 @pytest.mark.parametrize("slow", ["slow", "slow_reply"])
-async def test_a_cancelled_call_takes_nothing_and_costs_others_nothing(
-    slow: FaultKind, autojump_clock: trio.testing.MockClock
-) -> None:
+async def test_canceled_call_consumes_no_ids(slow: FaultKind, autojump_clock: trio.testing.MockClock) -> None:
     """With *slow* it is cancelled before the effect, with *slow_reply* after it."""
     store = MemoryStore()
     ids = IdAllocator(store, "orders", block=1)
@@ -245,7 +241,7 @@ async def test_a_cancelled_call_takes_nothing_and_costs_others_nothing(
 # ---------------------------------------------------------------- others, and a store that fails
 
 
-async def test_64_allocators_that_ask_for_each_id_all_get_theirs(autojump_clock: trio.testing.MockClock) -> None:
+async def test_contending_allocators_with_block_size_one_all_succeed(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore(seed=1)
     given: list[int] = []
 
@@ -277,7 +273,7 @@ class Rivals:
         return await self._store.transact(compares, then, otherwise)
 
 
-async def test_whoever_is_never_fast_enough_is_told(autojump_clock: trio.testing.MockClock) -> None:
+async def test_persistent_conflicts_raise_ids_contended(autojump_clock: trio.testing.MockClock) -> None:
     rivals: Any = Rivals(MemoryStore())
     ids = IdAllocator(rivals, "orders")
     with pytest.raises(IdsContended) as caught:
@@ -322,7 +318,7 @@ async def test_a_store_that_is_down_costs_no_ids(autojump_clock: trio.testing.Mo
     assert await ids.next() == 3
 
 
-async def test_in_a_store_that_was_emptied_or_restored_ids_go_on_above_what_is_known(
+async def test_allocation_skips_known_ids_after_a_restore(
     autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     store = MemoryStore()
@@ -396,7 +392,7 @@ class World:
 
 @settings(max_examples=15)
 @given(st.integers(0, 2**32))
-def test_no_id_is_given_twice_whatever_happens(seed: int) -> None:
+def test_ids_are_unique_under_random_faults(seed: int) -> None:
     async def main() -> None:
         world = World(seed)
         with trio.move_on_after(30):

@@ -1,4 +1,4 @@
-"""What an allocator may give, without a store; and the format of the counter."""
+"""The allocator state machine and the counter format."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_counters_of_format_1_can_be_read() -> None:
     assert COUNTER_FORMAT == 1
 
 
-def test_a_later_format_is_refused_with_both_numbers() -> None:
+def test_newer_format_error_reports_both_versions() -> None:
     with pytest.raises(NewerFormat) as caught:
         IdCounter.of(PLACE, stored(b"ids/12 whatever it holds"))
     assert (caught.value.key, caught.value.found, caught.value.known) == (PLACE.key, 12, 1)
@@ -51,7 +51,7 @@ def test_a_later_format_is_refused_with_both_numbers() -> None:
     [b"", b"secret", b"-1", b"1.5", b"ids/1", b"ids/1 ", b"ids/1 01", b"ids/1 5 secret", b"ids/1 5 ", b"ids/0 5",
      b"ids/1 9223372036854775808", b"9223372036854775808", b"\xff"],
 )  # fmt: skip
-def test_damage_names_the_key_and_shows_nothing_of_the_value(value: bytes) -> None:
+def test_corruption_error_names_the_key_and_hides_the_value(value: bytes) -> None:
     with pytest.raises(IdCounterDamaged) as caught:
         IdCounter.of(PLACE, stored(value))
     assert caught.value.key == PLACE.key
@@ -59,7 +59,7 @@ def test_damage_names_the_key_and_shows_nothing_of_the_value(value: bytes) -> No
 
 
 @given(st.binary(max_size=60) | st.from_regex(rb"\A(ids/[0-9]{1,3} )?[0-9]{0,20}( [0-9a-f]{15,17}){0,3}\Z"))
-def test_whatever_the_key_holds_is_a_counter_or_one_of_two_errors(value: bytes) -> None:
+def test_arbitrary_bytes_parse_or_raise_a_typed_error(value: bytes) -> None:
     try:
         counter = IdCounter.of(PLACE, stored(value))
     except (IdCounterDamaged, NewerFormat):
@@ -131,7 +131,7 @@ def kept(first: int, last: int, mark: str, high: int = 0) -> CachedIds:
     return CachedIds(high, (IdBlock(first, last, mark),))
 
 
-def test_ids_are_in_a_row_and_without_holes_while_nobody_else_asks() -> None:
+def test_uncontended_ids_are_consecutive() -> None:
     store, blocks = Store(), AllocatorState(PLACE, 1)
     assert [take(blocks, store, count) for count in (3, 3, 9, 1)] == [(1, 2, 3), (4, 5, 6), tuple(range(7, 16)), (16,)]
     other = AllocatorState(PLACE, 1)
@@ -141,7 +141,7 @@ def test_ids_are_in_a_row_and_without_holes_while_nobody_else_asks() -> None:
     assert (other.dropped, other.given, other.left, other.last, other.high) == (3, 5, 0, 29, 29)
 
 
-def test_a_reservation_whose_reply_was_lost_is_known_again() -> None:
+def test_lost_reply_is_resolved_by_the_nonce() -> None:
     store, blocks, other = Store(), AllocatorState(PLACE, 1), AllocatorState(PLACE, 1)
     asked = blocks.reserve(4, 1)
     assert store.transact(asked)
@@ -152,7 +152,7 @@ def test_a_reservation_whose_reply_was_lost_is_known_again() -> None:
     assert take(blocks, store) == (1,)
 
 
-def test_ids_begin_at_the_start_also_where_the_counter_and_what_was_kept_are_lower() -> None:
+def test_start_overrides_a_lower_counter_and_cache() -> None:
     store, first = Store(), AllocatorState(PLACE, 0)
     assert take(first, store) == (0,)
     later = AllocatorState(PLACE, 100)
@@ -161,7 +161,7 @@ def test_ids_begin_at_the_start_also_where_the_counter_and_what_was_kept_are_low
     assert take(AllocatorState(PLACE, 50), store) == (104,)
 
 
-def test_there_is_a_last_id() -> None:
+def test_ids_are_exhausted_at_the_maximum() -> None:
     store, blocks = Store(b"%d" % (MAX_ID - 3)), AllocatorState(PLACE, 1)
     with pytest.raises(IdsExhausted) as caught:
         take(blocks, store, 4)
@@ -172,7 +172,7 @@ def test_there_is_a_last_id() -> None:
         take(blocks, store)
 
 
-def test_a_block_that_was_kept_is_given_to_one_and_only_if_it_is_long_enough() -> None:
+def test_cached_block_is_reclaimed_once_if_large_enough() -> None:
     store, first = Store(), AllocatorState(PLACE, 1)
     assert take(first, store) == (1,)
     rest = first.take_unused()
@@ -187,7 +187,7 @@ def test_a_block_that_was_kept_is_given_to_one_and_only_if_it_is_long_enough() -
     assert [blocks.rewind for blocks in readers] == [None] * 3
 
 
-def test_a_block_that_was_kept_and_lies_below_what_was_given_is_for_others() -> None:
+def test_cached_block_below_allocated_ids_is_skipped() -> None:
     store, first, second = Store(), AllocatorState(PLACE, 1), AllocatorState(PLACE, 1)
     take(first, store)
     assert take(second, store, 4) == (5, 6, 7, 8)
@@ -196,7 +196,7 @@ def test_a_block_that_was_kept_and_lies_below_what_was_given_is_for_others() -> 
     assert second.spent() == ()
 
 
-def test_a_mark_that_was_pushed_out_is_not_taken_for_a_rewind() -> None:
+def test_evicted_nonce_is_not_a_rewind() -> None:
     store, slow, *others = Store(), *(AllocatorState(PLACE, 1) for _ in range(MAX_NONCES + 1))
     for blocks in (slow, *others):
         take(blocks, store, 2, size=2)
@@ -209,7 +209,7 @@ def test_a_mark_that_was_pushed_out_is_not_taken_for_a_rewind() -> None:
     assert slow.rewind is None
 
 
-def test_whoever_sets_the_counter_by_hand_is_heeded_and_told() -> None:
+def test_manual_counter_edit_is_honored_and_reported() -> None:
     store, blocks = Store(), AllocatorState(PLACE, 1)
     assert take(blocks, store) == (1,)
     store.value = b"1000\n"
@@ -224,7 +224,7 @@ def test_whoever_sets_the_counter_by_hand_is_heeded_and_told() -> None:
     assert (blocks.rewinds, blocks.dropped) == (3, 6)
 
 
-def test_a_counter_that_cannot_be_read_is_left_and_asked_for_again() -> None:
+def test_corrupt_counter_is_preserved_and_reread() -> None:
     store, blocks = Store(), AllocatorState(PLACE, 1)
     take(blocks, store, 4)
     store.value = b"?"
@@ -371,9 +371,7 @@ def test_no_id_is_given_twice_as_long_as_the_counter_is_there(most_marks: int, s
 
 @whatever_happens
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
-def test_in_a_store_that_is_restored_whoever_knows_of_lost_ids_avoids_them(
-    most_marks: int, seed: int, steps: int
-) -> None:
+def test_known_ids_are_skipped_after_a_restore(most_marks: int, seed: int, steps: int) -> None:
     world = World(seed, most_marks, restores=True)
     for _ in range(steps):
         world.step()

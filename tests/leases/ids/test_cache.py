@@ -1,5 +1,4 @@
-"""The directory in which ids outlive their process: what is in it, and processes that share it, die, and find it
-damaged, copied, full, or ahead of the store."""
+"""The ID cache under concurrent access, crashes, corruption and full disks."""
 
 from __future__ import annotations
 
@@ -71,7 +70,7 @@ def test_a_file_of_format_1_can_be_read(tmp_path: Path) -> None:
     assert CACHE_FORMAT == 1
 
 
-def test_what_is_kept_is_added_and_what_is_spent_is_taken_out(tmp_path: Path) -> None:
+def test_write_adds_unused_blocks_and_removes_spent_ones(tmp_path: Path) -> None:
     assert read_cache(LAYER, tmp_path / "new", PLACE) == CachedIds()
     directory = tmp_path / "new" / "deeper"
     write_cache(LAYER, directory, PLACE, CachedIds(40, (block(3),)))
@@ -124,7 +123,7 @@ GOOD = read_envelope(LAYER, FORMAT).data.decode()
         seal_envelope(0, GOOD.encode().replace(b"orders", b"\xff")),
     ],
 )
-def test_a_damaged_file_is_set_aside_at_the_next_write(content: bytes, tmp_path: Path) -> None:
+def test_corrupt_file_is_quarantined_on_the_next_write(content: bytes, tmp_path: Path) -> None:
     path = file_in(tmp_path)
     path.write_bytes(content)
     with pytest.raises(EnvelopeCorrupt):
@@ -142,7 +141,7 @@ def test_an_earlier_damaged_file_is_not_overwritten(tmp_path: Path) -> None:
     assert {path.read_bytes() for path in tmp_path.glob("*.damaged")} == contents
 
 
-def test_a_later_format_is_left_as_it_is_and_what_is_not_known_is_passed_over(tmp_path: Path) -> None:
+def test_newer_format_is_preserved_and_unknown_fields_are_ignored(tmp_path: Path) -> None:
     path = file_in(tmp_path)
     path.write_bytes(sealed('{"format":3,"high":"another thing"}'))
     before = path.read_bytes()
@@ -179,7 +178,7 @@ def test_a_disk_that_is_full_at_any_call_leaves_the_old_file_or_the_new_one(tmp_
     assert failed > 8
 
 
-def test_no_power_cut_takes_back_an_id_that_is_known_to_be_reserved() -> None:
+def test_high_water_mark_survives_power_loss() -> None:
     """Otherwise it might be given again, if the store was restored meanwhile."""
     cut = PowerCut()
     directory = Path("/data/ids")
@@ -199,7 +198,7 @@ def test_no_power_cut_takes_back_an_id_that_is_known_to_be_reserved() -> None:
     assert report.states > 100
 
 
-async def test_writers_at_the_same_time_lose_nothing_of_each_other(tmp_path: Path) -> None:
+async def test_concurrent_writers_lose_no_updates(tmp_path: Path) -> None:
     async with trio.open_nursery() as nursery:
         for number in range(40):
             cache = BlockCache(tmp_path, patience=60)
@@ -231,7 +230,7 @@ for number in range(1, 100):
 """
 
 
-async def test_whoever_is_killed_while_it_has_the_lock_hinders_nobody(tmp_path: Path) -> None:
+async def test_killed_lock_holder_does_not_block_others(tmp_path: Path) -> None:
     done = await trio.run_process([sys.executable, "-c", KILLED, str(tmp_path)], cwd=ROOT, capture_stderr=True)
     assert done.stderr == b""
     directories = [tmp_path / name for name in os.listdir(tmp_path)]
@@ -252,7 +251,7 @@ async def test_whoever_is_killed_while_it_has_the_lock_hinders_nobody(tmp_path: 
 # ---------------------------------------------------------------- allocators with a cache
 
 
-async def test_what_is_left_goes_to_the_next_and_with_it_how_far_the_counter_was(tmp_path: Path) -> None:
+async def test_next_allocator_inherits_unused_ids_and_high_water_mark(tmp_path: Path) -> None:
     store = MemoryStore()
     given: list[int] = []
     for _ in range(3):
@@ -267,7 +266,7 @@ async def test_what_is_left_goes_to_the_next_and_with_it_how_far_the_counter_was
         assert ids.rewind == IdRewind("gone", 16, None)
 
 
-async def test_what_others_were_given_while_the_store_did_not_answer_is_not_given_when_it_is_emptied(
+async def test_ids_allocated_by_others_during_an_outage_are_skipped_after_a_wipe(
     tmp_path: Path,
 ) -> None:
     store, cache = MemoryStore(), BlockCache(tmp_path)
@@ -288,7 +287,7 @@ async def test_what_others_were_given_while_the_store_did_not_answer_is_not_give
         client.heal()
 
 
-async def test_a_leased_counter_leaves_nothing_to_the_next_one_of_its_name(tmp_path: Path) -> None:
+async def test_cache_of_an_expired_counter_is_not_reused(tmp_path: Path) -> None:
     store, cache = MemoryStore(), BlockCache(tmp_path)
     for _ in range(2):
         lease = (await store.grant(60)).id
@@ -339,7 +338,7 @@ def no_file(directory: Path) -> Callable[[], object]:
 @pytest.mark.parametrize(
     ("hinder", "problem"), [(hold_lock, DirectoryInUse), (newer, FormatTooNew), (no_file, EnvelopeUnreadable)]
 )
-async def test_without_its_cache_an_allocator_goes_on(
+async def test_allocator_works_with_an_unusable_cache(
     hinder: Callable[[Path], Callable[[], object]],
     problem: type[Exception],
     tmp_path: Path,
@@ -358,7 +357,7 @@ async def test_without_its_cache_an_allocator_goes_on(
         assert cache.problem is None
 
 
-async def test_a_full_disk_costs_no_more_than_the_rest(tmp_path: Path) -> None:
+async def test_full_disk_only_loses_unused_ids(tmp_path: Path) -> None:
     store = MemoryStore()
     full = BlockCache(tmp_path, layer=FailingFiles(None, 1, times=None))
     for first in (1, 5):

@@ -1,4 +1,4 @@
-"""A backend whose leases, answers and failures a test decides, and a wrapper of a store that records what is called."""
+"""A scriptable lease backend and a store wrapper that records calls."""
 
 from __future__ import annotations
 
@@ -31,23 +31,23 @@ class Call:
 
 
 async def answer(backend: FakeBackend, ids: Collection[int]) -> Answers:
-    """What a store does: leases that are there get their TTL again, the others are answered by 0."""
+    """Renew existing leases and report 0 for the others."""
     return {lease_id: backend.renew(lease_id) for lease_id in ids}
 
 
 async def fail(backend: FakeBackend, ids: Collection[int]) -> Answers:
-    """Nothing can be reached, at once."""
+    """Fail immediately."""
     raise StoreUnavailable(backend.uid, "keep_alive", "planted")
 
 
 async def hang(backend: FakeBackend, ids: Collection[int]) -> Answers:
-    """No answer, ever."""
+    """Never reply."""
     await trio.sleep_forever()
     raise AssertionError
 
 
 async def lose_reply(backend: FakeBackend, ids: Collection[int]) -> Answers:
-    """The leases are renewed, and nobody hears of it."""
+    """Renew the leases but lose the reply."""
     await answer(backend, ids)
     return await hang(backend, ids)
 
@@ -58,7 +58,7 @@ async def silent(backend: FakeBackend, ids: Collection[int]) -> Answers:
 
 
 def after(seconds: float, then: Behaviour = answer) -> Behaviour:
-    """The same, later."""
+    """Return a delayed version of a behavior."""
 
     async def behaviour(backend: FakeBackend, ids: Collection[int]) -> Answers:
         await trio.sleep(seconds)
@@ -69,7 +69,7 @@ def after(seconds: float, then: Behaviour = answer) -> Behaviour:
 
 @attrs.define(eq=False)
 class FakeBackend:
-    """Leases on Trio's clock. `script` says what the next calls do, and `behaves` what the others do."""
+    """A lease backend on Trio's clock. `script` has the behaviors of the next calls, and `behaves` is the default."""
 
     uid: str = "fake:1"
     limits: StoreLimits = attrs.field(factory=lambda: StoreLimits(min_ttl=1))
@@ -100,7 +100,7 @@ class FakeBackend:
         return self.ttls[lease_id]
 
     async def keep_alive(self, lease_ids: Collection[int]) -> Answers:
-        """What the manager calls."""
+        """Record the call and run the next behavior."""
         self.calls.append(Call(trio.current_time(), tuple(lease_ids)))
         self.in_flight += 1
         self.most_in_flight = max(self.most_in_flight, self.in_flight)
@@ -113,7 +113,7 @@ class FakeBackend:
             self.in_flight -= 1
 
     def times(self, lease_id: int) -> list[float]:
-        """When the lease was to be renewed."""
+        """Return the times of a lease's renewal requests."""
         return [call.time for call in self.calls if lease_id in call.ids]
 
     def gaps(self, lease_id: int, start: float = 0.0) -> list[float]:
@@ -123,8 +123,7 @@ class FakeBackend:
 
 
 class Recorder:
-    """A store that writes down what is called: the name of the call, and its arguments. It can be cut off from the
-    store: then calls fail, or hang."""
+    """A store wrapper that records calls and can make them fail or hang."""
 
     def __init__(self, store: Any) -> None:
         self.store = store
@@ -148,7 +147,7 @@ class Recorder:
         return call
 
     def count(self, name: str) -> int:
-        """How often that was called."""
+        """Return the number of calls to a method."""
         return sum(called == name for called, _ in self.log)
 
 
@@ -156,7 +155,7 @@ class Recorder:
 async def running(
     settings: KeepaliveSettings | None = None, *, seed: int | None = 1, suspended: Callable[[], float] = lambda: 0.0
 ) -> AsyncGenerator[LeaseManager, None]:
-    """A manager that runs for the length of the block; an exception of the block leaves as it is."""
+    """Run a lease manager for the duration of the block."""
     manager = LeaseManager(settings=settings, seed=seed, suspended=suspended)
     async with beside(manager.run):
         yield manager

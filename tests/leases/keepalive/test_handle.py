@@ -17,7 +17,7 @@ TTL = 90
 AT_DEADLINE = TTL - 9
 
 
-async def test_what_a_handle_tells(autojump_clock: MockClock) -> None:
+async def test_handle_properties(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     async with running() as manager:
         handle = await manager.register(backend.make(7, TTL), TTL, backend, label="scan")
@@ -84,7 +84,7 @@ async def test_a_loss_cancels_the_body_and_leaves_the_block(autojump_clock: Mock
             handle.check()
 
 
-async def test_a_body_that_ends_after_the_loss_is_no_success(autojump_clock: MockClock) -> None:
+async def test_normal_exit_after_a_loss_raises(autojump_clock: MockClock) -> None:
     backend = FakeBackend(behaves=hang)
     async with running() as manager:
         handle = await manager.register(backend.make(1, TTL), TTL, backend, probe=False)
@@ -97,7 +97,7 @@ async def test_a_body_that_ends_after_the_loss_is_no_success(autojump_clock: Moc
         assert ended
 
 
-async def test_a_body_that_ends_after_the_deadline_is_no_success_though_nobody_announced_it(
+async def test_exit_after_the_deadline_raises_without_a_notification(
     autojump_clock: MockClock,
 ) -> None:
     suspended = 0.0
@@ -126,7 +126,7 @@ async def test_an_exception_of_the_body_wins_and_has_the_loss_as_context(autojum
         assert [type(error) for error in contexts] == [KeyError, trio.Cancelled, LeaseLost]
 
 
-async def test_a_group_that_is_left_of_the_body_has_the_loss_as_context_too(autojump_clock: MockClock) -> None:
+async def test_exception_group_has_the_loss_as_context(autojump_clock: MockClock) -> None:
     backend = FakeBackend(behaves=hang)
 
     async def fail_at_the_end() -> None:
@@ -145,7 +145,7 @@ async def test_a_group_that_is_left_of_the_body_has_the_loss_as_context_too(auto
         assert isinstance(caught.value.__context__, LeaseLost)
 
 
-async def test_what_the_body_raised_before_is_not_explained_by_a_loss(autojump_clock: MockClock) -> None:
+async def test_exception_before_a_loss_has_no_loss_context(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     async with running() as manager:
         with pytest.raises(KeyError) as caught:
@@ -177,7 +177,7 @@ async def test_a_cancellation_from_outside_passes_untouched(autojump_clock: Mock
         assert error.__context__ is None
 
 
-async def test_several_hold_one_handle(autojump_clock: MockClock) -> None:
+async def test_multiple_holding_blocks_share_a_handle(autojump_clock: MockClock) -> None:
     backend = FakeBackend(behaves=hang)
     ends: list[tuple[str, float]] = []
 
@@ -236,7 +236,7 @@ async def test_a_release_ends_the_blocks_that_the_handle_covers(autojump_clock: 
 # ---------------------------------------------------------------- being told
 
 
-async def test_callbacks_are_called_once_and_can_be_taken_back(
+async def test_callbacks_run_once_and_can_be_unregistered(
     autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     backend = FakeBackend()
@@ -289,7 +289,7 @@ async def test_a_callback_sees_all_handles_lost_and_may_use_the_manager(autojump
         assert manager.snapshot().leases == ()
 
 
-async def test_a_released_handle_is_told_nothing(autojump_clock: MockClock) -> None:
+async def test_released_handle_is_not_notified(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     told: list[str] = []
     async with running() as manager:

@@ -1,4 +1,4 @@
-"""Dropping a handle only ends its contribution: by release, collection, cancellation, exceptions, in any thread."""
+"""Handle release through garbage collection, cancellation and exceptions, in any thread."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class Scene:
 @pytest.mark.row("channels:B1")
 @pytest.mark.row("channels:A71")
 @pytest.mark.parametrize("way", ["release", "collect", "cancel", "exception", "block", "thread"])
-async def test_dropping_a_handle_only_ends_its_contribution(autojump_clock: MockClock, way: str) -> None:
+async def test_dropping_a_handle_only_stops_renewal(autojump_clock: MockClock, way: str) -> None:
     async with running() as manager:
         scene = Scene(manager)
         await scene.prepare()
@@ -140,7 +140,7 @@ async def failing_owner(handle: LeaseHandle) -> None:
 
 
 @pytest.mark.row("channels:B1")
-async def test_knowing_an_id_contributes_nothing(autojump_clock: MockClock) -> None:
+async def test_lease_id_alone_does_not_renew(autojump_clock: MockClock) -> None:
     async with running() as manager:
         scene = Scene(manager)
         await scene.prepare()
@@ -164,7 +164,7 @@ async def test_a_handle_in_a_cycle_is_collected(autojump_clock: MockClock) -> No
         assert manager.snapshot().leases == ()
 
 
-async def test_a_handle_that_is_collected_in_a_foreign_thread_is_released_without_a_look(
+async def test_collection_in_another_thread_releases_the_handle(
     autojump_clock: MockClock,
 ) -> None:
     async with running() as manager:
@@ -179,7 +179,7 @@ async def test_a_handle_that_is_collected_in_a_foreign_thread_is_released_withou
         assert len(backend.calls) == calls
 
 
-async def test_a_release_in_a_foreign_thread_ends_the_blocks_here(autojump_clock: MockClock) -> None:
+async def test_release_in_another_thread_cancels_blocks(autojump_clock: MockClock) -> None:
     async with running() as manager:
         backend = FakeBackend()
         handle = await manager.register(backend.make(1, TTL), TTL, backend)
@@ -191,7 +191,7 @@ async def test_a_release_in_a_foreign_thread_ends_the_blocks_here(autojump_clock
         assert trio.current_time() - start < 0.1
 
 
-async def test_a_block_keeps_its_handle_and_a_wait_for_the_loss_too(autojump_clock: MockClock) -> None:
+async def test_blocks_and_loss_waiters_keep_the_handle_alive(autojump_clock: MockClock) -> None:
     async with running() as manager:
         backend = FakeBackend()
         async with await manager.register(backend.make(1, TTL), TTL, backend):
@@ -232,7 +232,7 @@ async def test_a_task_that_is_dropped_in_a_block_leaves_nothing_in_the_registry(
         assert manager.snapshot().handles == 0
 
 
-def test_a_handle_that_outlives_its_program_is_dropped_in_peace() -> None:
+def test_handle_can_be_dropped_after_the_run_ends() -> None:
     backend = FakeBackend()
     left: list[LeaseHandle] = []
 

@@ -1,4 +1,4 @@
-"""Who keeps a lease has a handle of it: every object that binds keys to leases does, and an id alone keeps nothing."""
+"""Every object that attaches keys to a lease holds a handle to it."""
 
 from __future__ import annotations
 
@@ -33,9 +33,7 @@ async def test_an_object_keeps_a_handle_while_it_is_in_use(autojump_clock: trio.
 
 @pytest.mark.row("channels:B2")
 @pytest.mark.parametrize("name", [name for name, kind in KINDS.items() if kind.lease == GIVEN])
-async def test_whoever_was_given_a_handle_keeps_the_lease_and_whoever_knows_its_id_does_not(
-    autojump_clock: trio.testing.MockClock, name: str
-) -> None:
+async def test_handles_keep_a_lease_alive_and_ids_do_not(autojump_clock: trio.testing.MockClock, name: str) -> None:
     """The caller drops its handle while the object is in use. An allocator is told the id of a lease, and no more."""
     async with Scene(KINDS[name]).open() as scene, scene.use():
         scene.lease = None
@@ -47,7 +45,7 @@ async def test_whoever_was_given_a_handle_keeps_the_lease_and_whoever_knows_its_
 
 
 @pytest.mark.row("channels:B2")
-async def test_a_lease_whose_id_is_known_and_that_nobody_registers_ends(
+async def test_unregistered_lease_expires(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with Scene(KINDS["ids"]).open() as scene:
@@ -74,7 +72,7 @@ def dropped(source: str) -> list[int]:
 
 
 @pytest.mark.row("channels:B2")
-def test_no_handle_is_dropped_where_it_is_made() -> None:
+def test_no_new_handle_is_discarded() -> None:
     assert dropped("async def f():\n    lease = await m.grant(s, 9)\n    await m.register(lease.lease_id, 9, s)") == [3]
     modules = {"/".join(module.parts[-2:]): module.read_text() for module in Path(leases.__file__).parent.rglob("*.py")}
     assert "manager.grant(" in modules["_membership/_membership.py"]

@@ -1,4 +1,4 @@
-"""How leases are kept alive: cadence, batches, failure, loss, bounds; on the virtual clock."""
+"""Renewal intervals, batching, backoff and loss detection, in virtual time."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def test_a_lease_is_renewed_each_third_of_its_ttl_and_not_at_once(autojump
 
 
 @pytest.mark.row("channels:A76")
-async def test_the_jitter_is_the_seeds(autojump_clock: MockClock) -> None:
+async def test_jitter_depends_on_the_seed(autojump_clock: MockClock) -> None:
     async def times(seed: int) -> list[float]:
         backend = FakeBackend()
         start = trio.current_time()
@@ -74,7 +74,7 @@ async def test_leases_of_one_backend_share_calls(autojump_clock: MockClock) -> N
         assert all(27 <= gap <= 33 for gap in backend.gaps(lease_id))
 
 
-async def test_a_call_takes_as_many_leases_as_are_allowed(autojump_clock: MockClock) -> None:
+async def test_batch_size_is_limited(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     async with running(KeepaliveSettings(batch=7, jitter=0.0)) as manager:
         handles = [await manager.register(backend.make(n, TTL), TTL, backend, probe=False) for n in range(1, 51)]
@@ -83,7 +83,7 @@ async def test_a_call_takes_as_many_leases_as_are_allowed(autojump_clock: MockCl
     assert sorted(len(call.ids) for call in backend.calls) == [1, 7, 7, 7, 7, 7, 7, 7]
 
 
-async def test_a_granted_ttl_is_kept_and_a_shorter_answer_counts(autojump_clock: MockClock) -> None:
+async def test_shorter_reported_ttl_is_honored(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     async with running() as manager:
         backend.make(1, 30.0)
@@ -165,7 +165,7 @@ async def test_the_deadline_counts_from_when_the_renewal_was_sent(autojump_clock
 
 
 @pytest.mark.row("channels:A78")
-async def test_a_lease_that_the_store_has_not_is_lost_at_once_and_once(autojump_clock: MockClock) -> None:
+async def test_missing_lease_is_reported_immediately_and_once(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     told: list[str] = []
     async with running() as manager:
@@ -185,7 +185,7 @@ async def test_a_lease_that_the_store_has_not_is_lost_at_once_and_once(autojump_
         assert len(backend.calls) == 2
 
 
-async def test_a_lease_that_is_not_answered_is_asked_for_again_and_not_lost(autojump_clock: MockClock) -> None:
+async def test_unanswered_lease_is_retried(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     async with running() as manager:
         handles = [await manager.register(backend.make(n, TTL), TTL, backend, probe=False) for n in range(1, 6)]
@@ -199,7 +199,7 @@ async def test_a_lease_that_is_not_answered_is_asked_for_again_and_not_lost(auto
     assert all(gap < 34 for n in range(1, 6) for gap in backend.gaps(n))
 
 
-async def test_a_lease_that_is_never_answered_spoils_no_other(autojump_clock: MockClock) -> None:
+async def test_unanswered_lease_does_not_affect_others(autojump_clock: MockClock) -> None:
     async def all_but_one(backend: FakeBackend, ids: Collection[int]) -> Answers:
         return await answer(backend, [lease_id for lease_id in ids if lease_id != 3])
 
@@ -211,7 +211,7 @@ async def test_a_lease_that_is_never_answered_spoils_no_other(autojump_clock: Mo
         assert handles[2].reason == "expired"
 
 
-async def test_a_lease_that_makes_calls_fail_spoils_no_other(autojump_clock: MockClock) -> None:
+async def test_rejected_lease_does_not_affect_others(autojump_clock: MockClock) -> None:
     async def refuse(backend: FakeBackend, ids: Collection[int]) -> Answers:
         if 3 in ids:
             raise RuntimeError("planted")
@@ -260,7 +260,7 @@ async def test_back_off_grows_and_ends_with_the_first_success(autojump_clock: Mo
 
 
 @pytest.mark.row("channels:A79")
-async def test_back_off_of_a_short_lease_leaves_it_tries(autojump_clock: MockClock) -> None:
+async def test_backoff_leaves_short_leases_time_to_retry(autojump_clock: MockClock) -> None:
     backend = FakeBackend(behaves=fail)
     async with running() as manager:
         handle = await manager.register(backend.make(1, 1), 1, backend, probe=False)
@@ -328,7 +328,7 @@ async def test_backends_that_hang_delay_no_lease_of_another(autojump_clock: Mock
 
 
 @pytest.mark.row("channels:A80")
-async def test_a_backend_that_hangs_delays_no_lease_of_another_by_anything(autojump_clock: MockClock) -> None:
+async def test_hung_backend_adds_no_renewal_delay(autojump_clock: MockClock) -> None:
     stuck, backend = FakeBackend("stuck:1", behaves=hang), FakeBackend()
     async with running(KeepaliveSettings(batch=1)) as manager:
         others = [await manager.register(stuck.make(n, TTL), TTL, stuck, probe=False) for n in range(1, 101)]
@@ -340,7 +340,7 @@ async def test_a_backend_that_hangs_delays_no_lease_of_another_by_anything(autoj
     assert stuck.most_in_flight == 2
 
 
-async def test_a_call_ends_after_its_limit_and_after_a_quarter_of_the_ttl(autojump_clock: MockClock) -> None:
+async def test_renewal_timeout_is_capped_at_a_quarter_of_the_ttl(autojump_clock: MockClock) -> None:
     settings = KeepaliveSettings(jitter=0.0, retry_jitter=0.0)
     for ttl, limit in ((90, 3.0), (6, 1.5)):
         backend = FakeBackend(script=[hang])
@@ -356,7 +356,7 @@ async def test_a_call_ends_after_its_limit_and_after_a_quarter_of_the_ttl(autoju
 
 
 @pytest.mark.row("channels:A81")
-async def test_what_comes_late_for_a_released_lease_does_not_touch_its_successor(autojump_clock: MockClock) -> None:
+async def test_late_reply_does_not_affect_a_reregistered_lease(autojump_clock: MockClock) -> None:
     async def is_gone(backend: FakeBackend, ids: Collection[int]) -> Answers:
         await trio.sleep(1)
         return dict.fromkeys(ids, 0.0)
@@ -384,7 +384,7 @@ async def test_what_comes_late_for_a_released_lease_does_not_touch_its_successor
 
 
 @pytest.mark.row("channels:A82")
-async def test_stopping_ends_a_call_that_hangs_at_once() -> None:
+async def test_stopping_cancels_a_hung_renewal() -> None:
     backend = FakeBackend(behaves=hang)
     backend.make(1, 1)
     async with running(KeepaliveSettings(cadence=0.01, jitter=0.0)) as manager:
@@ -398,7 +398,7 @@ async def test_stopping_ends_a_call_that_hangs_at_once() -> None:
     assert manager.snapshot().calls_in_flight == 0
 
 
-async def test_a_closed_client_leaves_the_leases_to_another_of_the_same_store(autojump_clock: MockClock) -> None:
+async def test_closed_client_fails_over_to_another_client(autojump_clock: MockClock) -> None:
     one, other = FakeBackend("same"), FakeBackend("same")
     other.ttls, other.cancel_callbacks = one.ttls, one.cancel_callbacks
     async with running() as manager:
@@ -417,7 +417,7 @@ async def test_a_closed_client_leaves_the_leases_to_another_of_the_same_store(au
         assert (first.reason, second.reason) == ("expired", "expired")
 
 
-async def test_warnings_are_few(autojump_clock: MockClock, caplog: pytest.LogCaptureFixture) -> None:
+async def test_warnings_are_rate_limited(autojump_clock: MockClock, caplog: pytest.LogCaptureFixture) -> None:
     backend = FakeBackend(behaves=fail)
     async with running() as manager:
         handles = [await manager.register(backend.make(n, TTL), TTL, backend, probe=False) for n in range(1, 101)]

@@ -138,7 +138,7 @@ async def test_a_lease_that_is_revoked_is_lost_at_the_next_renewal(
 
 
 @pytest.mark.row("channels:A80")
-async def test_a_hundred_leases_share_calls_and_a_bound(store: CoordinationStore, recorder: Recorder) -> None:
+async def test_many_leases_are_renewed_in_bounded_batches(store: CoordinationStore, recorder: Recorder) -> None:
     settings = KeepaliveSettings(batch=20)
     async with running(settings, seed=None) as manager:
         handles = [await manager.grant(recorder, TTL + 3) for _ in range(100)]  # type: ignore[arg-type]
@@ -154,7 +154,7 @@ async def test_a_hundred_leases_share_calls_and_a_bound(store: CoordinationStore
 
 
 @pytest.mark.row("channels:A82")
-async def test_stopping_ends_a_renewal_that_hangs_at_once(store: CoordinationStore, recorder: Recorder) -> None:
+async def test_stopping_cancels_a_hung_renewal(store: CoordinationStore, recorder: Recorder) -> None:
     async with running(seed=None) as manager:
         handle = await manager.grant(recorder, TTL)  # type: ignore[arg-type]
         recorder.state = "hung"
@@ -164,7 +164,7 @@ async def test_stopping_ends_a_renewal_that_hangs_at_once(store: CoordinationSto
     assert handle.reason is None
 
 
-async def test_a_partition_of_one_process_costs_it_the_lease_and_no_other(
+async def test_partition_only_affects_the_isolated_process(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     from leases.memory import MemoryStore

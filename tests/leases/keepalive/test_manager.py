@@ -1,4 +1,4 @@
-"""The lease manager: registration, probes, grants, identity, its run and its end; on the virtual clock."""
+"""Lease manager registration, grants, restart and shutdown, in virtual time."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ async def test_a_lease_that_is_registered_a_hundred_times_is_renewed_once_per_ca
 
 
 @pytest.mark.row("channels:A72")
-async def test_those_who_register_a_lease_at_the_same_time_share_it(autojump_clock: MockClock) -> None:
+async def test_concurrent_registrations_share_a_lease(autojump_clock: MockClock) -> None:
     backend = FakeBackend(behaves=after(1.0))
     backend.make(1, TTL)
     handles: list[object] = []
@@ -80,7 +80,7 @@ async def test_those_who_register_a_lease_at_the_same_time_share_it(autojump_clo
         assert len(backend.calls) == 1
 
 
-async def test_of_those_who_register_at_the_same_time_another_goes_on_if_the_first_is_cancelled(
+async def test_registration_continues_if_the_first_prober_is_canceled(
     autojump_clock: MockClock,
 ) -> None:
     backend = FakeBackend(script=[hang])
@@ -165,7 +165,7 @@ async def test_two_clients_of_one_name_are_two_backends(autojump_clock: MockCloc
         assert len(one.calls) == calls
 
 
-async def test_another_ttl_is_refused(autojump_clock: MockClock) -> None:
+async def test_ttl_mismatch_is_rejected(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     async with running() as manager:
         handle = await manager.register(backend.make(1, TTL), TTL, backend)
@@ -185,7 +185,7 @@ async def test_another_ttl_is_refused(autojump_clock: MockClock) -> None:
     [(0, 90, ArgumentRefused), (-1, 90, ArgumentRefused), (True, 90, ArgumentRefused), (2**63, 90, ArgumentRefused),
      (1, 4, TtlRefused), (1, True, TtlRefused), (1, 90.0, TtlRefused), (1, 0, TtlRefused)],
 )  # fmt: skip
-async def test_what_cannot_be_registered_is_refused_before_any_call(
+async def test_invalid_registration_makes_no_call(
     autojump_clock: MockClock, lease_id: int, ttl: int, error: type[Exception]
 ) -> None:
     backend = FakeBackend(limits=StoreLimits(min_ttl=5))
@@ -229,7 +229,7 @@ async def test_a_dead_lease_cannot_be_registered(autojump_clock: MockClock) -> N
 @pytest.mark.row("channels:A74")
 @pytest.mark.parametrize(("ttl", "budget"), [(90, 10.0), (6, 3.0), (1, 0.5)])
 @pytest.mark.parametrize("failure", [hang, fail])
-async def test_a_probe_has_some_tries_and_one_budget(
+async def test_probe_attempts_share_one_timeout(
     autojump_clock: MockClock, ttl: int, budget: float, failure: object
 ) -> None:
     backend = FakeBackend(behaves=failure)  # type: ignore[arg-type]
@@ -261,7 +261,7 @@ async def test_a_probe_succeeds_at_the_last_try(autojump_clock: MockClock) -> No
         assert handle.deadline == pytest.approx(backend.calls[-1].time + TTL - 9)
 
 
-async def test_an_error_that_stays_is_raised_at_the_first_try(autojump_clock: MockClock) -> None:
+async def test_permanent_error_is_not_retried(autojump_clock: MockClock) -> None:
     async def refuse(backend: FakeBackend, ids: Collection[int]) -> Answers:
         raise LoginRefused(backend.uid, None, "planted")
 
@@ -289,7 +289,7 @@ async def test_a_registration_that_is_cancelled_registers_nothing(autojump_clock
         await manager.register(1, TTL, backend)
 
 
-async def test_a_probe_of_a_lease_that_is_gone_announces_it_to_those_who_hold_it(autojump_clock: MockClock) -> None:
+async def test_probe_of_a_missing_lease_notifies_its_holders(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     async with running() as manager:
         held = await manager.register(backend.make(1, TTL), TTL, backend)
@@ -322,7 +322,7 @@ async def test_a_registration_without_a_probe_makes_no_call(autojump_clock: Mock
 
 
 @pytest.mark.row("channels:A75")
-async def test_a_registration_without_a_probe_proves_nothing_of_a_lease_that_fails(autojump_clock: MockClock) -> None:
+async def test_unprobed_registration_does_not_refresh_a_failing_lease(autojump_clock: MockClock) -> None:
     backend = FakeBackend(behaves=fail)
     async with running() as manager:
         first = await manager.register(backend.make(1, TTL), TTL, backend, probe=False)
@@ -333,7 +333,7 @@ async def test_a_registration_without_a_probe_proves_nothing_of_a_lease_that_fai
         assert (first.reason, second.reason) == ("expired", "expired")
 
 
-async def test_since_tells_when_a_lease_was_fresh(autojump_clock: MockClock) -> None:
+async def test_since_sets_the_last_renewal_time(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     async with running() as manager:
         backend.make(1, TTL)
@@ -347,7 +347,7 @@ async def test_since_tells_when_a_lease_was_fresh(autojump_clock: MockClock) -> 
 # ---------------------------------------------------------------- grants
 
 
-async def test_a_grant_is_kept_from_before_it_was_sent(autojump_clock: MockClock) -> None:
+async def test_grant_deadline_counts_from_the_send_time(autojump_clock: MockClock) -> None:
     class Slow(MemoryStore):
         async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
             await trio.sleep(5)
@@ -366,7 +366,7 @@ async def test_a_grant_is_kept_from_before_it_was_sent(autojump_clock: MockClock
         assert await store.get("k") is None
 
 
-async def test_a_grant_that_is_cancelled_is_given_back(autojump_clock: MockClock) -> None:
+async def test_canceled_grant_is_revoked(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     client = store.client("one")
     async with running() as manager:
@@ -393,7 +393,7 @@ async def test_a_grant_that_is_cancelled_is_given_back(autojump_clock: MockClock
         assert manager.snapshot().leases == ()
 
 
-async def test_a_grant_that_comes_too_late_is_given_back(autojump_clock: MockClock) -> None:
+async def test_late_grant_is_revoked(autojump_clock: MockClock) -> None:
     class Late(MemoryStore):
         async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
             grant = await super().grant(ttl, lease_id=lease_id)
@@ -436,7 +436,7 @@ async def test_a_manager_that_does_not_run_registers_nothing(autojump_clock: Moc
         nursery.cancel_scope.cancel()
 
 
-async def test_after_a_crash_it_goes_on_with_what_is_registered(autojump_clock: MockClock) -> None:
+async def test_restart_resumes_renewals(autojump_clock: MockClock) -> None:
     class Crash(BaseException):
         pass
 
@@ -478,7 +478,7 @@ async def test_after_a_crash_it_goes_on_with_what_is_registered(autojump_clock: 
         nursery.cancel_scope.cancel()
 
 
-async def test_what_passed_its_deadline_while_nothing_ran_is_announced_at_the_next_run(
+async def test_restart_reports_overdue_leases(
     autojump_clock: MockClock,
 ) -> None:
     backend = FakeBackend()
@@ -500,7 +500,7 @@ async def test_what_passed_its_deadline_while_nothing_ran_is_announced_at_the_ne
     assert len(backend.calls) == 1
 
 
-async def test_close_announces_what_is_still_held_and_refuses_everything(autojump_clock: MockClock) -> None:
+async def test_close_loses_held_leases_and_rejects_calls(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     async with running() as manager:
         handle = await manager.grant(store, TTL)
@@ -519,7 +519,7 @@ async def test_close_announces_what_is_still_held_and_refuses_everything(autojum
         await manager.run()
 
 
-async def test_a_registration_that_meets_the_end_registers_nothing(autojump_clock: MockClock) -> None:
+async def test_registration_racing_with_close_fails(autojump_clock: MockClock) -> None:
     backend = FakeBackend(behaves=after(1.0))
     async with running() as manager, trio.open_nursery() as nursery:
         nursery.start_soon(_close_in, manager, 0.5)
@@ -599,13 +599,13 @@ def test_the_meter_counts_from_when_it_was_made(monkeypatch: pytest.MonkeyPatch)
      {"first_retry": 6.0}, {"concurrency": 2}, {"per_backend": 0}, {"max_handles": 0}, {"start_within": -1.0},
      {"look_every": float("nan")}],
 )  # fmt: skip
-def test_settings_that_cannot_be_are_refused_by_name(wrong: dict[str, float]) -> None:
+def test_invalid_setting_is_rejected(wrong: dict[str, float]) -> None:
     with pytest.raises(ArgumentRefused) as caught:
         KeepaliveSettings(**wrong)  # type: ignore[arg-type]
     assert next(iter(wrong)) in str(caught.value)
 
 
-async def test_the_snapshot_tells_what_is_kept_and_is_bounded(autojump_clock: MockClock) -> None:
+async def test_snapshot_lists_leases_up_to_the_limit(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     async with running() as manager:
         handles = [
@@ -633,7 +633,7 @@ async def test_the_snapshot_tells_what_is_kept_and_is_bounded(autojump_clock: Mo
     assert not manager.snapshot().running
 
 
-async def test_nothing_is_logged_of_what_goes_well(autojump_clock: MockClock, caplog: pytest.LogCaptureFixture) -> None:
+async def test_success_logs_nothing(autojump_clock: MockClock, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG, "tenure.leases")
     async with running() as manager:
         handle = await manager.grant(MemoryStore(), TTL)
@@ -658,7 +658,7 @@ async def test_a_lease_that_ended_while_the_machine_slept_cannot_be_registered(a
         nursery.cancel_scope.cancel()
 
 
-async def test_one_lease_that_is_refused_takes_no_other_with_it(autojump_clock: MockClock) -> None:
+async def test_rejected_lease_does_not_affect_others(autojump_clock: MockClock) -> None:
     async def refuse(backend: FakeBackend, ids: Collection[int]) -> Answers:
         if 1 in ids:
             raise ServerError(backend.uid, "keep_alive", 3, "planted")

@@ -1,4 +1,4 @@
-"""Metrics of leases: what a manager has done, by plain numbers."""
+"""Prometheus metrics of the lease manager."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def parsed(metrics: LeaseMetrics) -> dict[str, float]:
     return {name: number for (name,), number in numbers_of(text, "tenure_leases_", manager="leases").items()}
 
 
-async def test_the_numbers_are_those_of_the_manager(autojump_clock: MockClock) -> None:
+async def test_metrics_match_the_manager(autojump_clock: MockClock) -> None:
     backend = FakeBackend()
     for lease, ttl in ((1, 30), (2, 90)):
         backend.make(lease, ttl)

@@ -91,7 +91,7 @@ def test_a_lease_whose_deadline_has_passed_is_announced_before_it_is_registered_
     assert (second.entry.generation, second.entry.deadline) == (2, 166)
 
 
-def test_what_was_released_at_the_last_moment_is_told_of_no_loss() -> None:
+def test_release_just_before_the_deadline_reports_no_loss() -> None:
     leases = registry()
     contribution = add(leases, Named(), 1)
     contribution.released = True  # by a garbage collection, while the loss is announced
@@ -99,7 +99,7 @@ def test_what_was_released_at_the_last_moment_is_told_of_no_loss() -> None:
     assert contribution.reason is None
 
 
-def test_a_success_ends_the_pause_that_a_failure_began() -> None:
+def test_success_clears_the_backoff() -> None:
     leases = registry(KeepaliveSettings(jitter=0.0, retry_jitter=0.0, batch=10))
     backend = Named()
     for number in range(1, 41):
@@ -111,7 +111,7 @@ def test_a_success_ends_the_pause_that_a_failure_began() -> None:
     assert len(leases.due(30.0)) == 2
 
 
-def test_an_older_generation_touches_nothing() -> None:
+def test_stale_generation_is_ignored() -> None:
     leases = registry()
     backend = Named()
     first = add(leases, backend, 1)
@@ -124,7 +124,7 @@ def test_an_older_generation_touches_nothing() -> None:
     assert (second.entry.deadline, leases.next_time(31.0)) == (111, 60)
 
 
-def test_an_answer_to_an_earlier_call_takes_back_nothing() -> None:
+def test_stale_reply_does_not_undo_a_renewal() -> None:
     leases = registry()
     entry = add(leases, Named(), 1).entry
     (renewal,) = leases.due(30.0)
@@ -137,7 +137,7 @@ def test_an_answer_to_an_earlier_call_takes_back_nothing() -> None:
     assert not entry.live
 
 
-def test_a_success_that_comes_after_that_of_a_later_call_prolongs_nothing() -> None:
+def test_out_of_order_reply_does_not_extend_the_deadline() -> None:
     leases = registry()
     entry = add(leases, Named(), 1).entry
     (renewal,) = leases.due(30.0)
@@ -146,7 +146,7 @@ def test_a_success_that_comes_after_that_of_a_later_call_prolongs_nothing() -> N
     assert (entry.sent_at, entry.deadline, leases.next_time(33.0)) == (31, 112, 61)
 
 
-def test_a_call_that_is_answered_by_nothing_is_a_failure_of_the_backend() -> None:
+def test_empty_reply_is_a_backend_failure() -> None:
     leases = registry()
     backend = Named()
     for number in range(1, 11):
@@ -157,7 +157,7 @@ def test_a_call_that_is_answered_by_nothing_is_a_failure_of_the_backend() -> Non
     assert (kept.failures_in_a_row, kept.paused_for) == (1, pytest.approx(0.2))
 
 
-def test_no_number_is_no_answer() -> None:
+def test_nan_ttl_counts_as_unanswered() -> None:
     leases = registry()
     one, two = add(leases, Named(), 1), add(leases, Named(), 2)
     (renewal,) = leases.due(30.0)
@@ -165,7 +165,7 @@ def test_no_number_is_no_answer() -> None:
     assert (one.reason, one.entry.consecutive_failures, two.entry.consecutive_failures) == (None, 1, 0)
 
 
-def test_a_shorter_answer_moves_the_deadline_forward() -> None:
+def test_shorter_ttl_brings_the_deadline_forward() -> None:
     leases = registry()
     contribution = add(leases, Named(), 1)
     other = add(leases, Named(), 2, ttl=60)
@@ -248,7 +248,7 @@ def test_a_short_lease_is_renewed_in_time_though_long_ones_have_failed_for_long(
     assert now < short.deadline
 
 
-def test_backends_that_fail_take_half_of_the_calls() -> None:
+def test_degraded_backends_use_half_the_concurrency() -> None:
     leases = registry(KeepaliveSettings(jitter=0.0, retry_jitter=0.0, concurrency=6))
     for number in range(5):
         add(leases, Named(f"down:{number}"), 1)
@@ -267,7 +267,7 @@ def test_backends_that_fail_take_half_of_the_calls() -> None:
     assert len(leases.due(30.6)) == 4
 
 
-def test_calls_get_smaller_when_they_are_refused_or_answered_in_part() -> None:
+def test_rejected_or_partial_batches_shrink() -> None:
     settings = KeepaliveSettings(jitter=0.0, retry_jitter=0.0, batch=16)
     for error, answers, later in (
         (ServerError("b", "keep_alive", 3, "planted"), {}, 8),
@@ -287,7 +287,7 @@ def test_calls_get_smaller_when_they_are_refused_or_answered_in_part() -> None:
         assert len(renewal.entries) == min(later, 8)
 
 
-def test_a_client_that_is_closed_is_replaced_at_once_by_another_of_the_same_store() -> None:
+def test_closed_client_fails_over_to_another_client() -> None:
     leases = registry()
     one, two = Named(), Named()
     first = add(leases, one, 1)
@@ -308,7 +308,7 @@ def test_a_client_that_is_closed_is_replaced_at_once_by_another_of_the_same_stor
     assert len(leases) == 0
 
 
-def test_a_client_that_fails_gives_way_to_another_of_the_same_store() -> None:
+def test_failing_client_is_rotated_out() -> None:
     leases = registry()
     one, two = Named(), Named()
     add(leases, one, 1)
@@ -319,7 +319,7 @@ def test_a_client_that_fails_gives_way_to_another_of_the_same_store() -> None:
     assert renewal.backend is two
 
 
-def test_nothing_is_left_of_a_backend_without_leases_once_its_calls_have_ended() -> None:
+def test_idle_backend_is_removed() -> None:
     leases = registry()
     backend = Named()
     first = add(leases, backend, 1)
@@ -332,7 +332,7 @@ def test_nothing_is_left_of_a_backend_without_leases_once_its_calls_have_ended()
     assert (snapshot.backends, snapshot.calls_in_flight, snapshot.handles) == ((), 0, 0)
 
 
-def test_whoever_runs_next_finds_what_was_in_flight_due() -> None:
+def test_restart_reschedules_renewals_in_flight() -> None:
     leases = registry()
     backend = Named()
     first, second = add(leases, backend, 1), add(leases, backend, 2)

@@ -1,4 +1,4 @@
-"""The registry against a store under random delays, lost calls and answers, crashes and releases, in its own time."""
+"""Property tests of the registry under random delays, lost messages, crashes and releases."""
 
 from __future__ import annotations
 
@@ -249,7 +249,7 @@ weathers = st.builds(
 )
 @pytest.mark.row("channels:A78")
 @pytest.mark.row("channels:A80")
-def test_whoever_is_not_told_of_a_loss_still_has_the_lease(
+def test_lease_is_valid_until_a_loss_is_reported(
     seed: int, weather: Weather, first: list[tuple[object, ...]], script: list[tuple[object, ...]]
 ) -> None:
     world = World(seed, weather)

@@ -1,4 +1,4 @@
-"""The record of a member: its format, and the roster that is made of the records."""
+"""The member record format and the roster."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def unpacked(item: KeyValue) -> Member:
 
 
 @given(INFOS)
-def test_what_was_packed_is_read_back(info: MemberInfo) -> None:
+def test_record_round_trip(info: MemberInfo) -> None:
     item = record(info)
     assert unpacked(item) == Member("main", info, incarnation=5, lease=7, key=item.key, revision=9)
 
@@ -75,7 +75,7 @@ def test_records_of_the_first_format_are_read() -> None:
     assert MEMBER_FORMAT == 1
 
 
-def test_a_later_format_is_refused_with_both_numbers_whatever_it_looks_like() -> None:
+def test_newer_format_error_reports_both_versions() -> None:
     item = record(MemberInfo("a", "b"), value=b'{"format":3,"name":["it","is","a","list"]}')
     with pytest.raises(NewerFormat) as caught:
         unpacked(item)
@@ -84,7 +84,7 @@ def test_a_later_format_is_refused_with_both_numbers_whatever_it_looks_like() ->
     assert "format 1" in str(caught.value)
 
 
-def test_a_field_that_is_not_known_is_passed_over() -> None:
+def test_unknown_field_is_ignored() -> None:
     more = b'{"format":1,"name":"a","address":"b","capabilities":[],"metadata":{},"colour":[1]}'
     assert unpacked(record(MemberInfo("a", "b"), value=more)).info == MemberInfo("a", "b")
 
@@ -115,7 +115,7 @@ GOOD = '{"format":1,"name":"a","address":"b","capabilities":["c"],"metadata":{"s
         (GOOD.replace('"secret"', '""'), "invalid metadata"),
     ],
 )
-def test_damage_names_the_key_and_shows_nothing_of_the_value(value: str, problem: str) -> None:
+def test_corruption_error_names_the_key_and_hides_the_value(value: str, problem: str) -> None:
     item = record(MemberInfo("a", "b"), value=value.encode())
     with pytest.raises(RecordDamaged) as caught:
         unpacked(item)
@@ -125,12 +125,12 @@ def test_damage_names_the_key_and_shows_nothing_of_the_value(value: str, problem
     assert "secret" not in str(caught.value)
 
 
-def test_bytes_that_are_no_text_are_damage() -> None:
+def test_invalid_utf8_is_corruption() -> None:
     with pytest.raises(RecordDamaged):
         unpacked(record(MemberInfo("a", "b"), value=GOOD.encode().replace(b'"b"', b'"\xff"')))
 
 
-def test_a_record_under_another_lease_or_key_is_not_taken() -> None:
+def test_mismatched_lease_or_key_is_rejected() -> None:
     item = record(MemberInfo("a", "b"))
     for wrong in (replace(item, lease=0), replace(item, key="members/main/a"), replace(item, key="x")):
         with pytest.raises(RecordDamaged):
@@ -138,7 +138,7 @@ def test_a_record_under_another_lease_or_key_is_not_taken() -> None:
 
 
 @given(st.binary(max_size=200))
-def test_whatever_a_key_holds_is_a_member_or_one_of_two_errors(value: bytes) -> None:
+def test_arbitrary_bytes_parse_or_raise_a_typed_error(value: bytes) -> None:
     try:
         unpacked(record(MemberInfo("a", "b"), value=value))
     except (RecordDamaged, NewerFormat):
@@ -165,20 +165,20 @@ def test_whatever_a_key_holds_is_a_member_or_one_of_two_errors(value: bytes) -> 
         ({"metadata": {"": "a"}}, "metadata"),
     ],
 )
-def test_what_cannot_be_told_is_refused_by_its_name(fields: dict[str, Any], argument: str) -> None:
+def test_invalid_member_info_names_the_field(fields: dict[str, Any], argument: str) -> None:
     with pytest.raises(ArgumentRefused) as caught:
         MemberInfo(**{"name": "a", "address": "b", **fields})
     assert caught.value.argument == argument
 
 
-def test_a_record_is_small() -> None:
+def test_record_size_is_limited() -> None:
     with pytest.raises(ValueTooLarge) as caught:
         record(MemberInfo("a", "b", metadata={"text": "x" * MEMBER_LIMIT}))
     assert caught.value.limit == MEMBER_LIMIT
     record(MemberInfo("a", "b", metadata={"text": "x" * (MEMBER_LIMIT - 100)}))
 
 
-def test_what_is_told_cannot_be_changed_by_whoever_told_it() -> None:
+def test_member_info_is_copied() -> None:
     told = {"zone": "a"}
     info = MemberInfo("a", "b", ["c", "c"], told)
     told["zone"] = "b"
@@ -199,7 +199,7 @@ def test_keys_have_the_cluster_the_name_and_the_lease() -> None:
             member_key("main", bad, 1)
 
 
-def test_a_member_shows_what_it_tells() -> None:
+def test_member_exposes_its_info() -> None:
     member = unpacked(record(MemberInfo("a", "b", frozenset({"c"}), {"d": "e"})))
     assert (member.name, member.address) == ("a", "b")
     assert member.capabilities == frozenset({"c"})
@@ -250,7 +250,7 @@ def test_a_member_that_outlives_its_successor_is_shown_again() -> None:
     assert shown(roster.apply([Removed(member_key("main", "a", 2), 10)])) == [("Left", "a", 9), ("Joined", "a", 5)]
 
 
-def test_a_record_that_cannot_be_read_is_set_aside_and_blocks_nobody() -> None:
+def test_unreadable_record_is_skipped() -> None:
     roster = Roster("memory:1", "main")
     good, bad = written("a", 1, 5, 5), written("b", 2, 6, 6)
     newer = replace(written("c", 3, 7, 7), value=b'{"format":2}')
@@ -266,7 +266,7 @@ def test_a_record_that_cannot_be_read_is_set_aside_and_blocks_nobody() -> None:
     assert set(roster.current) == {"b"}
 
 
-def test_in_another_store_all_have_left_and_joined() -> None:
+def test_store_reset_replaces_all_members() -> None:
     roster = Roster("memory:1", "main")
     same = written("a", 1, 5, 5)
     roster.replace({same.key: same})
@@ -286,7 +286,7 @@ STEPS = st.lists(
 
 
 @given(STEPS)
-def test_a_roster_is_the_same_in_whatever_steps_it_is_told(steps: list[tuple[str, int, str, str]]) -> None:
+def test_roster_is_independent_of_event_batching(steps: list[tuple[str, int, str, str]]) -> None:
     roster, items, waiting = Roster("memory:1", "main"), dict[str, KeyValue](), list[Change]()
     there: dict[str, Member] = {}
     for revision, (name, lease, what, how) in enumerate([*steps, ("a", 1, "remove", "apply")], 2):

@@ -1,4 +1,4 @@
-"""Members: they join, are seen, tell something else, leave, die and come again."""
+"""Joining, updating, leaving and rejoining a cluster."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ async def test_members_of_other_clusters_are_not_seen() -> None:
         assert len(other) == 0
 
 
-async def test_several_members_of_one_process_and_a_lease_of_the_callers() -> None:
+async def test_members_can_share_a_supplied_lease() -> None:
     async with processes(1) as (one,), members(one.hub, "main") as seen:
         async with await one.manager.grant(one.client, 10, label="mine") as lease:
             infos = [MemberInfo(name, "x") for name in ("a", "b")]
@@ -144,7 +144,7 @@ async def test_several_members_of_one_process_and_a_lease_of_the_callers() -> No
 
 
 @pytest.mark.parametrize("outcome", [ZeroDivisionError, KeyboardInterrupt])
-async def test_whatever_leaves_the_block_the_record_is_deleted(outcome: type[BaseException]) -> None:
+async def test_record_is_deleted_on_every_kind_of_exit(outcome: type[BaseException]) -> None:
     async with processes(1) as (one,):
         with pytest.raises(outcome):
             async with one.join():
@@ -156,7 +156,7 @@ async def test_whatever_leaves_the_block_the_record_is_deleted(outcome: type[Bas
         assert await keys(one.store) == []
 
 
-async def test_a_record_that_cannot_be_deleted_goes_with_its_lease(caplog: pytest.LogCaptureFixture) -> None:
+async def test_undeletable_record_expires(caplog: pytest.LogCaptureFixture) -> None:
     async with processes(2) as (one, two), members(two.hub, "main") as seen:
         async with one.join(ttl=10) as membership:
             await seen.until(len)
@@ -170,7 +170,7 @@ async def test_a_record_that_cannot_be_deleted_goes_with_its_lease(caplog: pytes
         assert left + 5 <= trio.current_time() <= left + 10
 
 
-async def test_a_store_that_hangs_holds_nobody_back_for_long() -> None:
+async def test_leaving_a_hung_store_times_out() -> None:
     async with processes(1) as (one,):
         async with one.join():
             one.client.faults.next("delete", "slow", delay=1000.0)
@@ -211,7 +211,7 @@ class Died(Exception):
 # ---------------------------------------------------------------- loss
 
 
-async def test_a_member_that_is_cut_off_knows_before_the_others_see_it_go() -> None:
+async def test_partitioned_member_detects_the_loss_before_its_peers() -> None:
     async with processes(2) as (one, two), members(two.hub, "main") as seen:
         gone: list[float] = []
 
@@ -241,7 +241,7 @@ async def test_a_member_that_is_cut_off_knows_before_the_others_see_it_go() -> N
 
 
 @pytest.mark.parametrize("how", ["deleted", "replaced", "revoked", "emptied"])
-async def test_a_member_whose_record_is_gone_is_told(how: str) -> None:
+async def test_deleted_record_raises_membership_lost(how: str) -> None:
     async with processes(1) as (one,):
         ended: list[str] = []
         with pytest.raises(MembershipLost) as caught:
@@ -266,7 +266,7 @@ async def test_a_member_whose_record_is_gone_is_told(how: str) -> None:
             assert await keys(one.store) == [key]  # what is not ours stays
 
 
-async def test_a_record_that_goes_before_it_is_looked_at_is_missed() -> None:
+async def test_deletion_before_the_watch_opens_is_detected() -> None:
     async with processes(1) as (one,), trio.open_nursery() as nursery:
         one.client.faults.next("range", "slow", delay=2.0)  # the first list of the hub
 
@@ -292,7 +292,7 @@ async def test_leaving_deletes_its_own_record_only() -> None:
         assert await keys(one.store) == [membership.member.key]
 
 
-async def test_what_the_body_raises_at_the_loss_leaves_as_it_is() -> None:
+async def test_body_exception_propagates_unchanged() -> None:
     async with processes(1) as (one,):
         with pytest.raises(Died):
             async with one.join() as membership:
@@ -303,7 +303,7 @@ async def test_what_the_body_raises_at_the_loss_leaves_as_it_is() -> None:
                     raise Died
 
 
-async def test_a_body_that_ends_after_the_loss_is_not_taken_for_done() -> None:
+async def test_normal_exit_after_a_loss_raises() -> None:
     async with processes(1) as (one,):
         with pytest.raises(MembershipLost):
             async with one.join() as membership:
@@ -319,7 +319,7 @@ async def test_a_body_that_ends_after_the_loss_is_not_taken_for_done() -> None:
 # ---------------------------------------------------------------- telling something else
 
 
-async def test_an_update_is_seen_as_one() -> None:
+async def test_update_emits_an_updated_event() -> None:
     async with processes(2) as (one, two), members(two.hub, "main") as seen, one.join() as membership:
         before = await anext(seen)
         assert isinstance(before, Joined)
@@ -340,7 +340,7 @@ async def test_an_update_is_seen_as_one() -> None:
 
 
 @pytest.mark.parametrize("fault", ["lost_reply", "lost_request", "late"])
-async def test_an_update_without_an_answer_is_found_out(fault: str) -> None:
+async def test_update_resolves_a_lost_reply(fault: str) -> None:
     async with processes(1) as (one,), one.join() as membership:
         one.client.faults.next("commit", fault, delay=0.5)  # type: ignore[arg-type]
         told = await membership.update(address="there")
@@ -351,7 +351,7 @@ async def test_an_update_without_an_answer_is_found_out(fault: str) -> None:
         assert (await membership.update(address="back")).address == "back"
 
 
-async def test_after_a_cancelled_update_the_next_one_goes_over_it() -> None:
+async def test_update_overwrites_a_canceled_update() -> None:
     async with processes(1) as (one,), one.join() as membership:
         for fault in ("lost_reply", "late", "slow", "lost_request"):
             one.client.faults.next("commit", fault, delay=3.0)
@@ -363,7 +363,7 @@ async def test_after_a_cancelled_update_the_next_one_goes_over_it() -> None:
             assert (await membership.update(address=f"{fault} 2")).address == f"{fault} 2"
 
 
-async def test_an_unanswered_update_ends_with_that() -> None:
+async def test_persistently_unanswered_update_raises_outcome_unknown() -> None:
     async with processes(1) as (one,), one.join() as membership:
         one.client.faults.next("commit", "lost_request", times=4)
         with pytest.raises(OutcomeUnknown):
@@ -374,7 +374,7 @@ async def test_an_unanswered_update_ends_with_that() -> None:
         assert (await membership.update(address="there")).address == "there"
 
 
-async def test_what_somebody_else_wrote_is_not_gone_over_unseen() -> None:
+async def test_foreign_write_is_reported_before_being_overwritten() -> None:
     async with processes(1) as (one,), one.join() as membership:
         await one.store.put(membership.member.key, b"an operator's", lease=membership.lease.lease_id)
         with pytest.raises(CompareFailed):
@@ -400,7 +400,7 @@ async def test_an_update_finds_the_record_gone_before_the_hub_does(how: str) -> 
         assert len(await keys(one.store)) == (how == "replaced")
 
 
-async def test_updates_of_several_tasks_follow_one_another() -> None:
+async def test_concurrent_updates_are_serialized() -> None:
     async with processes(1) as (one,), one.join() as membership:
         async with trio.open_nursery() as nursery:
             for number in range(8):
@@ -419,7 +419,7 @@ async def test_updates_of_several_tasks_follow_one_another() -> None:
 
 
 @pytest.mark.parametrize("fault", ["lost_reply", "lost_request", "late"])
-async def test_a_join_without_an_answer_is_found_out(fault: str) -> None:
+async def test_join_resolves_a_lost_reply(fault: str) -> None:
     async with processes(1) as (one,), members(one.hub, "main") as seen:
         one.client.faults.next("create", fault, delay=0.05)  # type: ignore[arg-type]
         async with one.join() as membership:
@@ -428,7 +428,7 @@ async def test_a_join_without_an_answer_is_found_out(fault: str) -> None:
         assert await keys(one.store) == []
 
 
-async def test_a_join_that_stays_unknown_is_withdrawn() -> None:
+async def test_unresolved_join_is_rolled_back() -> None:
     async with processes(1) as (one,):
         one.client.faults.next("create", "lost_request", times=3)
         one.client.faults.next("create", "lost_reply")
@@ -462,7 +462,7 @@ async def test_a_store_that_is_down_refuses_a_join_at_once() -> None:
                 pytest.fail("there is no store")
 
 
-async def test_what_cannot_be_joined_is_refused_before_anything_is_asked() -> None:
+async def test_invalid_join_makes_no_call() -> None:
     async with processes(1) as (one,):
         info = MemberInfo("a", "x")
         lease = await one.manager.grant(one.client, 10)
@@ -491,7 +491,7 @@ async def test_what_cannot_be_joined_is_refused_before_anything_is_asked() -> No
 # ---------------------------------------------------------------- what is seen
 
 
-async def test_a_damaged_record_is_set_aside_and_shown() -> None:
+async def test_corrupt_record_is_listed_as_unreadable() -> None:
     async with processes(1) as (one,), one.join():
         key = member_key("main", "b", 5)
         await one.store.put(key, b"?", lease=0)
@@ -505,7 +505,7 @@ async def test_a_damaged_record_is_set_aside_and_shown() -> None:
             assert set(seen) == {"a"}
 
 
-async def test_each_damaged_record_is_logged_once_in_a_while(caplog: pytest.LogCaptureFixture) -> None:
+async def test_corrupt_record_warnings_are_rate_limited(caplog: pytest.LogCaptureFixture) -> None:
     async with processes(1) as (one,), members(one.hub, "main") as seen:
         for number in range(20):
             await one.store.put(member_key("main", f"m{number}", 5), b"?", lease=0)
@@ -515,7 +515,7 @@ async def test_each_damaged_record_is_logged_once_in_a_while(caplog: pytest.LogC
     assert member_key("main", "m0", 5) in record.getMessage()
 
 
-async def test_a_slow_reader_of_members_gets_one_mark_and_the_mapping_is_right() -> None:
+async def test_slow_reader_gets_one_resynced_event() -> None:
     async with processes(2, HubSettings(queue=3)) as (one, two), members(two.hub, "main") as seen:
         for _ in range(4):
             async with one.join():
@@ -528,7 +528,7 @@ async def test_a_slow_reader_of_members_gets_one_mark_and_the_mapping_is_right()
         assert await event(seen) == ("Left", "a", membership.incarnation)
 
 
-async def test_in_another_store_all_have_left() -> None:
+async def test_store_reset_replaces_all_members() -> None:
     async with processes(2) as (one, two), members(two.hub, "main") as seen:
         with pytest.raises(MembershipLost):
             async with one.join() as membership:
@@ -543,7 +543,7 @@ async def test_in_another_store_all_have_left() -> None:
             assert await event(seen) == ("Joined", "a", again.incarnation)
 
 
-async def test_a_view_of_members_is_stale_when_it_is() -> None:
+async def test_member_view_reports_staleness() -> None:
     async with processes(1) as (one,), members(one.hub, "main") as seen:
         assert seen.synced
         assert seen.stale_since is None
@@ -555,7 +555,7 @@ async def test_a_view_of_members_is_stale_when_it_is() -> None:
         assert seen.synced
 
 
-async def test_a_view_of_members_that_was_left_is_closed() -> None:
+async def test_view_is_closed_after_its_block() -> None:
     async with processes(1) as (one,):
         async with members(one.hub, "main") as seen:
             pass

@@ -1,4 +1,4 @@
-"""The same random calls on the embedded store and on another: both answer alike, at a distance of revisions."""
+"""Differential tests: random calls give the same results on the embedded store and on other backends."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Changes that the embedded store tells at the moment they are made."""
+"""Synchronous watch delivery in the embedded store."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def put(store: MemoryClient, key: str = "key", lease: int = NO_LEASE) -> i
     return await store.put(key, b"", lease=lease)
 
 
-async def test_changes_are_told_before_the_call_that_makes_them_returns(autojump_clock: MockClock) -> None:
+async def test_listener_runs_before_the_write_returns(autojump_clock: MockClock) -> None:
     store, heard = MemoryStore(), Heard()
     await put(store)
     async with trio.open_nursery() as nursery:
@@ -63,7 +63,7 @@ async def test_changes_are_told_before_the_call_that_makes_them_returns(autojump
     assert len(heard.revisions) == 4
 
 
-async def test_a_lease_that_ends_is_told_while_nobody_calls(autojump_clock: MockClock) -> None:
+async def test_expiry_is_delivered_without_other_calls(autojump_clock: MockClock) -> None:
     store, heard = MemoryStore(), Heard()
     await store.grant(5, lease_id=7)
     await put(store, lease=7)
@@ -77,7 +77,7 @@ async def test_a_lease_that_ends_is_told_while_nobody_calls(autojump_clock: Mock
         nursery.cancel_scope.cancel()
 
 
-async def test_planted_faults_are_met_and_nothing_is_lost_or_told_twice(autojump_clock: MockClock) -> None:
+async def test_faults_cause_no_lost_or_duplicate_events(autojump_clock: MockClock) -> None:
     store, heard = MemoryStore(), Heard()
     client = store.client("one")
     async with trio.open_nursery() as nursery:
@@ -97,7 +97,7 @@ async def test_planted_faults_are_met_and_nothing_is_lost_or_told_twice(autojump
         nursery.cancel_scope.cancel()
 
 
-async def test_what_a_listener_brings_about_comes_after_what_it_was_told_to_all(mock_clock: MockClock) -> None:
+async def test_listener_writes_are_delivered_in_order(mock_clock: MockClock) -> None:
     """Time passes while it runs, and it looks at the store: a lease ends within the call that told the change."""
     store = MemoryStore()
     first, second = Heard(), Heard()
@@ -137,7 +137,7 @@ async def test_a_listener_that_fails_ends_its_own_stream_only(autojump_clock: Mo
         nursery.cancel_scope.cancel()
 
 
-async def test_a_listener_may_cut_off_those_who_come_after_it(autojump_clock: MockClock) -> None:
+async def test_listener_can_disconnect_later_listeners(autojump_clock: MockClock) -> None:
     store, cutting, lost = MemoryStore(), Heard(), Heard()
     client = store.client("far")
     cutting.listen = lambda _: client.partition()  # type: ignore[method-assign]
@@ -181,7 +181,7 @@ async def test_a_change_is_offered_only_to_the_watches_that_it_concerns(
 # ---------------------------------------------------------------- the hub
 
 
-async def test_a_view_hears_of_a_change_before_its_writer_goes_on(autojump_clock: MockClock) -> None:
+async def test_view_is_updated_before_the_writer_resumes(autojump_clock: MockClock) -> None:
     async with played() as process, process.hub.view("p/") as view:
         heard: list[tuple[str, int]] = []
         view.on_change(lambda changes, _: heard.extend((change.key, len(view.items)) for change in changes))
@@ -191,7 +191,7 @@ async def test_a_view_hears_of_a_change_before_its_writer_goes_on(autojump_clock
         assert isinstance(await anext(view), Changed)
 
 
-async def test_a_stream_that_tells_changes_is_not_silent(autojump_clock: MockClock) -> None:
+async def test_direct_delivery_resets_the_idle_timeout(autojump_clock: MockClock) -> None:
     async with played(HubSettings(relist_every=1000)) as process, process.hub.view("p/") as view:
         for _ in range(100):
             await trio.sleep(1)
@@ -203,7 +203,7 @@ async def test_a_stream_that_tells_changes_is_not_silent(autojump_clock: MockClo
         assert view.synced
 
 
-async def test_a_busy_view_is_compared_with_the_store_all_the_same(autojump_clock: MockClock) -> None:
+async def test_busy_view_is_still_audited(autojump_clock: MockClock) -> None:
     async with played(HubSettings(relist_every=10)) as process, process.hub.view("p/") as view:
         for _ in range(100):
             await trio.sleep(1)

@@ -300,7 +300,7 @@ class Run:
 
 @settings(max_examples=150)
 @given(st.lists(steps, max_size=40))
-def test_the_engine_does_what_the_model_does(script: list[tuple[object, ...]]) -> None:
+def test_engine_matches_the_model(script: list[tuple[object, ...]]) -> None:
     run = Run()
     for step in script:
         run.step(step)
@@ -317,7 +317,7 @@ def put(engine: Engine, key: str, value: bytes = b"", lease: int = 0) -> int:
 
 
 @given(kept=st.integers(1, 30), writes=st.lists(st.tuples(keys, st.booleans()), max_size=120))
-def test_the_past_is_bounded_and_what_is_kept_is_whole(kept: int, writes: list[tuple[str, bool]]) -> None:
+def test_history_is_bounded_and_consistent(kept: int, writes: list[tuple[str, bool]]) -> None:
     store, states = engine(retention=Retention(revisions=kept)), {1: dict[str, KeyValue]()}
     for key, written in writes:
         action = Put(key, b"", lease=0) if written else Delete(key)
@@ -337,7 +337,7 @@ def test_the_past_is_bounded_and_what_is_kept_is_whole(kept: int, writes: list[t
         assert caught.value.oldest == store.compacted
 
 
-def test_versions_that_were_overwritten_take_no_more_than_their_limit() -> None:
+def test_old_versions_respect_the_size_limit() -> None:
     store = engine(retention=Retention(size=10_000))
     sizes = []
     for _ in range(200):
@@ -348,7 +348,7 @@ def test_versions_that_were_overwritten_take_no_more_than_their_limit() -> None:
     assert store.revision - store.compacted > 10  # it is not forgotten at every write
 
 
-def test_a_deleted_key_is_forgotten_with_its_past() -> None:
+def test_compaction_removes_a_deleted_keys_history() -> None:
     store = engine()
     for number in range(100):
         put(store, f"key/{number}", b"value")
@@ -372,7 +372,7 @@ def test_keys_that_come_and_go_leave_nothing_behind() -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from(["add", "remove", "look"]), st.integers(0, 199)), max_size=300))
-def test_names_are_in_order_whenever_somebody_looks(steps: list[tuple[str, int]]) -> None:
+def test_key_index_is_sorted_on_read(steps: list[tuple[str, int]]) -> None:
     names, there = KeyIndex(), set[str]()
     for number in range(0, 200, 2):
         names.add(f"{number}")
@@ -448,7 +448,7 @@ def test_a_watch_is_woken_once_for_what_it_has_not_read() -> None:
 # ---------------------------------------------------------------- the quota
 
 
-def test_a_full_store_refuses_writes_and_grants_until_something_goes() -> None:
+def test_full_store_rejects_writes_until_space_is_freed() -> None:
     store = engine(quota=1000)
     store.grant(5, 7, 0.0)
     put(store, "a", b"x" * 900)
@@ -492,7 +492,7 @@ def test_renewals_do_not_grow_the_table_and_ended_leases_leave_it() -> None:
     assert len(table._heap) <= 2 * 1 + 64
 
 
-def test_a_lease_granted_again_under_its_id_has_its_own_end() -> None:
+def test_regranted_lease_has_its_own_expiry() -> None:
     store = engine()
     store.grant(3, 7, 0.0)
     store.revoke(7)
@@ -504,7 +504,7 @@ def test_a_lease_granted_again_under_its_id_has_its_own_end() -> None:
     assert store.leases == ()
 
 
-def test_a_lease_can_take_the_place_of_one_that_would_have_ended_at_the_same_moment() -> None:
+def test_regranted_lease_can_have_the_same_expiry() -> None:
     store = engine()
     for _ in range(5):
         store.grant(3, 7, 0.0)
@@ -516,7 +516,7 @@ def test_a_lease_can_take_the_place_of_one_that_would_have_ended_at_the_same_mom
     assert store.leases == ()
 
 
-def test_leases_end_in_the_order_of_their_ends_each_at_a_revision() -> None:
+def test_leases_expire_in_order_with_one_revision_each() -> None:
     store = engine()
     for lease_id, ttl in ((1, 5), (2, 3), (3, 3)):
         store.grant(ttl, lease_id, 0.0)

@@ -1,4 +1,4 @@
-"""What can go wrong for a client of the embedded store: planted, and by seed."""
+"""Scripted and random fault injection in the embedded store."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def put(client: MemoryClient, value: bytes = b"") -> int:
         pytest.param("restart", StoreUnavailable, 0, FOREVER, id="restart"),
     ],
 )
-async def test_what_a_planted_fault_does_to_a_write(
+async def test_effect_of_each_fault_on_a_write(
     autojump_clock: MockClock, kind: FaultKind, error: type[Exception] | None, took: float, done_at: float
 ) -> None:
     store = MemoryStore()
@@ -91,9 +91,7 @@ async def test_what_a_planted_fault_does_to_a_write(
 
 
 @pytest.mark.parametrize("kind", ["lost_request", "lost_reply", "late"])
-async def test_an_answer_that_is_lost_leaves_nothing_unknown_of_a_read(
-    autojump_clock: MockClock, kind: FaultKind
-) -> None:
+async def test_lost_read_reply_is_not_outcome_unknown(autojump_clock: MockClock, kind: FaultKind) -> None:
     client = MemoryStore().client("client")
     reads: dict[Operation, Callable[[], Awaitable[object]]] = {
         "get": lambda: client.get("key"),
@@ -108,7 +106,7 @@ async def test_an_answer_that_is_lost_leaves_nothing_unknown_of_a_read(
             await read()
 
 
-async def test_a_refusal_whose_answer_is_lost_is_unknown_too(autojump_clock: MockClock) -> None:
+async def test_lost_error_reply_is_outcome_unknown(autojump_clock: MockClock) -> None:
     client = MemoryStore().client("client")
     await put(client)
     client.faults.next("create", "lost_reply")
@@ -128,9 +126,7 @@ async def test_a_refusal_whose_answer_is_lost_is_unknown_too(autojump_clock: Moc
 @pytest.mark.parametrize(
     ("kind", "done"), [("slow", False), ("error", False), ("slow_reply", True), ("lost_reply", True)]
 )
-async def test_what_is_done_when_a_hindered_call_is_cancelled(
-    autojump_clock: MockClock, kind: FaultKind, done: bool
-) -> None:
+async def test_cancellation_during_a_fault(autojump_clock: MockClock, kind: FaultKind, done: bool) -> None:
     store = MemoryStore()
     store.faults.next("put", kind, delay=5)
     with trio.move_on_after(2) as scope:
@@ -141,7 +137,7 @@ async def test_what_is_done_when_a_hindered_call_is_cancelled(
 
 
 @pytest.mark.parametrize("how", ["partition", "restart"])
-async def test_an_answer_on_its_way_is_lost_when_the_connection_ends(autojump_clock: MockClock, how: str) -> None:
+async def test_reply_in_flight_is_lost_on_disconnect(autojump_clock: MockClock, how: str) -> None:
     store = MemoryStore()
     client = store.client("client")
     for kind, error in (("slow_reply", OutcomeUnknown), ("slow", StoreUnavailable)):
@@ -164,7 +160,7 @@ async def test_an_answer_on_its_way_is_lost_when_the_connection_ends(autojump_cl
         await trio.sleep(10)
 
 
-async def test_what_comes_late_comes_at_its_time_between_the_ends_of_leases(autojump_clock: MockClock) -> None:
+async def test_late_request_is_ordered_with_lease_expiry(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     await store.grant(4, lease_id=7)
     store.faults.next("put", "late", delay=3)
@@ -182,7 +178,7 @@ async def test_what_comes_late_comes_at_its_time_between_the_ends_of_leases(auto
     assert store.state().keys == 0
 
 
-async def test_what_comes_late_does_not_reach_a_store_that_is_down(autojump_clock: MockClock) -> None:
+async def test_late_request_is_dropped_during_an_outage(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     for delay in (3, 30):
         store.faults.next("transact", "late", delay=delay)
@@ -210,7 +206,7 @@ async def test_a_short_answer_renews_only_what_it_names(autojump_clock: MockCloc
     assert set(answer) <= set(store.state().leases) < set(ids)
 
 
-async def test_a_client_meets_the_error_that_was_planted(autojump_clock: MockClock) -> None:
+async def test_injected_error_is_raised(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     store.faults.next("put", "error", error=StoreBusy(store.uid, "put"), times=2)
     for _ in range(2):
@@ -279,7 +275,7 @@ async def test_watches_that_are_lost(autojump_clock: MockClock) -> None:
         pytest.param(lambda faults: faults.rate("put", "slow", 0.5, delay=(3, 1)), id="span"),
     ],
 )
-def test_a_fault_that_cannot_be_is_refused(plant: Callable[[MemoryFaults], None]) -> None:
+def test_invalid_fault_is_rejected(plant: Callable[[MemoryFaults], None]) -> None:
     faults = MemoryFaults()
     with pytest.raises(ArgumentRefused):
         plant(faults)
@@ -309,7 +305,7 @@ def test_the_same_seed_and_calls_meet_the_same_faults(seed: int, calls: list[Ope
     assert mixed[len(others) :] == alone  # calls of other operations shift nothing
 
 
-def test_clients_have_faults_of_their_own_that_the_seed_of_the_store_decides() -> None:
+def test_client_faults_derive_from_the_store_seed() -> None:
     seeds = [[MemoryStore(seed=3).client(name).faults.seed for name in ("one", "two", "one")] for _ in range(2)]
     assert seeds[0] == seeds[1]
     assert seeds[0][0] == seeds[0][2] != seeds[0][1]
@@ -327,7 +323,7 @@ def test_rates_are_kept_and_seeds_differ() -> None:
     assert 1.9 < max(delays) <= 2.0
 
 
-def test_nothing_goes_wrong_after_clear_and_a_rate_takes_the_place_of_the_one_before() -> None:
+def test_clear_removes_faults_and_rates_replace_each_other() -> None:
     faults = MemoryFaults()
     faults.next("put", "error")
     faults.rate("put", "slow", 1.0)
@@ -347,7 +343,7 @@ def test_nothing_goes_wrong_after_clear_and_a_rate_takes_the_place_of_the_one_be
 
 @settings(max_examples=25)
 @given(seed=st.integers(0, 2**32))
-def test_whatever_goes_wrong_an_error_says_what_became_of_a_write(seed: int) -> None:
+def test_errors_accurately_report_write_outcomes(seed: int) -> None:
     """What raised StoreUnavailable is never there, what returned always was, at the revision that it said."""
 
     async def main() -> list[object]:
@@ -382,7 +378,7 @@ def test_whatever_goes_wrong_an_error_says_what_became_of_a_write(seed: int) -> 
     assert first == second
 
 
-async def test_a_lease_renewed_through_faults_lives_as_long_as_what_came_through_says(
+async def test_lease_lifetime_follows_successful_renewals(
     autojump_clock: MockClock,
 ) -> None:
     store = MemoryStore()

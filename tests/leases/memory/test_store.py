@@ -79,7 +79,7 @@ async def next_changes(watch: MemoryWatch) -> tuple[object, float]:
 
 
 @pytest.mark.row("channels:A84")
-async def test_the_end_of_a_lease_takes_the_keys_that_are_still_bound_to_it(autojump_clock: MockClock) -> None:
+async def test_expiry_deletes_attached_keys(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     a, b = (await store.grant(5)).id, (await store.grant(20)).id
     await store.put("bound", b"", lease=a)
@@ -126,7 +126,7 @@ async def test_a_lease_ends_exactly_when_its_ttl_is_over(autojump_clock: MockClo
                 await refused
 
 
-async def test_a_watch_wakes_for_a_lease_that_ends_before_what_it_waits_for(autojump_clock: MockClock) -> None:
+async def test_watch_wakes_for_an_earlier_expiry(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     async with store.watch("short", after=1) as watch, trio.open_nursery() as nursery:
         await store.grant(100, lease_id=1)
@@ -147,7 +147,7 @@ async def test_a_watch_wakes_for_a_lease_that_ends_before_what_it_waits_for(auto
         assert await next_changes(watch) == ((Removed("short", 3),), 13.0)
 
 
-async def test_a_renewal_moves_the_end_that_a_watch_waits_for(autojump_clock: MockClock) -> None:
+async def test_renewal_postpones_the_watch_wakeup(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     await store.grant(3, lease_id=7)
     await store.put("key", b"", lease=7)
@@ -211,7 +211,7 @@ async def test_one_task_at_a_time_receives_from_a_watch(autojump_clock: MockCloc
         await store.put("key", b"", lease=NO_LEASE)
 
 
-async def test_a_watch_that_lags_behind_what_is_kept_is_told(autojump_clock: MockClock) -> None:
+async def test_lagging_watch_raises_compacted(autojump_clock: MockClock) -> None:
     store = MemoryStore(retention=Retention(revisions=5))
     async with store.watch("", after=1) as watch:
         for _ in range(20):
@@ -254,7 +254,7 @@ async def test_a_watch_that_is_cancelled_at_entry_is_not_open(autojump_clock: Mo
 
 
 @call
-async def test_a_closed_client_refuses_and_the_others_go_on(
+async def test_closing_a_client_does_not_affect_others(
     autojump_clock: MockClock,
     call: Callable[[MemoryClient], Awaitable[object]],
 ) -> None:
@@ -306,7 +306,7 @@ async def test_clients_are_several_processes_on_one_store(autojump_clock: MockCl
     assert item.mod_revision == at
 
 
-async def test_a_client_that_is_cut_off_does_nothing_and_its_leases_run_on(autojump_clock: MockClock) -> None:
+async def test_partition_blocks_calls_and_leases_still_expire(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     client, other = store.client("far"), store.client("near")
     await store.grant(5, lease_id=7)
@@ -326,7 +326,7 @@ async def test_a_client_that_is_cut_off_does_nothing_and_its_leases_run_on(autoj
     assert await client.keep_alive([7]) == {7: 0.0}
 
 
-async def test_a_call_waits_for_the_link_as_long_as_it_has_patience(autojump_clock: MockClock) -> None:
+async def test_call_waits_out_a_partition_within_patience(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     store.partition(patience=3)
     with pytest.raises(StoreUnavailable):
@@ -372,7 +372,7 @@ async def test_a_store_that_is_down_does_nothing(
     await call(store)
 
 
-async def test_leases_that_would_have_ended_while_the_store_was_down_have_their_whole_ttl(
+async def test_restart_resets_lease_ttls(
     autojump_clock: MockClock,
 ) -> None:
     store = MemoryStore()
@@ -389,7 +389,7 @@ async def test_leases_that_would_have_ended_while_the_store_was_down_have_their_
     assert time == 4 + 100 + 10
 
 
-async def test_a_store_that_restarts_comes_up_by_itself_with_what_it_had(autojump_clock: MockClock) -> None:
+async def test_restart_preserves_data(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     await filled(store)
     cluster = (await store.status()).cluster
@@ -428,7 +428,7 @@ async def test_a_store_that_comes_up_empty_is_another_cluster(autojump_clock: Mo
     assert await store.put("key", b"", lease=NO_LEASE) == 2
 
 
-async def test_what_a_store_holds_can_be_seen(autojump_clock: MockClock) -> None:
+async def test_state_snapshot(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     await filled(store)
     await store.put("key", b"newer", lease=NO_LEASE)
@@ -438,7 +438,7 @@ async def test_what_a_store_holds_can_be_seen(autojump_clock: MockClock) -> None
     assert state.size == len("keyold") + len("keynewer") + len("leased")
 
 
-async def test_spans_and_retentions_that_cannot_be_are_refused(autojump_clock: MockClock) -> None:
+async def test_invalid_durations_and_retention_are_rejected(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     refused: list[Callable[[], object]] = [
         lambda: store.restart(down=-1),
@@ -457,7 +457,7 @@ async def test_spans_and_retentions_that_cannot_be_are_refused(autojump_clock: M
 # ---------------------------------------------------------------- calls that are transactions
 
 
-async def test_calls_that_are_transactions_say_what_failed(autojump_clock: MockClock) -> None:
+async def test_errors_name_the_public_operation(autojump_clock: MockClock) -> None:
     store = MemoryStore()
     created = await store.create("key", b"1", lease=NO_LEASE)
     with pytest.raises(KeyExists) as exists:

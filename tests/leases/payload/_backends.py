@@ -26,7 +26,7 @@ REAL = ("sqlite", "redis", "etcd")
 
 
 class Backend:
-    """Where the payload stores of one test come from. Each `open()` plays another process on the same data."""
+    """A payload store factory for one test."""
 
     def __init__(self, name: str, server: RedisServer | EtcdServer | None = None, *, url: str = "") -> None:
         self.name = name
@@ -42,7 +42,7 @@ class Backend:
 
     @asynccontextmanager
     async def open(self) -> AsyncGenerator[PayloadStore, None]:
-        """A store for the length of a block."""
+        """Open another client on the same data."""
         if self.name == "memory":
             yield self._memory
         elif self.name == "coordinated":

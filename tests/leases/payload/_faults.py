@@ -1,4 +1,4 @@
-"""A payload store on which calls go wrong as planned."""
+"""A payload store wrapper with fault injection."""
 
 from __future__ import annotations
 
@@ -38,11 +38,10 @@ class _Fault:
 
 
 class FaultyPayloads:
-    """A `PayloadStore` around another one, which it leaves open.
+    """A `PayloadStore` wrapper that records `calls` and injects one-shot faults.
 
-    `calls` has all that were made, in order. Faults are planned for the n-th call of a name, counted from 1 since this
-    object was made; `nth=0` is the next one. A fault comes before the call has its effect, or `after` it: then it was
-    done and the caller does not learn of it. Each happens once. It is no `InstantPayloads`, so that nobody passes by.
+    A fault applies to the `nth` call of a method, counted from 1 (0 is the next), before or `after` its effect. The
+    wrapper does not implement `InstantPayloads`, so no call bypasses it, and it leaves the wrapped store open.
     """
 
     def __init__(self, store: PayloadStore) -> None:
@@ -58,11 +57,11 @@ class FaultyPayloads:
         self._faults[name, nth or self.count(name) + 1] = _Fault(after, error)
 
     def delay(self, name: CallName, nth: int = 0, *, seconds: float, after: bool = False) -> None:
-        """Let it take so much longer."""
+        """Delay a call."""
         self._faults[name, nth or self.count(name) + 1] = _Fault(after, delay=seconds)
 
     def hang(self, name: CallName, nth: int = 0, *, after: bool = False) -> None:
-        """Let it take for ever: until it is cancelled."""
+        """Block a call until it is canceled."""
         self.delay(name, nth, seconds=float("inf"), after=after)
 
     def count(self, name: CallName) -> int:
@@ -95,12 +94,10 @@ class FaultyPayloads:
 
     @property
     def uid(self) -> str:
-        """That of the store."""
         return self.store.uid
 
     @property
     def limits(self) -> StoreLimits:
-        """Those of the store."""
         return self.store.limits
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:

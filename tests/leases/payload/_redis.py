@@ -1,7 +1,6 @@
-"""Real servers that speak Redis's protocol for tests: killed, paused, restarted, and always ended.
+"""Redis or Valkey test servers that can be killed, paused and restarted.
 
-The program is the one on PATH: Debian's Redis, or a Valkey. Servers listen on loopback, on a port of their own, and
-keep their data in a directory of their own, in memory where there is room.
+The binary comes from PATH. Each server has its own loopback port and data directory, in memory if possible.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ def find_redis() -> Path | None:
 
 
 def require_redis() -> Path:
-    """The same; skips the test where there is none, and fails it with CI=true."""
+    """Return the server executable. If there is none, skip the test, or fail it when CI is set."""
     path = find_redis()
     if path is not None:
         return path
@@ -79,7 +78,7 @@ class RedisServer:
         self.stop()
 
     def start(self) -> None:
-        """Start it, and wait until it answers. Finds another port if somebody was faster."""
+        """Start the server and wait until it is ready, retrying on a port conflict."""
         for _ in range(5):
             self.launch()
             end = time.monotonic() + READY
@@ -109,7 +108,7 @@ class RedisServer:
 
     @property
     def running(self) -> bool:
-        """Whether there is a process; a paused one is one."""
+        """Whether the process exists, even if paused."""
         return bool(self._processes) and self._processes[0].poll() is None
 
     @property
@@ -126,7 +125,7 @@ class RedisServer:
             return connection.recv(65536)
 
     def answers(self) -> bool:
-        """Whether it says anything but that it is loading."""
+        """Return whether the server responds and has finished loading."""
         try:
             return not self.ask("PING").startswith((b"-LOADING", b"-BUSY"))
         except OSError:
@@ -152,7 +151,7 @@ class RedisServer:
         self._processes[0].send_signal(signal.SIGCONT)
 
     def stop(self) -> None:
-        """End it for good, and remove its directory. May be repeated."""
+        """Stop the server and remove its directory. This is idempotent."""
         self._end()
 
 

@@ -45,7 +45,7 @@ async def test_several_values_share_transactions_as_far_as_the_limits_allow() ->
     assert store.state().revision == before + 9
 
 
-async def test_what_does_not_fit_with_the_sizes_of_its_parts_is_refused() -> None:
+async def test_size_limit_includes_framing() -> None:
     payloads = CoordinatedPayloads(MemoryStore(limits=StoreLimits(max_value=1000)))
     lease_id = (await payloads.grant(5)).id
     await payloads.put(lease_id, {"a": (bytes(994),)})
@@ -82,7 +82,7 @@ async def test_a_put_whose_answer_is_lost_may_be_repeated() -> None:
     await payloads.put(lease_id, {"a": (b"1",)})
 
 
-async def test_the_limits_are_those_of_the_store_less_its_keys() -> None:
+async def test_limits_exclude_the_key_prefix() -> None:
     store = MemoryStore()
     limits = CoordinatedPayloads(store).limits
     assert attrs.evolve(limits, max_key=store.limits.max_key) == store.limits

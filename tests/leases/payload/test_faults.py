@@ -1,4 +1,4 @@
-"""The payload store on which calls go wrong: what is planned happens, once, and nothing else."""
+"""The fault-injecting payload store wrapper."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def test_a_call_is_late_or_hangs() -> None:
     assert await payloads.get(lease_id, ["a"]) == {}
 
 
-async def test_it_is_a_store_whose_calls_all_pass_by_here() -> None:
+async def test_wrapper_records_every_call() -> None:
     payloads = FaultyPayloads(MemoryPayloads())
     assert isinstance(payloads, PayloadStore)
     assert not isinstance(payloads, InstantPayloads)

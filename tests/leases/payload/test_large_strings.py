@@ -18,7 +18,7 @@ def test_parts_are_reassembled_from_pieces_of_any_size(parts, step, excess):
     assert (assembler.parts, assembler.received) == (parts, len(content))
 
 
-def test_what_may_change_later_is_copied_and_bytes_are_not() -> None:
+def test_only_mutable_buffers_are_copied() -> None:
     fixed, changing = bytes(LARGE), bytearray(LARGE)
     written = EncodedValue.of(
         b"a", (fixed, memoryview(fixed)[5:], memoryview(changing), memoryview(changing).toreadonly())

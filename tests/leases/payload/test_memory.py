@@ -1,4 +1,4 @@
-"""What only the embedded payload store does."""
+"""Behavior specific to the embedded payload store."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def test_a_lease_ends_exactly_when_its_time_is_over() -> None:
         payloads.put_now(lease_id, {"a": (b"1",)})
 
 
-async def test_the_calls_at_once_do_what_the_others_do() -> None:
+async def test_sync_methods_match_async_methods() -> None:
     payloads = MemoryPayloads()
     assert isinstance(payloads, InstantPayloads)
     lease_id = (await payloads.grant(5)).id
@@ -41,7 +41,7 @@ async def test_the_calls_at_once_do_what_the_others_do() -> None:
     assert list(await payloads.names(lease_id)) == ["b"]
 
 
-async def test_a_full_store_refuses_and_pushes_nothing_out() -> None:
+async def test_full_store_rejects_writes_without_eviction() -> None:
     payloads = MemoryPayloads(max_bytes=10_000)
     lease_id = (await payloads.grant(5)).id
     await payloads.put(lease_id, {"a": (bytes(5000),)})
@@ -58,7 +58,7 @@ async def test_a_full_store_refuses_and_pushes_nothing_out() -> None:
     await payloads.put(lease_id, {"a": (bytes(8000),)})  # makes room
 
 
-async def test_all_room_comes_back() -> None:
+async def test_all_space_is_reclaimed() -> None:
     payloads = MemoryPayloads(max_bytes=10_000)
     for how in ("delete", "revoke", "expire", "replace") * 5:
         lease_id = (await payloads.grant(5)).id

@@ -1,4 +1,4 @@
-"""Random scripts of calls: every backend answers as a dictionary does."""
+"""Model-based tests that compare each payload store with a dictionary."""
 
 from __future__ import annotations
 
@@ -91,14 +91,14 @@ SCRIPTS = st.lists(STEP, max_size=25)
 
 
 @given(script=SCRIPTS)
-def test_the_stores_in_this_process_do_as_the_model(script: list[tuple[str, int, Any]]) -> None:
+def test_in_process_stores_match_the_model(script: list[tuple[str, int, Any]]) -> None:
     for payloads in (MemoryPayloads(), CoordinatedPayloads(MemoryStore())):
         trio.run(compare, payloads, script, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(script=SCRIPTS)
-def test_a_redis_does_as_the_model(redis_server: RedisServer, script: list[tuple[str, int, Any]]) -> None:
+def test_redis_matches_the_model(redis_server: RedisServer, script: list[tuple[str, int, Any]]) -> None:
     async def main() -> None:
         async with RedisPayloads(redis_server.url) as payloads:
             await compare(payloads, script)

@@ -33,7 +33,7 @@ async def test_embedded_is_a_fresh_store_that_is_closed() -> None:
         await one.grant(5)
 
 
-async def test_a_store_is_the_callers_and_stays_open() -> None:
+async def test_supplied_store_stays_open() -> None:
     payloads, store = MemoryPayloads(), MemoryStore()
     async with open_payloads(payloads) as opened:
         assert opened is payloads
@@ -60,7 +60,7 @@ async def test_servers_by_url(redis_server: RedisServer, etcd_default: EtcdServe
 
 
 @pytest.mark.parametrize("url", ["", "embedded", "redis:", "http://host", "mysql://me:secret@host"])
-async def test_another_url_is_refused(url: str) -> None:
+async def test_unknown_scheme_is_rejected(url: str) -> None:
     with pytest.raises(StoreUrlInvalid) as caught:
         async with open_payloads(url):
             pass
@@ -76,7 +76,7 @@ def test_a_sentinel_url_identifies_the_service() -> None:
     assert str(url) == "rediss+sentinel://me@a:26379,b:1/main/2"
 
 
-def test_a_url_is_read() -> None:
+def test_url_is_parsed() -> None:
     plain = RedisUrl.parse("redis://Host")
     assert (str(plain.endpoint), plain.db, plain.tls, plain.credentials, plain.timeout) == (
         "host:6379",
@@ -138,7 +138,7 @@ def test_a_url_is_read() -> None:
         "etcd://host",
     ],
 )
-def test_a_url_that_is_none_is_refused_without_showing_a_secret(url: str) -> None:
+def test_invalid_url_error_hides_secrets(url: str) -> None:
     with pytest.raises(StoreUrlInvalid) as caught:
         RedisUrl.parse(url)
     shown = f"{caught.value!r} {caught.value}"

@@ -1,4 +1,4 @@
-"""A payload store on Redis when things go wrong, on real servers."""
+"""Redis payload store failure handling, on real servers."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def key(lease_id: int) -> str:
 # ---------------------------------------------------------------- servers that go and come
 
 
-async def test_a_server_that_is_killed_and_comes_back_is_used_again(own_server: RedisServer) -> None:
+async def test_client_reconnects_after_a_server_restart(own_server: RedisServer) -> None:
     async with RedisPayloads(own_server.url) as payloads:
         lease_id = (await payloads.grant(60)).id
         await payloads.put(lease_id, {"a": (b"1",)})
@@ -81,7 +81,7 @@ async def test_a_server_that_is_killed_and_comes_back_is_used_again(own_server: 
         await payloads.put((await payloads.grant(60)).id, {"a": (b"1",)})
 
 
-async def test_what_a_server_keeps_on_disk_is_there_after_it_was_killed() -> None:
+async def test_persisted_values_survive_a_kill() -> None:
     with RedisServer("--appendonly", "yes", "--appendfsync", "always") as server:
         async with RedisPayloads(server.url) as payloads:
             lease_id = (await payloads.grant(60)).id
@@ -94,9 +94,7 @@ async def test_what_a_server_keeps_on_disk_is_there_after_it_was_killed() -> Non
             assert 0 < (await payloads.time_to_live(lease_id)).remaining < 60
 
 
-async def test_a_server_that_hangs_is_given_up_in_time(
-    own_server: RedisServer, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_hung_server_times_out(own_server: RedisServer, caplog: pytest.LogCaptureFixture) -> None:
     async with RedisPayloads(f"{own_server.url}?timeout=0.5") as payloads:
         lease_id = (await payloads.grant(600)).id
         await payloads.put(lease_id, {"a": (b"1",)})
@@ -114,7 +112,7 @@ async def test_a_server_that_hangs_is_given_up_in_time(
     assert [record for record in caplog.records if record.levelno >= logging.ERROR] == []
 
 
-async def test_calls_that_are_cancelled_while_a_server_hangs_use_nothing_up(own_server: RedisServer) -> None:
+async def test_canceled_calls_to_a_hung_server_leak_nothing(own_server: RedisServer) -> None:
     async with RedisPayloads(f"{own_server.url}?timeout=2", connections=4) as payloads:
         lease_id = (await payloads.grant(600)).id
         await payloads.put(lease_id, {"a": (b"1",)})
@@ -138,7 +136,7 @@ async def test_calls_that_are_cancelled_while_a_server_hangs_use_nothing_up(own_
         assert await payloads.get(lease_id, ["a"]) == {"a": (b"1",)}
 
 
-async def test_hundreds_of_cancelled_calls_and_no_wrong_answer(redis_server: RedisServer) -> None:
+async def test_cancellation_never_mixes_up_replies(redis_server: RedisServer) -> None:
     async with RedisPayloads(redis_server.url) as payloads:
         lease_id = (await payloads.grant(600)).id
         contents = {f"{n}": (bytes([n]) * (1 + n * n * 40),) for n in range(60)}
@@ -164,7 +162,7 @@ async def test_hundreds_of_cancelled_calls_and_no_wrong_answer(redis_server: Red
         assert await payloads.get(lease_id, list(contents)) == contents
 
 
-async def test_a_server_that_forgot_its_scripts_is_told_them_again(own_server: RedisServer) -> None:
+async def test_script_cache_flush_is_harmless(own_server: RedisServer) -> None:
     async with RedisPayloads(own_server.url) as payloads:
         lease_id = (await payloads.grant(60)).id
         assert own_server.ask("SCRIPT", "FLUSH") == b"+OK\r\n"
@@ -175,7 +173,7 @@ async def test_a_server_that_forgot_its_scripts_is_told_them_again(own_server: R
 # ---------------------------------------------------------------- servers that refuse
 
 
-async def test_a_full_server_refuses_and_keeps_what_it_has(own_server: RedisServer) -> None:
+async def test_full_store_rejects_writes_without_eviction(own_server: RedisServer) -> None:
     own_server.ask("CONFIG", "SET", "maxmemory", "12mb")
     async with RedisPayloads(own_server.url) as payloads:
         lease_id = (await payloads.grant(60)).id
@@ -192,7 +190,7 @@ async def test_a_full_server_refuses_and_keeps_what_it_has(own_server: RedisServ
         await payloads.put(lease_id, {"again": (b"1",)})
 
 
-async def test_a_server_that_pushes_values_out_is_refused(own_server: RedisServer) -> None:
+async def test_eviction_policy_is_rejected(own_server: RedisServer) -> None:
     own_server.ask("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
     async with RedisPayloads(own_server.url):
         pass  # without a limit it pushes nothing out
@@ -273,7 +271,7 @@ async def test_a_full_server_rejects_every_kind_of_write_as_full(own_server: Red
         assert await payloads.delete(lease_id, ["a"]) == 1
 
 
-async def test_nobody_is_there() -> None:
+async def test_open_with_no_server() -> None:
     with pytest.raises(StoreUnavailable, match="refused"):
         async with RedisPayloads(f"redis://127.0.0.1:{free_port()}"):
             pass
@@ -287,7 +285,7 @@ async def serving(serve: Callable[[trio.SocketStream], Awaitable[None]]) -> Asyn
         nursery.cancel_scope.cancel()
 
 
-async def test_another_program_is_there(caplog: pytest.LogCaptureFixture) -> None:
+async def test_open_with_a_non_redis_server(caplog: pytest.LogCaptureFixture) -> None:
     async def page(stream: trio.SocketStream) -> None:
         await stream.receive_some()
         await stream.send_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
@@ -371,7 +369,7 @@ async def test_foreign_and_damaged_values_are_named(redis_server: RedisServer) -
         assert await payloads.get(lease_id, ["good", "large", "foreign"]) == {"good": (b"1",)}
 
 
-async def test_a_key_of_another_kind_is_no_lease(redis_server: RedisServer) -> None:
+async def test_wrong_key_type_is_not_a_lease(redis_server: RedisServer) -> None:
     async with RedisPayloads(redis_server.url) as payloads:
         lease_id = (await payloads.grant(60)).id
         foreign = Random().getrandbits(60) + 1
@@ -394,7 +392,7 @@ async def test_deleted_and_replaced_values_leave_nothing(redis_server: RedisServ
         assert redis_server.ask("HKEYS", key(lease_id)) == b"*1\r\n$3\r\nttl\r\n"
 
 
-async def test_a_value_that_is_replaced_while_it_is_read_comes_whole(redis_server: RedisServer) -> None:
+async def test_concurrent_overwrite_does_not_tear_a_read(redis_server: RedisServer) -> None:
     async with RedisPayloads(redis_server.url) as payloads, RedisPayloads(redis_server.url) as other:
         lease_id = (await payloads.grant(600)).id
         await payloads.put(lease_id, {"a": (bytes(9_000_000),)})
@@ -415,7 +413,7 @@ async def test_a_value_that_is_replaced_while_it_is_read_comes_whole(redis_serve
         assert len(seen) > 3
 
 
-async def test_one_value_comes_at_once_and_many_in_answers_of_bounded_size(redis_server: RedisServer) -> None:
+async def test_reads_are_batched_into_bounded_replies(redis_server: RedisServer) -> None:
     def asked() -> int:
         """How often fields were asked for, since the server has started."""
         _, _, found = redis_server.ask("INFO", "commandstats").decode().partition("cmdstat_hmget:calls=")
@@ -489,9 +487,7 @@ async def test_a_closed_store_can_be_opened_again(redis_server: RedisServer) -> 
 
 
 @pytest.mark.parametrize("how", ["aclose", "cancel"])
-async def test_calls_under_way_end_at_once_with_the_store(
-    own_server: RedisServer, how: str, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_close_fails_calls_in_flight(own_server: RedisServer, how: str, caplog: pytest.LogCaptureFixture) -> None:
     with trio.CancelScope() as scope, trio.fail_after(4):  # the limit of a call is 5 s
         async with RedisPayloads(own_server.url) as payloads:
             lease_id = (await payloads.grant(60)).id

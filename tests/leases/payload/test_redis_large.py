@@ -1,4 +1,4 @@
-"""Large values on a Redis: they are stored at one moment, or not at all, whatever goes wrong on the way."""
+"""Atomicity of large Redis values under failures."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ class Relay:
 
 
 @pytest.mark.parametrize("lease", ["there", "gone"])
-async def test_a_connection_that_ends_in_the_middle_leaves_all_or_nothing(own_server: RedisServer, lease: str) -> None:
+async def test_interrupted_put_is_atomic(own_server: RedisServer, lease: str) -> None:
     relay, old, new = Relay(own_server.port), values(b"o"), values(b"n")
     async with relay.open() as url, RedisPayloads(own_server.url) as direct:
         lease_id = (await direct.grant(600)).id
@@ -102,7 +102,7 @@ async def test_a_connection_that_ends_in_the_middle_leaves_all_or_nothing(own_se
                 assert own_server.ask("HLEN", key(lease_id)) == FIELDS
 
 
-async def test_under_a_lease_that_is_gone_nothing_is_left(redis_server: RedisServer) -> None:
+async def test_put_under_a_missing_lease_leaves_no_data(redis_server: RedisServer) -> None:
     async with RedisPayloads(redis_server.url) as payloads:
         lease_id = (await payloads.grant(600)).id
         await payloads.revoke(lease_id)
@@ -120,7 +120,7 @@ async def test_under_a_lease_that_is_gone_nothing_is_left(redis_server: RedisSer
         assert redis_server.ask("GET", key(lease_id)) == b"$4\r\ntext\r\n"
 
 
-async def test_without_room_the_value_before_stays_whole(own_server: RedisServer) -> None:
+async def test_full_server_preserves_the_old_value(own_server: RedisServer) -> None:
     async with RedisPayloads(own_server.url) as payloads:
         lease_id = (await payloads.grant(600)).id
         old = values(b"o")
@@ -137,7 +137,7 @@ async def test_without_room_the_value_before_stays_whole(own_server: RedisServer
         assert await payloads.get(lease_id, list(old)) == values(b"n")
 
 
-async def test_a_record_that_promises_too_much_takes_no_memory(redis_server: RedisServer) -> None:
+async def test_oversized_descriptor_allocates_no_memory(redis_server: RedisServer) -> None:
     async with RedisPayloads(redis_server.url) as payloads:
         lease_id, mark = (await payloads.grant(60)).id, "0123456789abcdef"
         redis_server.ask("HSET", key(lease_id), "+a", f"1 {mark} 1 {10**14}", f".{mark}:1", "x" * 50_000)
@@ -171,7 +171,7 @@ async def test_a_value_is_stored_as_it_was_when_it_was_put(own_server: RedisServ
         assert await payloads.get(lease_id, ["a"]) == {"a": (b"o" * len(frame),)}
 
 
-async def test_a_user_needs_no_more_commands_than_are_named(own_server: RedisServer, tmp_path: Path) -> None:
+async def test_documented_acl_is_sufficient(own_server: RedisServer, tmp_path: Path) -> None:
     documented = (Path(__file__).parents[3] / "docs/concepts/payloads.md").read_text()
     _, _, sentence = documented.partition("and the commands `")
     commands = sentence.partition("`")[0].split()

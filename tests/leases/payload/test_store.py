@@ -1,4 +1,4 @@
-"""What every payload store does, whatever is behind it."""
+"""Conformance tests for all payload stores."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ SHAPES: dict[str, Parts] = {
 
 
 @pytest.mark.parametrize("parts", SHAPES.values(), ids=SHAPES)
-async def test_parts_come_back_as_they_were(payloads: PayloadStore, parts: Parts) -> None:
+async def test_parts_round_trip(payloads: PayloadStore, parts: Parts) -> None:
     lease_id = await lease(payloads)
     await payloads.put(lease_id, {"value": parts})
     assert plain(await payloads.get(lease_id, ["value"])) == {"value": parts}
@@ -89,7 +89,7 @@ async def test_put_again_replaces(payloads: PayloadStore) -> None:
     assert await payloads.usage(lease_id) == PayloadUsage(1, 3)
 
 
-async def test_what_is_not_there_is_missing(payloads: PayloadStore) -> None:
+async def test_missing_values_are_omitted(payloads: PayloadStore) -> None:
     lease_id = await lease(payloads)
     await payloads.put(lease_id, {"there": (b"1",)})
     assert plain(await payloads.get(lease_id, ["there", "not", "there"])) == {"there": (b"1",)}
@@ -98,7 +98,7 @@ async def test_what_is_not_there_is_missing(payloads: PayloadStore) -> None:
     assert list(await payloads.names(lease_id + 1)) == []
 
 
-async def test_delete_tells_how_many_were_there(payloads: PayloadStore) -> None:
+async def test_delete_returns_the_count(payloads: PayloadStore) -> None:
     lease_id = await lease(payloads)
     await payloads.put(lease_id, dict.fromkeys("abc", (b"1",)))
     assert await payloads.delete(lease_id, ["a", "b", "a", "x"]) == 2
@@ -153,7 +153,7 @@ async def test_names_may_be_any_text(payloads: PayloadStore) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "\ud800", 5, "long"])
-async def test_a_name_that_is_none_is_refused(payloads: PayloadStore, name: str) -> None:
+async def test_invalid_name_is_rejected(payloads: PayloadStore, name: str) -> None:
     lease_id = await lease(payloads)
     refused = "ü" * (payloads.limits.max_key // 2 + 1) if name == "long" else name
     with pytest.raises(KeyRefused):
@@ -165,7 +165,7 @@ async def test_a_name_that_is_none_is_refused(payloads: PayloadStore, name: str)
     assert (await payloads.usage(lease_id)).count == 0
 
 
-async def test_a_prefix_that_is_none_is_refused(payloads: PayloadStore) -> None:
+async def test_invalid_prefix_is_rejected(payloads: PayloadStore) -> None:
     lease_id = await lease(payloads)
     for prefix in ("\ud800", "a" * (payloads.limits.max_key + 1)):
         with pytest.raises(KeyRefused):
@@ -174,7 +174,7 @@ async def test_a_prefix_that_is_none_is_refused(payloads: PayloadStore) -> None:
             await payloads.usage(lease_id, prefix)
 
 
-async def test_one_text_is_no_collection_of_names(payloads: PayloadStore) -> None:
+async def test_bare_string_is_rejected_as_names(payloads: PayloadStore) -> None:
     lease_id = await lease(payloads)
     await payloads.put(lease_id, {"a": (b"1",)})
     with pytest.raises(ArgumentRefused):
@@ -184,7 +184,7 @@ async def test_one_text_is_no_collection_of_names(payloads: PayloadStore) -> Non
     assert (await payloads.usage(lease_id)).count == 1
 
 
-async def test_what_is_no_value_is_refused_before_anything_is_stored(payloads: PayloadStore) -> None:
+async def test_invalid_value_is_rejected_before_any_write(payloads: PayloadStore) -> None:
     lease_id = await lease(payloads)
     for bad, expected in ((b"bytes", ArgumentRefused), ([b"1"], ArgumentRefused), (("text",), ValueRefused)):
         with pytest.raises(expected):
@@ -204,7 +204,7 @@ async def test_a_value_over_the_limit_is_refused_before_anything_is_stored(paylo
 # ---------------------------------------------------------------- leases
 
 
-async def test_values_go_with_their_lease(payloads: PayloadStore, payload_backend: Backend) -> None:
+async def test_values_expire_with_their_lease(payloads: PayloadStore, payload_backend: Backend) -> None:
     short, long = (await payloads.grant(payload_backend.ttl)).id, await lease(payloads)
     await payloads.put(short, {"a": (b"1",), "large": (bytes(100_000),)})
     await payloads.put(long, {"a": (b"2",)})
@@ -220,7 +220,7 @@ async def test_values_go_with_their_lease(payloads: PayloadStore, payload_backen
     assert plain(await payloads.get(long, ["a"])) == {"a": (b"2",)}
 
 
-async def test_a_put_under_a_dead_lease_brings_nothing_back(payloads: PayloadStore) -> None:
+async def test_put_does_not_recreate_an_expired_lease(payloads: PayloadStore) -> None:
     lease_id = await lease(payloads)
     await payloads.put(lease_id, {"a": (b"1",)})
     await payloads.revoke(lease_id)
@@ -292,7 +292,7 @@ async def test_many_tasks_at_a_time(payloads: PayloadStore) -> None:
     assert await payloads.usage(lease_id) == PayloadUsage(0, 0)
 
 
-async def test_cancelled_calls_leave_nobody_with_a_wrong_answer(payloads: PayloadStore) -> None:
+async def test_cancellation_never_mixes_up_replies(payloads: PayloadStore) -> None:
     lease_id, random = await lease(payloads), Random(5)
     contents = {f"v{number}": (bytes([number]) * (1 + 900 * number),) for number in range(100)}
     await payloads.put(lease_id, contents)
@@ -330,7 +330,7 @@ async def test_a_call_in_a_cancelled_scope_does_nothing(payloads: PayloadStore) 
     assert await payloads.get(lease_id, ["a"]) == {}
 
 
-async def test_a_closed_store_says_so(payload_backend: Backend) -> None:
+async def test_closed_store_raises_store_closed(payload_backend: Backend) -> None:
     async with payload_backend.open() as payloads:
         lease_id = await lease(payloads)
         await payloads.aclose()

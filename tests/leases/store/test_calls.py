@@ -1,4 +1,4 @@
-"""Conformance of stores: what holds for every call. Identity, closing, cancelling, many at once."""
+"""Store conformance: identity, closing, cancellation and concurrency."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def test_clients_of_one_store_have_one_identity(store: CoordinationStore, 
     assert store.uid
 
 
-async def test_the_status_tells_where_the_store_stands(store: CoordinationStore) -> None:
+async def test_status_reports_cluster_and_revision(store: CoordinationStore) -> None:
     first = await store.status()
     revision = await store.put("a", b"", lease=NO_LEASE)
     second = await store.status()
@@ -94,7 +94,7 @@ async def test_the_status_tells_where_the_store_stands(store: CoordinationStore)
 # ---------------------------------------------------------------- closing
 
 
-async def test_a_closed_store_refuses_every_call_and_closes_again(
+async def test_closed_store_rejects_calls_and_close_is_idempotent(
     store: CoordinationStore, store_factory: Open
 ) -> None:
     await store.put("there", b"", lease=NO_LEASE)
@@ -193,9 +193,7 @@ async def test_stores_with_other_prefixes_do_not_see_each_other(backend: Backend
 
 
 @etcd_only
-async def test_a_call_to_a_server_that_stands_still_ends_with_the_scope_of_its_caller(
-    backend: Backend, store: CoordinationStore
-) -> None:
+async def test_call_to_a_paused_server_is_cancellable(backend: Backend, store: CoordinationStore) -> None:
     assert backend.server is not None
     await store.put("there", b"", lease=NO_LEASE)
     backend.server.pause()

@@ -32,7 +32,7 @@ async def test_every_number_is_compared_by_every_relation(store: CoordinationSto
     await store.revoke(lease)
 
 
-async def test_the_four_numbers_of_a_key_differ_and_each_is_the_one_that_is_meant(store: CoordinationStore) -> None:
+async def test_each_numeric_field_is_compared_separately(store: CoordinationStore) -> None:
     lease = (await store.grant(1000)).id
     await store.put("other", b"", lease=NO_LEASE)  # so that even in a new store no revision is 2
     created = await store.put("a", b"", lease=lease)
@@ -50,7 +50,7 @@ async def test_the_four_numbers_of_a_key_differ_and_each_is_the_one_that_is_mean
 
 
 @pytest.mark.parametrize("field", ["create_revision", "mod_revision", "version", "lease"])
-async def test_the_numbers_of_a_key_that_is_not_there_are_0(store: CoordinationStore, field: ComparedField) -> None:
+async def test_numeric_fields_of_a_missing_key_are_zero(store: CoordinationStore, field: ComparedField) -> None:
     assert await holds(store, Compare("a", field, "=", 0))
     assert await holds(store, Compare("a", field, "<", 1))
     assert await holds(store, Compare("a", field, "!=", 1))
@@ -86,7 +86,7 @@ async def test_an_empty_value_is_a_value(store: CoordinationStore) -> None:
 
 @pytest.mark.parametrize("relation", ["=", "!=", "<", ">"])
 @pytest.mark.parametrize("operand", [b"", b"x"])
-async def test_the_value_of_a_key_that_is_not_there_stands_in_no_relation(
+async def test_value_compares_on_a_missing_key_fail(
     store: CoordinationStore, relation: Relation, operand: bytes
 ) -> None:
     assert not await holds(store, Compare("a", "value", relation, operand))

@@ -1,4 +1,4 @@
-"""Conformance of stores: leases that expire for real. What has to be waited for is waited for together."""
+"""Store conformance: lease expiry. The cases run concurrently to share the wait."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ async def the_rest_of_a_lease_shrinks_and_is_given_back(store: CoordinationStore
 
 
 @pytest.mark.row("channels:A84")
-async def test_leases_expire_and_take_along_what_is_bound_to_them(store: CoordinationStore) -> None:
+async def test_expiry_deletes_attached_keys(store: CoordinationStore) -> None:
     cases: list[Callable[[CoordinationStore], Awaitable[None]]] = [
         all_keys_go_together,
         an_expired_key_is_gone_for_every_way_of_reading,

@@ -1,5 +1,4 @@
-"""The key table, and that all objects of the package keep to it: every key they write is in it, is bound to the lease
-that it says, and is deleted by whom it says."""
+"""The key table, and an audit of every object's keys, leases and deletions against it."""
 
 from __future__ import annotations
 
@@ -172,9 +171,7 @@ each_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
 
 @pytest.mark.row("channels:B3")
 @each_kind
-async def test_an_object_keeps_to_the_table_from_its_creation_to_its_close(
-    autojump_clock: trio.testing.MockClock, kind: Kind
-) -> None:
+async def test_objects_conform_to_the_key_table(autojump_clock: trio.testing.MockClock, kind: Kind) -> None:
     scene = Scene(kind)
     async with scene.open():
         async with scene.use():
@@ -194,7 +191,7 @@ async def test_an_object_keeps_to_the_table_from_its_creation_to_its_close(
 
 @pytest.mark.row("channels:B3")
 @each_kind
-async def test_after_a_crash_nothing_stays_but_what_may(autojump_clock: trio.testing.MockClock, kind: Kind) -> None:
+async def test_only_permanent_keys_survive_a_crash(autojump_clock: trio.testing.MockClock, kind: Kind) -> None:
     scene = Scene(kind)
     writes = 0
     with trio.CancelScope() as life:
@@ -230,7 +227,7 @@ async def test_a_holder_may_be_unseated_by_an_operator_and_by_nobody_else(
 
 
 @pytest.mark.row("channels:B3")
-async def test_who_waits_in_vain_deletes_its_own_place(autojump_clock: trio.testing.MockClock) -> None:
+async def test_unsuccessful_waiter_deletes_its_key(autojump_clock: trio.testing.MockClock) -> None:
     async with Scene(KINDS["claim"]).open() as scene, scene.use():
         process, other = scene.process, scene.log.store(scene.client, "other", "Claim")
         (item,) = await scene.log.look()
@@ -291,7 +288,7 @@ DELETES: dict[str, Act] = {
 
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-async def test_a_key_that_is_not_in_the_table_is_found(autojump_clock: trio.testing.MockClock, write: Act) -> None:
+async def test_audit_detects_an_unknown_key(autojump_clock: trio.testing.MockClock, write: Act) -> None:
     planted = await Planted().grant()
     await write(planted.a, "claim/orders", planted.lease_a)
     await planted.memory.delete("claim/orders")  # unseen: what was written counts
@@ -299,9 +296,7 @@ async def test_a_key_that_is_not_in_the_table_is_found(autojump_clock: trio.test
 
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-async def test_a_key_that_is_bound_to_another_lease_is_found(
-    autojump_clock: trio.testing.MockClock, write: Act
-) -> None:
+async def test_audit_detects_the_wrong_lease(autojump_clock: trio.testing.MockClock, write: Act) -> None:
     planted = await Planted().grant()
     lease_a, lease_b = planted.lease_a, planted.lease_b
     bound = {
@@ -318,9 +313,7 @@ async def test_a_key_that_is_bound_to_another_lease_is_found(
 
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-async def test_a_key_without_a_lease_that_may_not_stay_is_found(
-    autojump_clock: trio.testing.MockClock, write: Act
-) -> None:
+async def test_audit_detects_an_unexpected_permanent_key(autojump_clock: trio.testing.MockClock, write: Act) -> None:
     planted = await Planted().grant()
     await write(planted.a, counter_key("orders"), NO_LEASE)
     assert await planted.found() == set()
@@ -332,7 +325,7 @@ async def test_a_key_without_a_lease_that_may_not_stay_is_found(
 
 
 @pytest.mark.parametrize("delete", DELETES.values(), ids=DELETES)
-async def test_a_key_that_somebody_else_deletes_is_found(autojump_clock: trio.testing.MockClock, delete: Act) -> None:
+async def test_audit_detects_deletion_by_a_non_owner(autojump_clock: trio.testing.MockClock, delete: Act) -> None:
     for deleter in "ab":
         planted = await Planted().grant()
         key = key_of("orders", planted.lease_a)
@@ -343,9 +336,7 @@ async def test_a_key_that_somebody_else_deletes_is_found(autojump_clock: trio.te
 
 
 @pytest.mark.parametrize("delete", DELETES.values(), ids=DELETES)
-async def test_a_key_that_nobody_is_to_delete_is_found_if_its_writer_does(
-    autojump_clock: trio.testing.MockClock, delete: Act
-) -> None:
+async def test_audit_detects_deletion_of_an_ownerless_key(autojump_clock: trio.testing.MockClock, delete: Act) -> None:
     planted = await Planted().grant()
     key = counter_key("orders")
     await planted.a.put(key, b"1", lease=planted.lease_b)
@@ -353,7 +344,7 @@ async def test_a_key_that_nobody_is_to_delete_is_found_if_its_writer_does(
     assert await planted.found(planted.lease_b) == {("deleter", "a")}
 
 
-async def test_a_key_that_its_owner_leaves_is_found(autojump_clock: trio.testing.MockClock) -> None:
+async def test_audit_detects_a_leaked_key(autojump_clock: trio.testing.MockClock) -> None:
     planted = await Planted().grant()
     await planted.a.create(key_of("orders", planted.lease_a), b"", lease=planted.lease_a)
     assert await planted.found() == {("left", "a")}
@@ -361,7 +352,7 @@ async def test_a_key_that_its_owner_leaves_is_found(autojump_clock: trio.testing
     assert await planted.found() == set()
 
 
-async def test_a_successor_on_the_same_key_is_somebody_else(autojump_clock: trio.testing.MockClock) -> None:
+async def test_audit_distinguishes_successive_owners(autojump_clock: trio.testing.MockClock) -> None:
     """Who deletes is compared with who has created the key that is there now."""
     table = KeyTable((KeyRule("ready/{channel}", "who reads it", (OWN,), "Claim", "the claim"),))
     planted = await Planted().grant()
@@ -428,7 +419,7 @@ async def test_it_records_on_etcd_what_it_records_on_the_embedded_store(etcd_def
     assert recorded[0] == recorded[1]
 
 
-async def test_a_write_whose_answer_was_lost_is_judged_by_what_it_left(autojump_clock: trio.testing.MockClock) -> None:
+async def test_audit_checks_the_result_of_an_unanswered_write(autojump_clock: trio.testing.MockClock) -> None:
     memory = MemoryStore(seed=1)
     log, client = StoreLog(memory), memory.client("a")
     store = log.store(client, "a", "Claim")
@@ -448,7 +439,7 @@ async def test_a_write_whose_answer_was_lost_is_judged_by_what_it_left(autojump_
 
 
 @pytest.mark.parametrize("name", ["orders", "shop/orders", "a/b/c", "ü", "0123456789abcdef", "a/0123456789abcdef"])
-def test_the_layouts_are_those_of_the_keys_that_are_made(name: str) -> None:
+def test_layouts_match_the_generated_keys(name: str) -> None:
     lease = 0xABC
     last = name.rpartition("/")[2]
     for layout, key, named in (
@@ -465,7 +456,7 @@ def test_the_layouts_are_those_of_the_keys_that_are_made(name: str) -> None:
     "key", ["", "claims", "claims/orders", "claims/orders/7", "claims/0123456789abcdef", "members/a/0123456789abcdef",
             "members/a/b/c/0123456789abcdef", "ids/", "ids//a", "ids/a/", "/ids/a", "other/ids/a"],
 )  # fmt: skip
-def test_a_key_without_a_rule_is_told(key: str) -> None:
+def test_key_without_a_rule_raises(key: str) -> None:
     with pytest.raises(KeyNotInTable) as caught:
         LEASE_KEYS.find(key)
     assert (caught.value.key, caught.value.layouts) == (key, ())
@@ -495,7 +486,7 @@ def test_tables_are_merged_unless_a_key_could_be_in_both() -> None:
         LEASE_KEYS.rules = ()  # type: ignore[misc]
 
 
-def test_layouts_that_have_a_key_in_common_are_found_and_no_others() -> None:
+def test_overlap_detection_is_exact() -> None:
     """All pairs of layouts of up to three parts, against all keys of up to four."""
     parts, words = ("a", "b", "{x}", "{x...}", "{lease}"), ("a", "b", "0123456789abcdef")
     tables = [
@@ -537,7 +528,7 @@ def test_a_layout_that_cannot_be_read_is_refused(layout: str) -> None:
         KeyTable((rule("{name...}"),), (layout,))
 
 
-def test_the_list_of_what_may_stay_and_the_rules_must_agree() -> None:
+def test_permanent_list_must_agree_with_the_rules() -> None:
     for_ever = KeyRule("names/{name}", "an id", (), None, "the name")
     assert KeyTable((for_ever,), ("names/{name}",)).may_stay("names/a")
     with pytest.raises(ArgumentRefused, match=r"'names/\{name\}', which has no lease"):

@@ -34,7 +34,7 @@ async def held(store: CoordinationStore, key: str) -> KeyValue:
     return item
 
 
-async def test_a_key_that_is_not_there_is_none(store: CoordinationStore) -> None:
+async def test_missing_key_returns_none(store: CoordinationStore) -> None:
     assert await store.get("missing") is None
     assert await store.count("") == 0
 
@@ -50,7 +50,7 @@ async def test_a_put_is_read_back_with_its_revisions(store: CoordinationStore) -
     assert (await store.status()).revision >= second
 
 
-async def test_a_key_that_is_made_again_begins_again(store: CoordinationStore) -> None:
+async def test_recreated_key_restarts_its_version(store: CoordinationStore) -> None:
     first = await store.put("a", b"one", lease=NO_LEASE)
     await store.put("a", b"two", lease=NO_LEASE)
     assert await store.delete("a")
@@ -64,7 +64,7 @@ async def test_revisions_are_of_the_store_and_not_of_the_key(store: Coordination
     assert revisions == sorted(set(revisions))
 
 
-async def test_what_one_client_writes_all_read(
+async def test_writes_are_visible_to_all_clients(
     store: CoordinationStore, store_factory: Callable[[str], AbstractAsyncContextManager[CoordinationStore]]
 ) -> None:
     async with store_factory("other") as other:
@@ -79,7 +79,7 @@ async def test_what_one_client_writes_all_read(
     [b"", b"\0", bytes(range(256)), b"\xff" * 3, b'{"json": "\\u00e9"}', "café".encode(), b"\r\n\r\n", b"="],
     ids=["empty", "nul", "every byte", "ff", "json", "utf-8", "lines", "padding"],
 )
-async def test_values_are_bytes_and_stay_what_they_are(store: CoordinationStore, value: bytes) -> None:
+async def test_binary_values_round_trip(store: CoordinationStore, value: bytes) -> None:
     await store.put("a", value, lease=NO_LEASE)
     found = await held(store, "a")
     assert found.value == value
@@ -132,7 +132,7 @@ async def test_a_value_that_is_not_bytes_is_refused(store: CoordinationStore, va
     ],
     ids=repr,
 )
-async def test_every_text_is_a_key(store: CoordinationStore, key: str) -> None:
+async def test_any_unicode_string_is_a_valid_key(store: CoordinationStore, key: str) -> None:
     revision = await store.put(key, b"value", lease=NO_LEASE)
     expected = KeyValue(key, b"value", revision, revision, 1)
     assert await store.get(key) == expected
@@ -144,7 +144,7 @@ async def test_every_text_is_a_key(store: CoordinationStore, key: str) -> None:
     assert await store.get(key) is None
 
 
-async def test_keys_are_compared_as_they_are(store: CoordinationStore) -> None:
+async def test_keys_are_not_normalized(store: CoordinationStore) -> None:
     keys = ["é", "e\u0301", "É", "e", "a/", "a", "a//"]
     for number, key in enumerate(keys):
         await store.put(key, b"%d" % number, lease=NO_LEASE)
@@ -154,7 +154,7 @@ async def test_keys_are_compared_as_they_are(store: CoordinationStore) -> None:
 
 
 @pytest.mark.parametrize("key", REFUSED, ids=lambda key: repr(key)[:12])
-async def test_what_is_no_key_is_refused_by_every_call(store: CoordinationStore, key: Any) -> None:
+async def test_invalid_key_is_rejected(store: CoordinationStore, key: Any) -> None:
     calls: list[Callable[[], Awaitable[object]]] = [
         lambda: store.get(key),
         lambda: store.put(key, b"", lease=NO_LEASE),
@@ -175,7 +175,7 @@ async def test_what_is_no_key_is_refused_by_every_call(store: CoordinationStore,
     assert await store.count("") == 0
 
 
-async def test_create_writes_only_what_is_not_there(store: CoordinationStore) -> None:
+async def test_create_requires_a_missing_key(store: CoordinationStore) -> None:
     first = await store.create("a", b"one", lease=NO_LEASE)
     assert await store.get("a") == KeyValue("a", b"one", first, first, 1)
     with pytest.raises(KeyExists) as caught:
@@ -197,7 +197,7 @@ async def test_delete_says_whether_the_key_was_there(store: CoordinationStore) -
     assert await store.get("ab") is not None
 
 
-async def test_delete_of_the_key_that_was_created_then(store: CoordinationStore) -> None:
+async def test_delete_checks_the_creation_revision(store: CoordinationStore) -> None:
     first = await store.put("a", b"", lease=NO_LEASE)
     changed = await store.put("a", b"", lease=NO_LEASE)
     assert await store.delete("a", created_at=changed) is False
@@ -217,7 +217,7 @@ async def test_a_put_under_an_unknown_lease_writes_nothing(store: CoordinationSt
 
 
 @pytest.mark.parametrize("number", [True, -1, 2**63, "1", 1.0, None])
-async def test_what_is_no_number_of_a_lease_or_a_revision_is_refused(store: CoordinationStore, number: Any) -> None:
+async def test_invalid_lease_id_or_revision_is_rejected(store: CoordinationStore, number: Any) -> None:
     calls: list[Callable[[], Awaitable[object]]] = [
         lambda: store.put("a", b"", lease=number),
         lambda: store.create("a", b"", lease=number),

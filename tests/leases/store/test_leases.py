@@ -1,4 +1,4 @@
-"""Conformance of stores: leases, as far as nothing has to expire."""
+"""Store conformance: granting, renewing and revoking leases."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ async def test_a_ttl_at_the_limits_is_granted(store: CoordinationStore) -> None:
 # ---------------------------------------------------------------- what is bound
 
 
-async def test_the_keys_of_a_lease_are_told_in_order_if_asked_for(store: CoordinationStore) -> None:
+async def test_lease_keys_are_returned_sorted(store: CoordinationStore) -> None:
     lease, other = (await store.grant(TTL)).id, (await store.grant(TTL)).id
     assert await keys_of(store, lease) == ()
     for key in ("b", "\U00010000", "\uffff", "a/é"):
@@ -141,7 +141,7 @@ async def test_a_deleted_key_that_is_made_again_is_not_bound(store: Coordination
     assert await store.get("a") is not None
 
 
-async def test_leases_are_of_the_store_and_not_of_the_client(
+async def test_leases_are_shared_between_clients(
     store: CoordinationStore, store_factory: Callable[[str], AbstractAsyncContextManager[CoordinationStore]]
 ) -> None:
     async with store_factory("other") as other:
@@ -186,7 +186,7 @@ async def test_a_hundred_leases_in_one_call_are_all_answered(store: Coordination
 
 
 @pytest.mark.parametrize("lease_id", [0, -5, True, 2**63, "7", None, 1.0])
-async def test_an_id_that_cannot_be_one_refuses_the_whole_call(store: CoordinationStore, lease_id: Any) -> None:
+async def test_invalid_lease_id_rejects_the_whole_batch(store: CoordinationStore, lease_id: Any) -> None:
     good = (await store.grant(TTL)).id
     with pytest.raises(ArgumentRefused):
         await store.keep_alive([good, lease_id])
@@ -213,7 +213,7 @@ async def test_revoke_ends_a_lease_and_its_keys_at_one_revision(store: Coordinat
     assert (await store.range("", revision=batch.revision - 1)).count == 4
 
 
-async def test_a_lease_that_is_not_there(store: CoordinationStore) -> None:
+async def test_missing_lease(store: CoordinationStore) -> None:
     lease = (await store.grant(TTL)).id
     await store.revoke(lease)
     for lease_id in (lease, 4711):

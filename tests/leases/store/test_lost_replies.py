@@ -1,4 +1,4 @@
-"""Conformance of stores on a network: what a call says when its answer does not come."""
+"""Store conformance: lost replies and broken connections."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ DONE = {
 
 
 @pytest.mark.parametrize("name", WRITES)
-async def test_a_write_without_an_answer_is_unknown_and_is_done_once(
+async def test_unanswered_write_is_unknown_and_applied_once(
     backend: Backend, store: CoordinationStore, name: str
 ) -> None:
     path, call = WRITES[name]
@@ -107,7 +107,7 @@ async def test_a_write_is_not_repeated_on_another_endpoint(backend: Backend, sto
         assert await version(store, "there") == before + 1
 
 
-async def test_an_endpoint_that_refuses_is_passed_over(backend: Backend) -> None:
+async def test_refused_connection_fails_over(backend: Backend) -> None:
     assert backend.server is not None
     for endpoints in ((nobody(), backend.server.endpoint), (backend.server.endpoint, nobody())):
         with trio.fail_after(SOON):
@@ -117,9 +117,7 @@ async def test_an_endpoint_that_refuses_is_passed_over(backend: Backend) -> None
                 assert await version(store, "a") % 3 == 0
 
 
-async def test_a_grant_without_an_answer_may_be_asked_for_again_by_its_id(
-    backend: Backend, store: CoordinationStore
-) -> None:
+async def test_unanswered_grant_can_be_retried_by_id(backend: Backend, store: CoordinationStore) -> None:
     async with through_a_proxy(backend) as (cut_off, proxy):
         proxy.cut_answer(request=b"lease/grant")
         with trio.fail_after(SOON), pytest.raises(OutcomeUnknown):
@@ -178,9 +176,7 @@ async def test_a_read_without_an_answer_is_asked_again_or_fails_without_effect(
     await store.revoke(lease)
 
 
-async def test_a_watch_whose_connection_is_cut_is_lost_and_goes_on_from_where_it_was(
-    backend: Backend, store: CoordinationStore
-) -> None:
+async def test_broken_watch_resumes_from_its_revision(backend: Backend, store: CoordinationStore) -> None:
     async with through_a_proxy(backend) as (cut_off, proxy):
         first = await store.put("a", b"1", lease=NO_LEASE)
         with trio.fail_after(SOON):
@@ -219,7 +215,7 @@ async def test_a_watch_that_is_cut_right_after_it_was_made_has_lost_nothing(
     assert found == revisions
 
 
-async def test_a_store_that_nobody_answers_for_is_unavailable(backend: Backend) -> None:
+async def test_unreachable_store_is_unavailable(backend: Backend) -> None:
     begun = trio.current_time()
     with trio.fail_after(SOON), pytest.raises(StoreUnavailable):
         async with backend.open_etcd(nobody()) as store:
@@ -227,7 +223,7 @@ async def test_a_store_that_nobody_answers_for_is_unavailable(backend: Backend) 
     assert trio.current_time() - begun < SOON
 
 
-async def test_a_call_to_a_peer_that_fell_silent_ends_by_itself(backend: Backend, store: CoordinationStore) -> None:
+async def test_call_to_a_hung_peer_times_out(backend: Backend, store: CoordinationStore) -> None:
     lease = (await store.grant(TTL)).id
     reads: dict[str, Call] = {
         "get": lambda store: store.get("there"),
@@ -261,7 +257,7 @@ async def test_a_call_to_a_peer_that_fell_silent_ends_by_itself(backend: Backend
     await store.revoke(lease)
 
 
-async def test_an_answer_that_drips_is_an_answer(backend: Backend) -> None:
+async def test_slow_fragmented_reply_succeeds(backend: Backend) -> None:
     async with through_a_proxy(backend) as (store, proxy):
         proxy.drip = 0.0005
         item = await store.get("there")

@@ -1,4 +1,4 @@
-"""Conformance of stores: what a prefix holds, in pages, at a revision, and what compaction takes away."""
+"""Store conformance: range reads, pagination, past revisions and compaction."""
 
 from __future__ import annotations
 
@@ -47,14 +47,14 @@ async def walk(store: CoordinationStore, prefix: str, limit: int) -> list[str]:
     return found
 
 
-async def test_nothing_is_an_empty_page(store: CoordinationStore) -> None:
+async def test_no_match_returns_an_empty_page(store: CoordinationStore) -> None:
     revision = (await store.status()).revision
     page = await store.range("nothing/")
     assert (page.items, page.more, page.count) == ((), False, 0)
     assert page.revision >= revision
 
 
-async def test_a_page_has_what_get_gives(store: CoordinationStore) -> None:
+async def test_page_items_match_get(store: CoordinationStore) -> None:
     await fill(store, "a/2", "a/1", "a", "b")
     await store.put("a/1", b"again", lease=NO_LEASE)
     page = await store.range("a/")
@@ -75,7 +75,7 @@ async def test_keys_are_in_the_order_of_their_utf8(store: CoordinationStore) -> 
     "prefix", ["a", "a/", "a/é", "/", "\uffff", HIGHEST, HIGHEST * 2, f"a{HIGHEST}", f"é{HIGHEST * 2}", "\0", "~\x7f"],
     ids=ascii,
 )  # fmt: skip
-async def test_a_prefix_has_what_begins_so_and_nothing_else(store: CoordinationStore, prefix: str) -> None:
+async def test_prefix_matches_exactly(store: CoordinationStore, prefix: str) -> None:
     inside = [prefix, prefix + "\0", prefix + "x", prefix + HIGHEST, prefix + HIGHEST * 2]
     outside = ["0", "b", "zz", "\uffee", "a" + "\U0010fffe" * 2, "é" + "\U0010fffe" * 2]
     await fill(store, *inside, *(key for key in outside if not key.startswith(prefix)))
@@ -112,7 +112,7 @@ async def test_keys_only_leaves_the_values_out(store: CoordinationStore) -> None
         )
 
 
-async def test_a_limit_gives_the_first_and_says_that_there_are_more(store: CoordinationStore) -> None:
+async def test_limit_truncates_and_sets_more(store: CoordinationStore) -> None:
     await fill(store, *"abcde")
     for limit, found, more in [(1, "a", True), (4, "abcd", True), (5, "abcde", False), (6, "abcde", False)]:
         page = await store.range("", limit=limit)
@@ -136,7 +136,7 @@ async def test_after_gives_what_follows_the_key(store: CoordinationStore) -> Non
         assert page.count == 4, f"all keys of the prefix, also those up to {after!r}"
 
 
-async def test_pages_show_one_moment(store: CoordinationStore) -> None:
+async def test_pages_share_a_snapshot(store: CoordinationStore) -> None:
     await fill(store, *"abcdef")
     first = await store.range("", limit=2)
     await fill(store, "aa", "cc", "g")
@@ -180,7 +180,7 @@ async def test_a_revision_that_is_not_reached(store: CoordinationStore) -> None:
         assert caught.value.revision == future
 
 
-async def test_what_was_compacted_can_be_read_no_more(store: CoordinationStore) -> None:
+async def test_compacted_revision_is_unreadable(store: CoordinationStore) -> None:
     first = await store.put("a", b"one", lease=NO_LEASE)
     second = await store.put("a", b"two", lease=NO_LEASE)
     last = await store.put("a", b"three", lease=NO_LEASE)
@@ -203,7 +203,7 @@ async def test_what_was_compacted_can_be_read_no_more(store: CoordinationStore) 
         await store.get("a", revision=second)
 
 
-async def test_compaction_keeps_what_is_there(store: CoordinationStore) -> None:
+async def test_compaction_preserves_current_keys(store: CoordinationStore) -> None:
     revision = await fill(store, "a", "b", "gone")
     await store.delete("gone")
     await compact(store)
@@ -222,7 +222,7 @@ def ordered(keys: Iterable[str], prefix: str) -> list[str]:
 
 @settings(max_examples=12, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(keys=st.sets(KEYS, max_size=30), prefix=st.one_of(st.just(""), KEYS), limit=st.integers(1, 7))
-async def test_pages_together_are_the_prefix(backend: Backend, keys: set[str], prefix: str, limit: int) -> None:
+async def test_pages_cover_the_whole_prefix(backend: Backend, keys: set[str], prefix: str, limit: int) -> None:
     # Opened here, since the fixtures of a test live as long as one example.
     async with backend.open("example") as store:
         for key in names(await store.range("")):

@@ -126,7 +126,7 @@ async def test_compares_see_the_store_before_the_transaction(store: Coordination
 # ---------------------------------------------------------------- commit
 
 
-async def test_commit_does_it_or_raises(store: CoordinationStore) -> None:
+async def test_commit_applies_or_raises(store: CoordinationStore) -> None:
     result = await store.commit([Compare.absent("a")], [put("a", b"one"), Get("a")])
     assert result.succeeded
     assert result.answers == (None, await store.get("a"))
@@ -142,7 +142,7 @@ async def test_commit_does_it_or_raises(store: CoordinationStore) -> None:
     assert (await store.commit([], [])).succeeded
 
 
-async def test_a_commit_that_fails_has_read_what_it_was_to(store: CoordinationStore) -> None:
+async def test_failed_commit_returns_its_reads(store: CoordinationStore) -> None:
     revision = await store.put("p/a", b"one", lease=NO_LEASE)
     item = KeyValue("p/a", b"one", revision, revision, 1)
     reads = [Get("p/a"), Get("p/b"), List("p/"), List("p/", keys_only=True)]
@@ -170,7 +170,7 @@ async def test_a_commit_that_fails_writes_nothing(store: CoordinationStore, othe
 # ---------------------------------------------------------------- what is refused
 
 
-async def test_128_of_each_are_taken_and_129_are_refused(store: CoordinationStore) -> None:
+async def test_operation_limit_is_128(store: CoordinationStore) -> None:
     most = [put(f"a/{number:03}", b"%d" % number) for number in range(LIMIT)]
     others = [put(f"b/{number:03}") for number in range(LIMIT)]
     compares = [Compare.absent(f"a/{number:03}") for number in range(LIMIT)]
@@ -225,7 +225,7 @@ async def test_one_key_is_not_written_twice(store: CoordinationStore, branch: li
     ],
     ids=["delete delete", "delete prefix", "prefix prefix", "put read", "put beside", "put put"],
 )
-async def test_what_only_looks_like_it_is_taken(store: CoordinationStore, branch: list[Action]) -> None:
+async def test_non_conflicting_operations_are_accepted(store: CoordinationStore, branch: list[Action]) -> None:
     assert (await store.transact([], branch)).succeeded
 
 

@@ -1,4 +1,4 @@
-"""What is refused before anything is sent."""
+"""Argument validation before a request is sent."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def test_a_key_is_given_as_utf_8(key: str) -> None:
         (7, "string, not int"),
     ],
 )
-def test_a_key_that_cannot_be_one_is_refused(key: Any, problem: str) -> None:
+def test_invalid_key_is_rejected(key: Any, problem: str) -> None:
     with pytest.raises(KeyRefused, match=problem) as caught:
         check_key(key, LIMITS)
     assert caught.value.key == key
@@ -115,7 +115,7 @@ def test_a_value_over_the_limit_is_refused_and_not_shown() -> None:
 
 
 @pytest.mark.parametrize("ttl", [1, 61, 0, -1, True, 5.0, "5", None, float("nan")])
-def test_a_ttl_is_a_whole_number_within_the_limits(ttl: Any) -> None:
+def test_ttl_must_be_an_integer_within_the_limits(ttl: Any) -> None:
     for right in (2, 60):
         check_ttl(right, LIMITS)
     with pytest.raises(TtlRefused) as caught:
@@ -124,7 +124,7 @@ def test_a_ttl_is_a_whole_number_within_the_limits(ttl: Any) -> None:
 
 
 @pytest.mark.parametrize("number", [-1, 2**63, True, False, 1.0, "1", b"1", None])
-def test_ids_revisions_and_limits_are_whole_numbers(number: Any) -> None:
+def test_ids_revisions_and_limits_must_be_integers(number: Any) -> None:
     checks: list[Callable[[Any], None]] = [
         check_lease_id,
         check_binding,
@@ -140,7 +140,7 @@ def test_ids_revisions_and_limits_are_whole_numbers(number: Any) -> None:
             check(number)
 
 
-def test_zero_is_no_lease_and_the_largest_number_is_one() -> None:
+def test_lease_id_bounds() -> None:
     check_lease_id(2**63 - 1)
     check_binding(NO_LEASE)
     check_revision(0)
@@ -167,9 +167,7 @@ def test_zero_is_no_lease_and_the_largest_number_is_one() -> None:
         pytest.param([Compare("a", "size", "=", 1)], [], "unknown field 'size'", id="field"),
     ],
 )
-def test_a_transaction_that_cannot_be_done_is_refused(
-    compares: list[Compare], then: list[Action], problem: str
-) -> None:
+def test_invalid_transaction_is_rejected(compares: list[Compare], then: list[Action], problem: str) -> None:
     with pytest.raises(TransactionRefused, match=problem):
         check_transaction(compares, then, [], LIMITS)
     with pytest.raises(TransactionRefused, match=problem.replace("actions", "`otherwise` actions")):
@@ -187,7 +185,7 @@ def test_a_transaction_that_cannot_be_done_is_refused(
         pytest.param([List("")], [], id="all keys"),
     ],
 )
-def test_a_transaction_that_can_be_done_passes(then: Sequence[Action], otherwise: Sequence[Action]) -> None:
+def test_valid_transaction_is_accepted(then: Sequence[Action], otherwise: Sequence[Action]) -> None:
     check_transaction([Compare.absent("a")] * 3, then, otherwise, LIMITS)
 
 
@@ -244,7 +242,7 @@ odd_parts = st.one_of(
 
 
 @given(odd_parts)
-def test_what_is_taken_at_a_glance_is_what_a_closer_look_takes(part: Any) -> None:
+def test_fast_path_agrees_with_full_validation(part: Any) -> None:
     glance, look = (
         (_fast_compare_size, _compare_size) if isinstance(part, Compare) else (_fast_write_size, _action_size)
     )
@@ -252,7 +250,7 @@ def test_what_is_taken_at_a_glance_is_what_a_closer_look_takes(part: Any) -> Non
         assert size == look(part, LIMITS)
 
 
-def test_a_glance_is_enough_for_what_is_frequent() -> None:
+def test_fast_path_covers_common_operations() -> None:
     assert _fast_compare_size(Compare.created_at("12345678", 2**63 - 1), LIMITS) == 8
     assert _fast_write_size(Put("12345678", b"x" * 10, lease=2**63 - 1), LIMITS) == 18
     assert _fast_write_size(Delete("a"), LIMITS) == 1
@@ -298,6 +296,6 @@ async def test_a_store_checks_every_call_before_it_does_anything(
         store.watch("", after=-1)
 
 
-async def test_an_unknown_lease_is_no_mistake_of_the_caller() -> None:
+async def test_unknown_lease_is_not_a_contract_violation() -> None:
     with pytest.raises(LeaseNotFound):
         await MemoryStore(limits=LIMITS).put("key", b"", lease=7)

@@ -87,7 +87,7 @@ async def test_changes_come_as_they_happen(store: CoordinationStore) -> None:
         assert await take(stream, 1) == [Changed(KeyValue("a", b"\xff\0", again, again, 1))]
 
 
-async def test_a_change_wakes_who_waits(store: CoordinationStore) -> None:
+async def test_change_wakes_a_waiting_receiver(store: CoordinationStore) -> None:
     async with store.watch("", after=await now(store)) as stream, trio.open_nursery() as nursery:
         received: list[Batch] = []
 
@@ -180,7 +180,7 @@ async def test_a_large_transaction_is_one_batch_too(store: CoordinationStore, co
         ]
 
 
-async def test_what_changes_nothing_is_no_change(store: CoordinationStore) -> None:
+async def test_no_op_writes_emit_no_events(store: CoordinationStore) -> None:
     async with store.watch("", after=await now(store)) as stream:
         await store.delete("missing")
         await store.delete_prefix("missing/")
@@ -271,7 +271,7 @@ async def test_many_watches_of_several_clients_all_see_everything(
             assert values == [b"1", b"2"]
 
 
-async def test_one_watch_is_left_and_the_other_goes_on(store: CoordinationStore) -> None:
+async def test_closing_one_watch_does_not_affect_another(store: CoordinationStore) -> None:
     before = await now(store)
     async with store.watch("", after=before) as staying:
         async with store.watch("", after=before) as left:
@@ -283,7 +283,7 @@ async def test_one_watch_is_left_and_the_other_goes_on(store: CoordinationStore)
             await left.receive()
 
 
-async def test_leaving_the_block_ends_it_at_once(store: CoordinationStore) -> None:
+async def test_block_exit_closes_the_watch_immediately(store: CoordinationStore) -> None:
     before = await now(store)
     begun = trio.current_time()
     for _ in range(5):

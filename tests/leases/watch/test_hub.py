@@ -102,7 +102,7 @@ async def test_all_views_of_a_prefix_share_one_watch_which_ends_with_the_last() 
             assert set(again.items) == {"p/a", "p/b"}
 
 
-async def test_a_view_that_comes_later_gets_only_what_is_later() -> None:
+async def test_later_view_gets_only_later_changes() -> None:
     async with played() as process, process.hub.view("p/"):
         await process.put("p/a")
         async with process.hub.view("p/") as view:
@@ -116,7 +116,7 @@ async def test_a_view_that_comes_later_gets_only_what_is_later() -> None:
             assert scope.cancelled_caught
 
 
-async def test_a_view_that_was_left_is_closed() -> None:
+async def test_view_is_closed_after_its_block() -> None:
     async with played() as process:
         async with process.hub.view("p/") as view:
             pass
@@ -135,7 +135,7 @@ async def test_changes_of_one_transaction_are_seen_together() -> None:
         assert seen == [2]
 
 
-async def test_a_slow_reader_slows_nobody() -> None:
+async def test_slow_reader_does_not_block_others() -> None:
     async with played(HubSettings(queue=3)) as process:
         async with process.hub.view("p/") as slow, process.hub.view("p/") as fast:
             for number in range(10):
@@ -171,7 +171,7 @@ async def test_a_predicate_that_calls_the_store_s_callers_back_holds_up_nothing(
 # ---------------------------------------------------------------- the first list
 
 
-async def test_a_view_waits_for_a_hub_that_is_to_run_and_says_so(caplog: pytest.LogCaptureFixture) -> None:
+async def test_view_waits_for_the_hub_to_run_and_warns(caplog: pytest.LogCaptureFixture) -> None:
     store = MemoryStore()
     hub = WatchHub(store)
     async with trio.open_nursery() as nursery:
@@ -201,7 +201,7 @@ async def test_a_view_waits_for_a_store_that_is_down(caplog: pytest.LogCaptureFi
 
 
 @pytest.mark.parametrize("operation", ["status", "range", "watch"])
-async def test_a_refusal_of_the_first_list_is_raised_to_all_who_wait_for_it(operation: str) -> None:
+async def test_initial_list_error_reaches_all_waiters(operation: str) -> None:
     async with played() as process:
         error = PermissionRefused("memory", "guest", f"{operation} of 'p/'")
         process.client.faults.next(operation, "error", delay=1.0, error=error)  # type: ignore[arg-type]
@@ -224,7 +224,7 @@ async def test_a_refusal_of_the_first_list_is_raised_to_all_who_wait_for_it(oper
             assert view.synced
 
 
-async def test_who_comes_while_others_are_refused_asks_for_himself() -> None:
+async def test_new_view_retries_after_a_rejected_list() -> None:
     async with played() as process:
 
         async def enter() -> None:
@@ -272,7 +272,7 @@ async def test_a_closed_store_is_refused_at_once() -> None:
 
 
 @pytest.mark.parametrize("prefix", ["x" * 5000, "\ud800", 5, b"p/"])
-async def test_a_prefix_that_cannot_be_one_is_refused(prefix: object) -> None:
+async def test_invalid_prefix_is_rejected(prefix: object) -> None:
     async with played() as process:
         with pytest.raises(KeyRefused):
             async with process.hub.view(prefix):  # type: ignore[arg-type]
@@ -334,7 +334,7 @@ class Broken(MemoryStore):
         return await super().status()
 
 
-async def test_a_mistake_in_a_store_ends_the_run_and_not_the_views() -> None:
+async def test_unexpected_error_stops_the_run_but_not_the_views() -> None:
     store = Broken()
     hub = WatchHub(store, seed=1)
     async with trio.open_nursery() as nursery:
@@ -367,13 +367,13 @@ async def test_a_hub_runs_once_at_a_time() -> None:
 
 @pytest.mark.parametrize("field", [field.name for field in attrs.fields(HubSettings)])
 @pytest.mark.parametrize("value", [0, -1, True, "1", float("nan"), None])
-def test_a_setting_that_cannot_be_is_refused(field: str, value: object) -> None:
+def test_invalid_setting_is_rejected(field: str, value: object) -> None:
     with pytest.raises(ArgumentRefused) as caught:
         HubSettings(**{field: value})  # type: ignore[arg-type]
     assert caught.value.argument == field
 
 
-def test_delays_grow_to_their_most_and_are_spread() -> None:
+def test_backoff_is_capped_and_jittered() -> None:
     import random
 
     settings, rng = HubSettings(retry_first=0.05, retry_most=2.0), random.Random(1)
@@ -386,7 +386,7 @@ def test_delays_grow_to_their_most_and_are_spread() -> None:
     assert 5.4 < max(silences) <= 5.5
 
 
-async def test_a_hub_shows_where_it_stands() -> None:
+async def test_hub_snapshot() -> None:
     async with running_hub(MemoryStore()) as hub:
         assert repr(hub).startswith("<WatchHub 'watches' of memory:")
         assert isinstance(hub.store, MemoryStore)

@@ -1,4 +1,4 @@
-"""The hub and membership on a real etcd that is killed, paused, compacted, and started anew."""
+"""Watches and membership on a real etcd that is killed, paused, compacted and wiped."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ async def test_a_paused_etcd_makes_the_view_stale_and_nothing_is_lost(server: Et
         assert await told(view, 1) == [("+", "p/b")]
 
 
-async def test_a_half_open_connection_is_found_by_its_silence(server: EtcdServer) -> None:
+async def test_idle_timeout_detects_a_dead_connection(server: EtcdServer) -> None:
     """The proxy forgets what it has, as a router does; new connections are passed."""
     async with on(server) as each, each.hub.view("p/") as view:
         each.proxy.blackhole()
@@ -139,7 +139,7 @@ async def test_a_half_open_connection_is_found_by_its_silence(server: EtcdServer
         assert each.hub.snapshot().counts.lists == 1
 
 
-async def test_what_was_compacted_while_cut_off_is_told_as_a_difference(server: EtcdServer) -> None:
+async def test_compaction_relists_and_reports_the_difference(server: EtcdServer) -> None:
     async with on(server) as each, each.hub.view("p/") as view:
         for key in ("p/gone", "p/same", "p/again"):
             await each.put(key)
@@ -160,9 +160,7 @@ async def test_what_was_compacted_while_cut_off_is_told_as_a_difference(server: 
 
 
 @pytest.mark.parametrize("same_identity", [False, True])
-async def test_an_etcd_that_starts_on_an_empty_directory_is_another_one(
-    server: EtcdServer, same_identity: bool
-) -> None:
+async def test_wiped_etcd_is_detected(server: EtcdServer, same_identity: bool) -> None:
     async with on(server) as each, each.hub.view("p/") as view:
         for number in range(4):
             await each.put(f"p/{number}", b"old")
@@ -196,7 +194,7 @@ async def test_members_join_outlive_a_restart_and_leave(server: EtcdServer) -> N
 
 
 @pytest.mark.parametrize("how", ["revoked", "deleted"])
-async def test_a_member_that_is_put_out_is_told(server: EtcdServer, how: str) -> None:
+async def test_deleted_record_raises_membership_lost(server: EtcdServer, how: str) -> None:
     async with on(server) as each:
         manager, hub = LeaseManager(), WatchHub(each.store, settings=SETTINGS)
         async with running(manager.run, hub.run), members(each.hub, "main") as seen:

@@ -1,4 +1,4 @@
-"""The hub and a store that fails: nothing is lost, nothing is told that never was, and what is old says so."""
+"""Watch recovery and staleness reporting under store failures."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ async def test_a_view_is_stale_from_the_break_on_until_the_store_confirms_it() -
         assert process.hub.snapshot().prefixes[0].stale_for is None
 
 
-async def test_an_outage_is_borne_with_growing_pauses(caplog: pytest.LogCaptureFixture) -> None:
+async def test_outage_is_retried_with_backoff(caplog: pytest.LogCaptureFixture) -> None:
     async with played(HubSettings(relist_every=10_000)) as process, process.hub.view("p/") as view:
         await process.put("p/a")
         await anext(view)
@@ -107,7 +107,7 @@ async def test_an_outage_is_borne_with_growing_pauses(caplog: pytest.LogCaptureF
     assert caplog.records[1].__dict__["suppressed"] > 5
 
 
-async def test_after_each_change_that_came_a_loss_is_mended_at_once() -> None:
+async def test_received_change_resets_the_backoff() -> None:
     async with played() as process, process.hub.view("p/") as view:
         for number in range(20):
             process.client.lose_watches()
@@ -118,7 +118,7 @@ async def test_after_each_change_that_came_a_loss_is_mended_at_once() -> None:
             assert trio.current_time() - lost <= 0.075
 
 
-async def test_streams_that_end_as_soon_as_they_are_open_make_no_spin() -> None:
+async def test_failing_streams_do_not_busy_loop() -> None:
     async with played() as process, process.hub.view("p/") as view:
         process.client.faults.rate("receive", "lost_watch", 1.0)
         process.client.lose_watches()
@@ -133,7 +133,7 @@ async def test_streams_that_end_as_soon_as_they_are_open_make_no_spin() -> None:
 # ---------------------------------------------------------------- silence
 
 
-async def test_a_peer_that_is_gone_without_a_word_is_found_by_its_silence() -> None:
+async def test_idle_timeout_detects_a_dead_connection() -> None:
     async with played() as process:
         process.client.faults.next("receive", "slow", delay=100_000.0)
         async with process.hub.view("p/") as view:
@@ -143,7 +143,7 @@ async def test_a_peer_that_is_gone_without_a_word_is_found_by_its_silence() -> N
             assert (counts(process).lists, counts(process).quiet, counts(process).lost) == (1, 1, 0)
 
 
-async def test_quiet_streams_are_opened_anew_and_stay_fresh() -> None:
+async def test_idle_streams_reopen_and_stay_fresh() -> None:
     async with played(HubSettings(relist_every=100_000)) as process, process.hub.view("p/") as view:
         for _ in range(600):
             await trio.sleep(1)
@@ -172,7 +172,7 @@ async def test_a_store_that_hangs_makes_the_view_stale() -> None:
 
 
 @pytest.mark.parametrize("operation", ["status", "range", "watch"])
-async def test_a_call_that_hangs_is_given_up_and_asked_again(operation: str) -> None:
+async def test_hung_call_times_out_and_is_retried(operation: str) -> None:
     async with played(HubSettings(call_limit=3)) as process:
         process.client.faults.next(operation, "slow", delay=100_000.0)  # type: ignore[arg-type]
         async with process.hub.view("p/") as view:
@@ -184,7 +184,7 @@ async def test_a_call_that_hangs_is_given_up_and_asked_again(operation: str) -> 
 # ---------------------------------------------------------------- compaction
 
 
-async def test_what_was_compacted_is_listed_and_the_difference_told() -> None:
+async def test_compaction_relists_and_reports_the_difference() -> None:
     async with played() as process, process.hub.view("p/") as view:
         for key in ("p/gone", "p/old", "p/again"):
             await process.put(key)
@@ -214,7 +214,7 @@ async def test_what_was_compacted_is_listed_and_the_difference_told() -> None:
         assert brief(await told(view)) == [("+p/later", 13)]
 
 
-async def test_compaction_without_a_difference_is_told_too() -> None:
+async def test_compaction_without_changes_emits_resynced() -> None:
     """A key may have come and gone: who counts changes must know that some may have passed."""
     async with played() as process, process.hub.view("p/") as view:
         process.client.partition()
@@ -225,7 +225,7 @@ async def test_compaction_without_a_difference_is_told_too() -> None:
         assert brief(await told(view)) == ["resynced"]
 
 
-async def test_a_store_that_forgets_all_the_time_makes_no_spin() -> None:
+async def test_constant_compaction_does_not_busy_loop() -> None:
     async with played() as process, process.hub.view("p/") as view:
         error = Compacted("memory", 2, 3)
         process.client.faults.next("watch", "error", error=error, times=40)
@@ -254,7 +254,7 @@ async def test_a_restart_with_its_data_changes_nothing() -> None:
 
 
 @pytest.mark.parametrize("writes", [1, 4, 9], ids=["behind", "as far", "ahead"])
-async def test_a_store_that_was_made_anew_is_noticed_at_whatever_revision(writes: int) -> None:
+async def test_recreated_store_is_detected_at_any_revision(writes: int) -> None:
     async with played() as process, process.hub.view("p/") as view:
         for number in range(4):
             await process.put(f"p/{number}", b"old")
@@ -275,7 +275,7 @@ async def test_a_store_that_was_made_anew_is_noticed_at_whatever_revision(writes
 
 
 @pytest.mark.parametrize("call", ["watch", "range"])
-async def test_a_store_that_has_not_reached_what_it_said_has_lost_data(call: str) -> None:
+async def test_revision_rollback_is_treated_as_data_loss(call: str) -> None:
     async with played(HubSettings(relist_every=30)) as process, process.hub.view("p/") as view:
         await process.put("p/a")
         await anext(view)
@@ -337,7 +337,7 @@ class Forgetful(MemoryStore):
 
 
 @pytest.mark.parametrize("compact", [False, True])
-async def test_a_removal_that_was_never_told_is_found_by_the_audit(compact: bool) -> None:
+async def test_audit_finds_a_missed_deletion(compact: bool) -> None:
     store = Forgetful()
     async with running_hub(store) as hub:
         await store.put("p/a", b"", lease=0)
@@ -359,7 +359,7 @@ async def test_a_removal_that_was_never_told_is_found_by_the_audit(compact: bool
             assert brief(changes) == [("+p/b", last), ("-p/a", revision), "resynced"]
 
 
-async def test_an_audit_of_a_view_that_is_right_tells_nothing() -> None:
+async def test_clean_audit_emits_nothing() -> None:
     async with played(HubSettings(relist_every=30)) as process, process.hub.view("p/") as view:
         process.client.faults.rate("range", "slow", 1.0, delay=(1.5, 1.5))  # something changes meanwhile
         for number in range(300):  # never quiet

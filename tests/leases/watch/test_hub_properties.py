@@ -1,4 +1,4 @@
-"""Whatever befalls: in the end a view is what the store holds, and on the way it told only what was."""
+"""Property tests: views converge to the store and report only real changes."""
 
 from __future__ import annotations
 
@@ -159,7 +159,5 @@ async def play(steps: list[tuple[str, object]], pace: float, size: int) -> None:
 
 @settings(max_examples=150, deadline=None)
 @given(st.lists(STEP, max_size=40), st.sampled_from([0.0, 0.0, 0.5]), st.sampled_from([1, 3, 1000]))
-def test_a_view_ends_as_the_store_and_told_only_what_was(
-    steps: list[tuple[str, object]], pace: float, size: int
-) -> None:
+def test_view_converges_and_reports_only_real_changes(steps: list[tuple[str, object]], pace: float, size: int) -> None:
     trio.run(play, steps, pace, size, clock=trio.testing.MockClock(autojump_threshold=0))

@@ -1,4 +1,4 @@
-"""What a prefix holds, by pages and batches: the same as if every change had been seen."""
+"""Updating the prefix cache from listings and watch events."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_a_page_without_keys_is_the_last_whatever_it_says() -> None:
     assert PrefixListing().add(Page((), True, 4, 7)) is None
 
 
-def test_the_first_list_tells_no_change() -> None:
+def test_initial_list_emits_no_changes() -> None:
     mirror = filled(7, item("a", 2))
     assert (mirror.revision, mirror.cluster, set(mirror.items)) == (7, "one", {"a"})
 
@@ -62,7 +62,7 @@ def test_changes_are_taken_in_order() -> None:
     assert mirror.revision == 9
 
 
-def test_what_was_told_already_is_not_told_again() -> None:
+def test_duplicate_events_are_skipped() -> None:
     mirror = filled(7, item("a", 7))
     batch = Batch((Changed(item("a", 6)), Removed("a", 7), Changed(item("b", 8))), 8)
     assert mirror.apply(batch) == (Changed(item("b", 8)),)
@@ -72,7 +72,7 @@ def test_what_was_told_already_is_not_told_again() -> None:
     assert mirror.revision == 8
 
 
-def test_the_removal_of_what_is_not_there_is_not_told() -> None:
+def test_removal_of_an_unknown_key_is_skipped() -> None:
     mirror = filled(7)
     assert mirror.apply(Batch((Removed("a", 8),), 8)) == ()
     assert mirror.revision == 8
@@ -81,7 +81,7 @@ def test_the_removal_of_what_is_not_there_is_not_told() -> None:
 # ---------------------------------------------------------------- lists that replace
 
 
-def test_the_difference_is_told_oldest_first() -> None:
+def test_difference_is_ordered_by_revision() -> None:
     mirror = filled(7, item("gone", 2), item("same", 3), item("old", 4))
     live = mirror.items
     difference = mirror.replace(listing(12, item("same", 3), item("old", 11, created=4), item("new", 9)), "one")
@@ -93,19 +93,19 @@ def test_the_difference_is_told_oldest_first() -> None:
     assert mirror.revision == 12
 
 
-def test_a_key_that_went_and_came_again_is_removed_between() -> None:
+def test_recreated_key_emits_a_removal_first() -> None:
     mirror = filled(7, item("a", 2))
     difference = mirror.replace(listing(12, item("a", 10)), "one")
     assert difference.changes == (Removed("a", 9), Changed(item("a", 10)))
 
 
-def test_nothing_is_told_of_a_list_that_says_the_same() -> None:
+def test_identical_list_emits_nothing() -> None:
     mirror = filled(7, item("a", 2))
     assert mirror.replace(listing(9, item("a", 2)), "one") == PrefixDiff()
     assert mirror.revision == 9
 
 
-def test_of_another_cluster_nothing_is_compared() -> None:
+def test_cluster_change_resets_the_cache() -> None:
     mirror = filled(7, item("a", 2, value=b"x"))
     live = mirror.items
     assert mirror.replace(listing(7, item("a", 2, value=b"y")), "two") == PrefixDiff((), True)
@@ -113,7 +113,7 @@ def test_of_another_cluster_nothing_is_compared() -> None:
     assert mirror.cluster == "two"
 
 
-def test_a_store_that_lost_data_begins_anew() -> None:
+def test_data_loss_resets_the_cache() -> None:
     assert filled(7, item("a", 6)).replace(listing(5), "one").anew
     assert filled(7, item("a", 6)).replace(listing(9, item("a", 4)), "one").anew
     assert filled(7, item("a", 6)).replace(listing(9, item("a", 6, value=b"other")), "one").anew
@@ -156,7 +156,7 @@ class Store:
 
 
 @given(STEPS)
-def test_changes_replay_to_what_is_whatever_was_seen(steps: list[tuple[str, str, str]]) -> None:
+def test_replayed_changes_reproduce_the_state(steps: list[tuple[str, str, str]]) -> None:
     """Watched, passed over and listed, or told twice: replayed, the changes give the store, and no key goes back."""
     store, mirror = Store(), PrefixCache()
     mirror.replace(listing(1), "one")

@@ -70,7 +70,7 @@ async def test_changes_come_in_order_and_the_reader_waits_for_more(autojump_cloc
     assert found == [third]
 
 
-async def test_what_was_before_the_entry_is_not_told(autojump_clock: trio.testing.MockClock) -> None:
+async def test_changes_before_entry_are_not_queued(autojump_clock: trio.testing.MockClock) -> None:
     source = Source()
     view = PrefixView(source, 4)
     assert view.tell((Removed("p/a", 2),), True)
@@ -78,7 +78,7 @@ async def test_what_was_before_the_entry_is_not_told(autojump_clock: trio.testin
     assert await taken(view) == []
 
 
-async def test_a_reader_that_is_too_slow_gets_one_mark_and_then_what_is_later(
+async def test_slow_reader_gets_one_resynced_event(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     told = Told(size=2)
@@ -96,7 +96,7 @@ async def test_a_reader_that_is_too_slow_gets_one_mark_and_then_what_is_later(
     assert await taken(told.view) == [later]
 
 
-async def test_a_mark_comes_after_what_was_queued_before(autojump_clock: trio.testing.MockClock) -> None:
+async def test_resynced_follows_queued_changes(autojump_clock: trio.testing.MockClock) -> None:
     told = Told()
     first = told.put("a", resynced=False)
     told.put("b")  # behind the mark: the reader sees it in items
@@ -144,14 +144,14 @@ async def test_each_change_goes_to_one_of_several_readers() -> None:
 # ---------------------------------------------------------------- until
 
 
-async def test_until_is_asked_at_once_and_is_a_checkpoint() -> None:
+async def test_until_checks_immediately_and_is_a_checkpoint() -> None:
     told = Told()
     told.put("a")
     with trio.testing.assert_checkpoints():
         await told.view.until(lambda view: "p/a" in view.items)
 
 
-async def test_until_loses_no_change_between_its_question_and_its_wait() -> None:
+async def test_until_has_no_lost_wakeup() -> None:
     told = Told()
     asked: list[int] = []
 
@@ -168,7 +168,7 @@ async def test_until_loses_no_change_between_its_question_and_its_wait() -> None
     assert asked == [1, 1, 3, 3]
 
 
-async def test_until_sees_a_removal_and_a_mark_without_changes() -> None:
+async def test_until_sees_removals_and_resyncs() -> None:
     told = Told()
     told.put("a")
     async with trio.open_nursery() as nursery:
@@ -194,7 +194,7 @@ async def test_until_raises_what_its_predicate_raises_and_only_there() -> None:
 # ---------------------------------------------------------------- listeners, the end
 
 
-async def test_listeners_are_told_each_change_until_they_are_taken_back(caplog: pytest.LogCaptureFixture) -> None:
+async def test_listeners_run_until_unregistered(caplog: pytest.LogCaptureFixture) -> None:
     told = Told(size=1)
     heard: list[tuple[tuple[Changed | Removed, ...], bool | None]] = []
 
@@ -215,7 +215,7 @@ async def test_listeners_are_told_each_change_until_they_are_taken_back(caplog: 
     assert len(heard) == 2
 
 
-async def test_a_closed_view_says_so_to_who_waits_and_who_comes() -> None:
+async def test_closed_view_raises_for_current_and_new_readers() -> None:
     told = Told()
     told.put("a")
     raised: list[ViewClosed] = []
@@ -239,7 +239,7 @@ async def test_a_closed_view_says_so_to_who_waits_and_who_comes() -> None:
         await told.view.until(lambda _: True)
 
 
-async def test_what_a_view_shows_cannot_be_changed() -> None:
+async def test_items_are_read_only() -> None:
     told = Told()
     items = told.view.items
     with pytest.raises(TypeError):
