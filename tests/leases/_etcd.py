@@ -29,7 +29,7 @@ import trio
 from actors.testing import eventually
 from tests._temp_dirs import quick_place
 
-from ._etcd_queries import EtcdFailed, Questions
+from ._etcd_queries import EtcdFailed, EtcdQueries
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -90,7 +90,7 @@ def free_ports(count: int) -> list[int]:
     return list(found)
 
 
-class EtcdServer(Questions):
+class EtcdServer(EtcdQueries):
     """An etcd process whose directory and ports persist across restarts.
 
     `arguments` override the default flags. `tls` enables TLS, and `client_certificates` requires them. See

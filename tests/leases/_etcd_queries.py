@@ -18,7 +18,7 @@ class EtcdFailed(Exception):
     """An etcd test server failed. The message ends with the tail of its log."""
 
 
-class Questions:
+class EtcdQueries:
     """The query methods of an etcd test server."""
 
     port: int

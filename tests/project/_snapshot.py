@@ -168,7 +168,7 @@ def displayed_names():
             case ast.Call(func=ast.Attribute(attr="getLogger" | "get_logger"), args=[ast.Constant(value=name)]):
                 loggers.add(name)
             case ast.Call(func=ast.Name(id="QuietLog" | "RateLimitedLog"), args=[ast.Constant(value=area)]):
-                loggers.add(f"tenure.leases.{area}")
+                loggers.add(area if "." in area else f"tenure.leases.{area}")
             case ast.Call(func=ast.Name(id="Child") | ast.Attribute(attr="supervise"), keywords=keywords):
                 paths.update(k.value.value for k in keywords if k.arg == "name" and isinstance(k.value, ast.Constant))
     actors = {cls.__name__ for cls in classes() if issubclass(cls, Actor)} - {"Actor", "Host"}  # Never spawned.

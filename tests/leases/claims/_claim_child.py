@@ -16,11 +16,11 @@ from leases import NO_LEASE, HeldClaim, Leases, LeasesError, Put, StoreLimits, o
 OFFSET = "offset"
 
 
-def say(**what: object) -> None:
+def emit(**what: object) -> None:
     print(json.dumps(what), flush=True)
 
 
-async def obey(leases: Leases, held: HeldClaim, done: trio.Event) -> None:
+async def run_commands(leases: Leases, held: HeldClaim, done: trio.Event) -> None:
     """Execute commands outside the claim's block, so that losing the claim does not cancel them."""
     rest = b""
     async with trio.lowlevel.FdStream(os.dup(0)) as orders:
@@ -38,21 +38,21 @@ async def obey(leases: Leases, held: HeldClaim, done: trio.Event) -> None:
                         done.set()
                 except LeasesError as exc:
                     outcome = type(exc).__name__
-                say(order=line.decode(), outcome=outcome)
+                emit(order=line.decode(), outcome=outcome)
 
 
 async def main(url: str, name: str, ttl: int) -> None:
     async with open_leases(url, limits=StoreLimits(min_ttl=2)) as leases, trio.open_nursery() as nursery:
         try:
             done = trio.Event()
-            say(waits=name)
+            emit(waits=name)
             async with leases.claim(name, ttl=ttl) as held:
-                say(token=held.token, key=held.key)
-                nursery.start_soon(obey, leases, held, done)  # noqa: ASYNC111 (it is to outlive the block)
+                emit(token=held.token, key=held.key)
+                nursery.start_soon(run_commands, leases, held, done)  # noqa: ASYNC111 (it is to outlive the block)
                 await done.wait()
-            say(left=held.token)
+            emit(left=held.token)
         except LeasesError as exc:
-            say(error=type(exc).__name__, reason=getattr(exc, "reason", None))
+            emit(error=type(exc).__name__, reason=getattr(exc, "reason", None))
         await trio.sleep_forever()
 
 

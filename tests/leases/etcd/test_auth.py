@@ -41,7 +41,7 @@ EMPTY = refusal(400, 3, "etcdserver: user name is empty")
 NOT_ENABLED = refusal(400, 9, "etcdserver: authentication is not enabled")
 
 
-class Guarded:
+class AuthServer:
     """A transport to a store that gives out tokens, and takes only the last one."""
 
     def __init__(self, password: str = SECRET) -> None:
@@ -94,7 +94,7 @@ def variable(monkeypatch: pytest.MonkeyPatch) -> str:
     return "TEST_ETCD_PASSWORD"
 
 
-def calls_over(transport: Guarded, variable: str | None) -> RpcClient:
+def calls_over(transport: AuthServer, variable: str | None) -> RpcClient:
     credentials = None if variable is None else Credentials("app", password_env=variable)
     return RpcClient(transport, [A], store="etcd", credentials=credentials, seed=1)  # type: ignore[arg-type]
 
@@ -128,7 +128,7 @@ async def test_a_password_that_cannot_be_read(tmp_path: Path) -> None:
         (Credentials("app", password_file=missing), missing),
         (Credentials("app", password_env="NO_SUCH_VARIABLE"), "NO_SUCH_VARIABLE"),
     ):
-        transport = Guarded()
+        transport = AuthServer()
         calls = RpcClient(transport, [A], store="etcd", credentials=credentials)  # type: ignore[arg-type]
         with pytest.raises(_errors.LoginRefused) as caught:
             await ask(calls)
@@ -140,7 +140,7 @@ async def test_a_password_that_cannot_be_read(tmp_path: Path) -> None:
 
 
 async def test_no_login_without_credentials(autojump_clock: object) -> None:
-    transport = Guarded()
+    transport = AuthServer()
     with pytest.raises(_errors.LoginRefused) as caught:
         await ask(calls_over(transport, None))
     assert caught.value.user is None
@@ -148,7 +148,7 @@ async def test_no_login_without_credentials(autojump_clock: object) -> None:
 
 
 async def test_many_calls_share_one_login(variable: str, autojump_clock: object) -> None:
-    transport = Guarded()
+    transport = AuthServer()
     calls = calls_over(transport, variable)
     async with trio.open_nursery() as nursery:
         for _ in range(12):
@@ -162,7 +162,7 @@ async def test_many_calls_share_one_login(variable: str, autojump_clock: object)
 async def test_an_expired_token_is_renewed_once_and_the_calls_repeated(
     kind: str, refusal: HttpStatusError, variable: str, autojump_clock: object
 ) -> None:
-    transport = Guarded()
+    transport = AuthServer()
     transport.refusal = refusal
     calls = calls_over(transport, variable)
     await ask(calls)
@@ -176,7 +176,7 @@ async def test_an_expired_token_is_renewed_once_and_the_calls_repeated(
 
 
 async def test_stale_rejection_does_not_invalidate_the_new_token(variable: str, autojump_clock: object) -> None:
-    transport = Guarded()
+    transport = AuthServer()
     calls = calls_over(transport, variable)
     assert calls.login is not None
     old = await calls.login.token()
@@ -188,7 +188,7 @@ async def test_stale_rejection_does_not_invalidate_the_new_token(variable: str, 
 
 
 async def test_persistently_rejected_token_raises_login_refused(variable: str, autojump_clock: object) -> None:
-    class Never(Guarded):
+    class Never(AuthServer):
         async def call(self, endpoint: Endpoint, path: str, *args: object, **options: object) -> bytes:
             answer = await super().call(endpoint, path, *args, **options)  # type: ignore[arg-type]
             if path != "/v3/auth/authenticate":
@@ -202,7 +202,7 @@ async def test_persistently_rejected_token_raises_login_refused(variable: str, a
 
 
 async def test_wrong_password_is_not_retried_in_a_loop(variable: str, autojump_clock: trio.testing.MockClock) -> None:
-    transport = Guarded("another")
+    transport = AuthServer("another")
     calls = calls_over(transport, variable)
     refused = 0
 
@@ -231,7 +231,7 @@ async def test_wrong_password_is_not_retried_in_a_loop(variable: str, autojump_c
 async def test_a_password_may_be_replaced_while_the_process_runs(
     variable: str, monkeypatch: pytest.MonkeyPatch, autojump_clock: object
 ) -> None:
-    transport = Guarded()
+    transport = AuthServer()
     calls = calls_over(transport, variable)
     await ask(calls)
     transport.password = "battery staple"
@@ -241,7 +241,7 @@ async def test_a_password_may_be_replaced_while_the_process_runs(
 
 
 async def test_no_token_is_sent_when_authentication_is_disabled(variable: str, autojump_clock: object) -> None:
-    transport = Guarded()
+    transport = AuthServer()
     transport.enabled = False
     calls = calls_over(transport, variable)
     for _ in range(3):
@@ -253,7 +253,7 @@ async def test_no_token_is_sent_when_authentication_is_disabled(variable: str, a
 
 
 async def test_login_timeout_is_not_a_rejection(variable: str, autojump_clock: trio.testing.MockClock) -> None:
-    transport = Guarded()
+    transport = AuthServer()
     transport.login_fails = NotSent("refused")
     calls = calls_over(transport, variable)
     for kind in ("read", "write"):
@@ -265,7 +265,7 @@ async def test_login_timeout_is_not_a_rejection(variable: str, autojump_clock: t
 
 
 async def test_a_store_that_hangs_up_on_a_bad_token_gets_a_new_one(variable: str, autojump_clock: object) -> None:
-    class HangsUp(Guarded):
+    class HangsUp(AuthServer):
         async def call(self, endpoint: Endpoint, path: str, *args: object, **options: object) -> bytes:
             try:
                 return await super().call(endpoint, path, *args, **options)  # type: ignore[arg-type]
@@ -283,7 +283,7 @@ async def test_a_store_that_hangs_up_on_a_bad_token_gets_a_new_one(variable: str
 
 
 async def test_a_closed_connection_and_an_expired_token_at_once(variable: str, autojump_clock: object) -> None:
-    transport = Guarded()
+    transport = AuthServer()
     calls = calls_over(transport, variable)
     await ask(calls)
     transport.number += 1
@@ -293,7 +293,7 @@ async def test_a_closed_connection_and_an_expired_token_at_once(variable: str, a
 
 
 async def test_next_caller_retries_a_canceled_login(variable: str, autojump_clock: trio.testing.MockClock) -> None:
-    transport = Guarded()
+    transport = AuthServer()
     calls = calls_over(transport, variable)
     answers: list[bytes] = []
 
@@ -313,7 +313,7 @@ async def test_next_caller_retries_a_canceled_login(variable: str, autojump_cloc
 
 
 def test_secrets_are_in_no_repr(variable: str) -> None:
-    calls = calls_over(Guarded(), variable)
+    calls = calls_over(AuthServer(), variable)
     calls.login._token = "token.17"  # type: ignore[union-attr]
     assert "token.17" not in repr(calls.login)
     assert SECRET not in repr(calls.login)
@@ -323,7 +323,7 @@ def test_secrets_are_in_no_repr(variable: str) -> None:
     "answer", [b"{}", b"nonsense", b'{"token":""}', b'{"token":"a\\r\\nb"}', b'{"token":"\\u00e4"}']
 )
 async def test_a_login_without_a_proper_token(answer: bytes, variable: str, autojump_clock: object) -> None:
-    class Odd(Guarded):
+    class Odd(AuthServer):
         async def call(self, *args: object, **options: object) -> bytes:
             await trio.lowlevel.checkpoint()
             return answer

@@ -50,7 +50,7 @@ async def serving(serve: Callable[[trio.SocketStream], Awaitable[None]]) -> Asyn
 # ---------------------------------------------------------------- connections
 
 
-class Forgetful:
+class SilentDropProxy:
     """What lies between, such as a NAT, has forgotten the connections that were there: nothing passes them."""
 
     def __init__(self, port: int) -> None:
@@ -83,7 +83,7 @@ class Forgetful:
 
 @RPC
 async def test_connections_that_died_silently_cost_one_call(rpc: str | None, etcd_default: EtcdServer) -> None:
-    between = Forgetful(etcd_default.port)
+    between = SilentDropProxy(etcd_default.port)
     async with serving(between.serve) as endpoint:
         url = etcd_default.url("dead", proxy=endpoint, timeout=1, **options(rpc))
         async with EtcdStore(url) as store, trio.open_nursery() as calls:
@@ -105,7 +105,7 @@ async def test_connections_that_died_silently_cost_one_call(rpc: str | None, etc
 
 @RPC
 async def test_canceled_store_block_closes_all_connections(rpc: str | None, etcd_default: EtcdServer) -> None:
-    between = Forgetful(etcd_default.port)
+    between = SilentDropProxy(etcd_default.port)
     async with serving(between.serve) as endpoint:
         with trio.CancelScope() as scope:
             async with EtcdStore(etcd_default.url("left", proxy=endpoint, **options(rpc))) as store:
@@ -200,7 +200,7 @@ async def test_more_views_than_there_are_connections_for_calls(etcd_alternate: E
         nursery.cancel_scope.cancel()
 
 
-class Full:
+class FullStore:
     """A store that does the next creation, and says that it is full: as etcd does at its limit."""
 
     def __init__(self, store: MemoryStore) -> None:
@@ -226,7 +226,7 @@ class Full:
 async def test_write_applied_despite_store_full_is_rolled_back(
     kind: str, autojump_clock: object, caplog: pytest.LogCaptureFixture
 ) -> None:
-    store: Any = Full(MemoryStore())
+    store: Any = FullStore(MemoryStore())
     async with open_leases(store) as leases, await leases.grant(60) as lease:
         store.meets_limit = True
         block: Any = leases.claim("c", lease=lease)

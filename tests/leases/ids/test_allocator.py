@@ -255,7 +255,7 @@ async def test_contending_allocators_with_block_size_one_all_succeed(autojump_cl
     assert sorted(given) == list(range(1, 641))
 
 
-class Rivals:
+class ContendedStore:
     """A store whose counter was always changed by others just before, as long as `busy` is true."""
 
     def __init__(self, store: MemoryStore) -> None:
@@ -274,7 +274,7 @@ class Rivals:
 
 
 async def test_persistent_conflicts_raise_ids_contended(autojump_clock: trio.testing.MockClock) -> None:
-    rivals: Any = Rivals(MemoryStore())
+    rivals: Any = ContendedStore(MemoryStore())
     ids = IdAllocator(rivals, "orders")
     with pytest.raises(IdsContended) as caught:
         await ids.next()

@@ -255,7 +255,7 @@ async def test_callbacks_run_once_and_can_be_unregistered(
         other.on_lost(lambda: told.append("other"))
         unsubscribe()
         unsubscribe()
-        backend.cancel_callbacks[1] = 0.0
+        backend.ends[1] = 0.0
         await handle.lost.wait()
         assert told == ["first", "fails", "other"]
         assert other.lost.is_set()
@@ -298,7 +298,7 @@ async def test_released_handle_is_not_notified(autojump_clock: MockClock) -> Non
         handle.on_lost(lambda: told.append("lost"))
         handle.release()
         handle.on_lost(lambda: told.append("lost"))
-        backend.cancel_callbacks[1] = 0.0
+        backend.ends[1] = 0.0
         await kept.lost.wait()
         assert told == []
         assert handle.reason is None
@@ -312,7 +312,7 @@ async def test_waiting_for_the_loss_can_be_cancelled(autojump_clock: MockClock) 
             with trio.move_on_after(1):
                 await handle.lost.wait()
         assert handle._state.loss_callbacks == {}
-        backend.cancel_callbacks[1] = 0.0
+        backend.ends[1] = 0.0
         async with trio.open_nursery() as nursery:
             for _ in range(3):
                 nursery.start_soon(handle.lost.wait)

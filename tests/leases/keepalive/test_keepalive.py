@@ -173,7 +173,7 @@ async def test_missing_lease_is_reported_immediately_and_once(autojump_clock: Mo
         for handle in handles:
             handle.on_lost(lambda: told.append("lost"))
         await trio.sleep(1)
-        backend.cancel_callbacks[1] = 0.0
+        backend.ends[1] = 0.0
         with pytest.raises(LeaseLost) as caught:
             async with handles[0]:
                 await trio.sleep_forever()
@@ -400,7 +400,7 @@ async def test_stopping_cancels_a_hung_renewal() -> None:
 
 async def test_closed_client_fails_over_to_another_client(autojump_clock: MockClock) -> None:
     one, other = FakeBackend("same"), FakeBackend("same")
-    other.ttls, other.cancel_callbacks = one.ttls, one.cancel_callbacks
+    other.ttls, other.ends = one.ttls, one.ends
     async with running() as manager:
         first = await manager.register(one.make(1, TTL), TTL, one)
         second = await manager.register(1, TTL, other)

@@ -296,7 +296,7 @@ async def test_probe_of_a_missing_lease_notifies_its_holders(autojump_clock: Moc
         backend.behaves = fail
         await trio.sleep(50)
         assert manager.snapshot().leases[0].state == "retrying"
-        backend.cancel_callbacks[1] = 0.0
+        backend.ends[1] = 0.0
         backend.behaves = answer
         with pytest.raises(LeaseNotFound):
             await manager.register(1, TTL, backend)

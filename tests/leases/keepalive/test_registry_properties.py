@@ -55,7 +55,7 @@ class Store:
 
 
 @attrs.frozen
-class Weather:
+class FaultProfile:
     """How calls go: the shares that never arrive, are never heard of, are answered in part; the longest delay."""
 
     dropped: float
@@ -64,7 +64,7 @@ class Weather:
     slow: float
 
 
-CALM = Weather(0.0, 0.0, 0.0, 0.0)
+CALM = FaultProfile(0.0, 0.0, 0.0, 0.0)
 
 
 @attrs.define(eq=False)
@@ -81,7 +81,7 @@ class Held:
 class World:
     """Time, stores, the registry, and what is checked after each step."""
 
-    def __init__(self, seed: int, weather: Weather) -> None:
+    def __init__(self, seed: int, weather: FaultProfile) -> None:
         self.random = Random(seed)
         self.weather = weather
         self.now = 0.0
@@ -187,8 +187,8 @@ class World:
 
     def revoke(self, which: int, lease_id: int) -> None:
         store = self.stores[which]
-        if store.cancel_callbacks.get(lease_id, 0.0) > self.now:
-            store.cancel_callbacks[lease_id] = self.now
+        if store.ends.get(lease_id, 0.0) > self.now:
+            store.ends[lease_id] = self.now
             self.revoked.add((store.uid, lease_id))
 
     def crash(self) -> None:
@@ -205,7 +205,7 @@ class World:
         living = [held for held in self.held if not held.released and held.contribution.reason is None]
         for held in living:
             key = (held.store.uid, held.lease_id)
-            assert held.store.cancel_callbacks[held.lease_id] > self.now or key in self.revoked, "held, and gone"
+            assert held.store.ends[held.lease_id] > self.now or key in self.revoked, "held, and gone"
             assert held.told == []
         assert all(len(held.told) <= 1 for held in self.held)
         leases = {(held.store.uid, held.lease_id) for held in living}
@@ -236,7 +236,7 @@ steps = st.one_of(
     holds,
 )
 weathers = st.builds(
-    Weather, st.sampled_from([0.0, 0.2, 0.9]), st.sampled_from([0.0, 0.1]), st.sampled_from([0.0, 0.3]),
+    FaultProfile, st.sampled_from([0.0, 0.2, 0.9]), st.sampled_from([0.0, 0.1]), st.sampled_from([0.0, 0.3]),
     st.sampled_from([0.0, 0.5, 5.0]),
 )  # fmt: skip
 
@@ -250,7 +250,7 @@ weathers = st.builds(
 @pytest.mark.row("channels:A78")
 @pytest.mark.row("channels:A80")
 def test_lease_is_valid_until_a_loss_is_reported(
-    seed: int, weather: Weather, first: list[tuple[object, ...]], script: list[tuple[object, ...]]
+    seed: int, weather: FaultProfile, first: list[tuple[object, ...]], script: list[tuple[object, ...]]
 ) -> None:
     world = World(seed, weather)
     for step in first + script:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from leases.memory import MemoryClient
 
 
-class Heard:
+class BatchRecorder:
     """A task that receives from a watch and is told directly: what it got, by which way, in order."""
 
     def __init__(self) -> None:
@@ -47,7 +47,7 @@ async def put(store: MemoryClient, key: str = "key", lease: int = NO_LEASE) -> i
 
 
 async def test_listener_runs_before_the_write_returns(autojump_clock: MockClock) -> None:
-    store, heard = MemoryStore(), Heard()
+    store, heard = MemoryStore(), BatchRecorder()
     await put(store)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(heard.run, store, "key")
@@ -64,7 +64,7 @@ async def test_listener_runs_before_the_write_returns(autojump_clock: MockClock)
 
 
 async def test_expiry_is_delivered_without_other_calls(autojump_clock: MockClock) -> None:
-    store, heard = MemoryStore(), Heard()
+    store, heard = MemoryStore(), BatchRecorder()
     await store.grant(5, lease_id=7)
     await put(store, lease=7)
     async with trio.open_nursery() as nursery:
@@ -78,7 +78,7 @@ async def test_expiry_is_delivered_without_other_calls(autojump_clock: MockClock
 
 
 async def test_faults_cause_no_lost_or_duplicate_events(autojump_clock: MockClock) -> None:
-    store, heard = MemoryStore(), Heard()
+    store, heard = MemoryStore(), BatchRecorder()
     client = store.client("one")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(heard.run, client)
@@ -100,13 +100,13 @@ async def test_faults_cause_no_lost_or_duplicate_events(autojump_clock: MockCloc
 async def test_listener_writes_are_delivered_in_order(mock_clock: MockClock) -> None:
     """Time passes while it runs, and it looks at the store: a lease ends within the call that told the change."""
     store = MemoryStore()
-    first, second = Heard(), Heard()
+    first, second = BatchRecorder(), BatchRecorder()
 
     def listen(batch: Batch) -> None:
         if not first.revisions:
             mock_clock.jump(5)
             assert store.state().leases == ()
-        Heard.listen(first, batch)
+        BatchRecorder.listen(first, batch)
 
     first.listen = listen  # type: ignore[method-assign]
     await store.grant(5, lease_id=7)
@@ -123,7 +123,7 @@ async def test_listener_writes_are_delivered_in_order(mock_clock: MockClock) -> 
 
 
 async def test_a_listener_that_fails_ends_its_own_stream_only(autojump_clock: MockClock) -> None:
-    store, failing, other = MemoryStore(), Heard(), Heard()
+    store, failing, other = MemoryStore(), BatchRecorder(), BatchRecorder()
     failing.listen = lambda _: 1 // 0  # type: ignore[assignment,method-assign,return-value]
     async with trio.open_nursery() as nursery:
         nursery.start_soon(failing.run, store)
@@ -138,7 +138,7 @@ async def test_a_listener_that_fails_ends_its_own_stream_only(autojump_clock: Mo
 
 
 async def test_listener_can_disconnect_later_listeners(autojump_clock: MockClock) -> None:
-    store, cutting, lost = MemoryStore(), Heard(), Heard()
+    store, cutting, lost = MemoryStore(), BatchRecorder(), BatchRecorder()
     client = store.client("far")
     cutting.listen = lambda _: client.partition()  # type: ignore[method-assign]
     async with trio.open_nursery() as nursery:
@@ -167,7 +167,7 @@ async def test_a_change_is_offered_only_to_the_watches_that_it_concerns(
     store = MemoryStore()
     async with trio.open_nursery() as nursery:
         for prefix in (*(f"{number:03}/" for number in range(200)), "", "007", "007/", "007/a", "007/ab"):
-            nursery.start_soon(Heard().run, store, prefix)
+            nursery.start_soon(BatchRecorder().run, store, prefix)
         await trio.testing.wait_all_tasks_blocked()
         await put(store, "007/a")
         assert sorted(offered) == ["", "007", "007/", "007/", "007/a"]

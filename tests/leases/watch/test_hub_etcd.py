@@ -46,7 +46,7 @@ def server() -> Iterator[EtcdServer]:
 
 
 @attrs.define
-class Set:
+class EtcdSetup:
     """A store that is not disturbed, and a hub on one that goes through a proxy."""
 
     server: EtcdServer
@@ -68,7 +68,7 @@ async def store_of(url: str) -> AsyncGenerator[CoordinationStore, None]:
 
 
 @asynccontextmanager
-async def on(server: EtcdServer) -> AsyncGenerator[Set, None]:
+async def on(server: EtcdServer) -> AsyncGenerator[EtcdSetup, None]:
     async with (
         open_proxy(server.endpoint) as proxy,
         store_of(server.url("hub")) as store,
@@ -76,10 +76,10 @@ async def on(server: EtcdServer) -> AsyncGenerator[Set, None]:
     ):
         hub = WatchHub(watching, settings=SETTINGS)
         async with running(hub.run):
-            yield Set(server, store, proxy, watching, hub)
+            yield EtcdSetup(server, store, proxy, watching, hub)
 
 
-async def told(view: PrefixView, number: int) -> list[tuple[str, str]]:
+async def read_events(view: PrefixView, number: int) -> list[tuple[str, str]]:
     """The next so many changes, within the time of a slow machine."""
     found: list[Change | Resynced] = []
     with trio.fail_after(30):
@@ -97,7 +97,7 @@ async def told(view: PrefixView, number: int) -> list[tuple[str, str]]:
 async def test_after_kill_9_and_a_restart_the_view_goes_on(server: EtcdServer) -> None:
     async with on(server) as each, each.hub.view("p/") as view:
         await each.put("p/a")
-        assert await told(view, 1) == [("+", "p/a")]
+        assert await read_events(view, 1) == [("+", "p/a")]
         server.kill()
         await eventually(lambda: not view.synced)
         assert set(view.items) == {"p/a"}
@@ -105,7 +105,7 @@ async def test_after_kill_9_and_a_restart_the_view_goes_on(server: EtcdServer) -
         await server.ready()
         await each.put("p/b")
         await each.store.delete("p/a")
-        assert await told(view, 2) == [("+", "p/b"), ("-", "p/a")]
+        assert await read_events(view, 2) == [("+", "p/b"), ("-", "p/a")]
         await eventually(lambda: view.synced)
         counts = each.hub.snapshot().counts
         assert (counts.lists, counts.compactions, counts.anew) == (1, 0, 0)
@@ -115,7 +115,7 @@ async def test_after_kill_9_and_a_restart_the_view_goes_on(server: EtcdServer) -
 async def test_a_paused_etcd_makes_the_view_stale_and_nothing_is_lost(server: EtcdServer) -> None:
     async with on(server) as each, each.hub.view("p/") as view:
         await each.put("p/a")
-        await told(view, 1)
+        await read_events(view, 1)
         server.pause()
         await eventually(lambda: view.stale_since is not None)
         await eventually(lambda: each.hub.snapshot().counts.lost >= 2)
@@ -123,7 +123,7 @@ async def test_a_paused_etcd_makes_the_view_stale_and_nothing_is_lost(server: Et
         server.resume()
         await eventually(lambda: view.synced)
         await each.put("p/b")
-        assert await told(view, 1) == [("+", "p/b")]
+        assert await read_events(view, 1) == [("+", "p/b")]
 
 
 async def test_idle_timeout_detects_a_dead_connection(server: EtcdServer) -> None:
@@ -135,7 +135,7 @@ async def test_idle_timeout_detects_a_dead_connection(server: EtcdServer) -> Non
         assert view.items == {}
         each.proxy.cut()
         each.proxy.heal()
-        assert await told(view, 1) == [("+", "p/a")]
+        assert await read_events(view, 1) == [("+", "p/a")]
         assert each.hub.snapshot().counts.lists == 1
 
 
@@ -143,7 +143,7 @@ async def test_compaction_relists_and_reports_the_difference(server: EtcdServer)
     async with on(server) as each, each.hub.view("p/") as view:
         for key in ("p/gone", "p/same", "p/again"):
             await each.put(key)
-        await told(view, 3)
+        await read_events(view, 3)
         each.proxy.reject()
         each.proxy.cut()
         await eventually(lambda: not view.synced)
@@ -153,7 +153,7 @@ async def test_compaction_relists_and_reports_the_difference(server: EtcdServer)
         await each.put("p/new")
         await each.store.compact(await each.put("q"))
         each.proxy.heal()
-        changes = await told(view, 5)
+        changes = await read_events(view, 5)
         assert changes == [("-", "p/again"), ("+", "p/again"), ("+", "p/new"), ("-", "p/gone"), ("=", "resynced")]
         assert set(view.items) == {"p/same", "p/again", "p/new"}
         assert each.hub.snapshot().counts.compactions == 1
@@ -164,10 +164,10 @@ async def test_wiped_etcd_is_detected(server: EtcdServer, same_identity: bool) -
     async with on(server) as each, each.hub.view("p/") as view:
         for number in range(4):
             await each.put(f"p/{number}", b"old")
-        await told(view, 4)
+        await read_events(view, 4)
         await server.restart(empty=True, same_identity=same_identity)
         await each.put("p/0", b"new")
-        assert await told(view, 1) == [("=", "anew")]
+        assert await read_events(view, 1) == [("=", "anew")]
         await view.until(lambda view: set(view.items) == {"p/0"})
         assert view.items["p/0"].value == b"new"
         assert each.hub.snapshot().counts.anew == 1

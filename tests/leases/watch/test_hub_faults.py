@@ -25,7 +25,7 @@ def counts(process: Played) -> HubCounts:
     return process.hub.snapshot().counts
 
 
-async def told(view: PrefixView) -> list[Change | Resynced]:
+async def read_events(view: PrefixView) -> list[Change | Resynced]:
     """What comes within ten seconds."""
     found: list[Change | Resynced] = []
     with trio.move_on_after(10):
@@ -53,7 +53,7 @@ async def test_a_lost_watch_goes_on_after_the_last_change() -> None:
         process.client.lose_watches()
         await process.put("p/b")
         await process.store.delete("p/a")
-        assert brief(await told(view)) == [("+p/b", 3), ("-p/a", 4)]
+        assert brief(await read_events(view)) == [("+p/b", 3), ("-p/a", 4)]
         assert (counts(process).lists, counts(process).resumes, counts(process).lost) == (
             1,
             1 + counts(process).quiet,
@@ -68,7 +68,7 @@ async def test_a_watch_lost_as_it_opens_skips_nothing() -> None:
         await process.put("p/a")
         await process.put("p/b")
         process.client.faults.next("watch", "lost_watch", times=3)
-        assert brief(await told(view)) == [("+p/a", 2), ("+p/b", 3)]
+        assert brief(await read_events(view)) == [("+p/a", 2), ("+p/b", 3)]
         assert counts(process).lists == 1
 
 
@@ -101,7 +101,7 @@ async def test_outage_is_retried_with_backoff(caplog: pytest.LogCaptureFixture) 
         assert set(view.items) == {"p/a"}  # old, and not gone
         process.store.start()
         await process.put("p/b")
-        assert brief(await told(view)) == [("+p/b", 3)]
+        assert brief(await read_events(view)) == [("+p/b", 3)]
         assert counts(process).lists == 1
     assert 600 / 30 - 2 <= len(caplog.records) <= 600 / 30 + 1  # one in half a minute
     assert caplog.records[1].__dict__["suppressed"] > 5
@@ -151,7 +151,7 @@ async def test_idle_streams_reopen_and_stay_fresh() -> None:
         assert 600 / 5.5 <= counts(process).quiet <= 600 / 4.5
         assert counts(process).lists == 1
         assert counts(process).lost == 0
-        assert await told(view) == []
+        assert await read_events(view) == []
 
 
 async def test_a_store_that_hangs_makes_the_view_stale() -> None:
@@ -199,7 +199,7 @@ async def test_compaction_relists_and_reports_the_difference() -> None:
         await process.store.compact(await process.put("q/other"))
         await process.store.delete("p/brief")
         process.client.heal()
-        assert brief(await told(view)) == [
+        assert brief(await read_events(view)) == [
             ("+p/old", 6),
             ("-p/again", 7),
             ("+p/again", 8),
@@ -211,7 +211,7 @@ async def test_compaction_relists_and_reports_the_difference() -> None:
         assert view.revision == 12
         assert (counts(process).compactions, counts(process).lists, counts(process).anew) == (1, 2, 0)
         await process.put("p/later")
-        assert brief(await told(view)) == [("+p/later", 13)]
+        assert brief(await read_events(view)) == [("+p/later", 13)]
 
 
 async def test_compaction_without_changes_emits_resynced() -> None:
@@ -222,7 +222,7 @@ async def test_compaction_without_changes_emits_resynced() -> None:
         await process.store.compact(await process.put("q"))
         await process.store.delete("p/a")
         process.client.heal()
-        assert brief(await told(view)) == ["resynced"]
+        assert brief(await read_events(view)) == ["resynced"]
 
 
 async def test_constant_compaction_does_not_busy_loop() -> None:
@@ -249,7 +249,7 @@ async def test_a_restart_with_its_data_changes_nothing() -> None:
         await trio.sleep(8)
         assert view.synced
         await process.put("p/b")
-        assert brief(await told(view)) == [("+p/b", 3)]
+        assert brief(await read_events(view)) == [("+p/b", 3)]
         assert (counts(process).lists, counts(process).anew) == (1, 0)
 
 
@@ -265,13 +265,13 @@ async def test_recreated_store_is_detected_at_any_revision(writes: int) -> None:
         for number in range(writes):
             await process.put(f"p/{number}", b"new")
         process.client.heal()
-        assert brief(await told(view)) == ["anew"]
+        assert brief(await read_events(view)) == ["anew"]
         assert {key: item.value for key, item in view.items.items()} == {f"p/{n}": b"new" for n in range(writes)}
         assert view.revision == writes + 1
         assert view.cluster != cluster
         assert counts(process).anew == 1
         await process.put("p/x")
-        assert brief(await told(view)) == [("+p/x", writes + 2)]
+        assert brief(await read_events(view)) == [("+p/x", writes + 2)]
 
 
 @pytest.mark.parametrize("call", ["watch", "range"])
@@ -282,7 +282,7 @@ async def test_revision_rollback_is_treated_as_data_loss(call: str) -> None:
         error = RevisionNotReached(process.store.uid, view.revision)
         process.client.faults.next(call, "error", error=error)  # type: ignore[arg-type]
         await trio.sleep(60)
-        assert brief(await told(view)) == ["anew"]
+        assert brief(await read_events(view)) == ["anew"]
         assert set(view.items) == {"p/a"}
 
 
@@ -354,7 +354,7 @@ async def test_audit_finds_a_missed_deletion(compact: bool) -> None:
             assert trio.current_time() <= 700
             now = hub.snapshot().counts
             assert (now.audits, now.corrections) == (1, 0 if compact else 1)
-            changes = await told(view)
+            changes = await read_events(view)
             revision = last + 1 if compact else last
             assert brief(changes) == [("+p/b", last), ("-p/a", revision), "resynced"]
 
@@ -368,6 +368,6 @@ async def test_clean_audit_emits_nothing() -> None:
         now = counts(process)
         assert 9 <= now.audits <= 12
         assert (now.corrections, now.quiet, now.lost, now.anew) == (0, 0, 0, 0)
-        changes = await told(view)
+        changes = await read_events(view)
         assert len(changes) == 300
         assert not any(isinstance(change, Resynced) for change in changes)

@@ -22,7 +22,7 @@ class Source:
     stale_since: float | None = None
 
 
-class Told:
+class ViewDriver:
     """A view, and the one who tells it."""
 
     def __init__(self, size: int = 4) -> None:
@@ -54,7 +54,7 @@ async def taken(view: PrefixView) -> list[Changed | Removed | Resynced]:
 
 
 async def test_changes_come_in_order_and_the_reader_waits_for_more(autojump_clock: trio.testing.MockClock) -> None:
-    told = Told()
+    told = ViewDriver()
     first, second = told.put("a"), told.delete("a")
     assert await taken(told.view) == [first, second]
     async with trio.open_nursery() as nursery:
@@ -81,7 +81,7 @@ async def test_changes_before_entry_are_not_queued(autojump_clock: trio.testing.
 async def test_slow_reader_gets_one_resynced_event(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    told = Told(size=2)
+    told = ViewDriver(size=2)
     told.put("a")
     told.put("b")
     assert told.fitted
@@ -97,7 +97,7 @@ async def test_slow_reader_gets_one_resynced_event(
 
 
 async def test_resynced_follows_queued_changes(autojump_clock: trio.testing.MockClock) -> None:
-    told = Told()
+    told = ViewDriver()
     first = told.put("a", resynced=False)
     told.put("b")  # behind the mark: the reader sees it in items
     assert await taken(told.view) == [first, Resynced(3, "one", False)]
@@ -110,14 +110,14 @@ async def test_resynced_follows_queued_changes(autojump_clock: trio.testing.Mock
 
 
 async def test_a_change_that_fills_the_queue_exactly_fits(autojump_clock: trio.testing.MockClock) -> None:
-    told = Told(size=3)
+    told = ViewDriver(size=3)
     changes = tuple(Changed(KeyValue(f"p/{n}", b"", n, n, 1)) for n in (2, 3, 4))
     assert told.view.tell(changes, None)
     assert await taken(told.view) == list(changes)
 
 
 async def test_cancelling_a_reader_takes_nothing() -> None:
-    told = Told()
+    told = ViewDriver()
     change = told.put("a")
     with trio.CancelScope() as scope:
         scope.cancel()
@@ -127,7 +127,7 @@ async def test_cancelling_a_reader_takes_nothing() -> None:
 
 
 async def test_each_change_goes_to_one_of_several_readers() -> None:
-    told = Told()
+    told = ViewDriver()
     found: list[object] = []
 
     async def read() -> None:
@@ -145,14 +145,14 @@ async def test_each_change_goes_to_one_of_several_readers() -> None:
 
 
 async def test_until_checks_immediately_and_is_a_checkpoint() -> None:
-    told = Told()
+    told = ViewDriver()
     told.put("a")
     with trio.testing.assert_checkpoints():
         await told.view.until(lambda view: "p/a" in view.items)
 
 
 async def test_until_has_no_lost_wakeup() -> None:
-    told = Told()
+    told = ViewDriver()
     asked: list[int] = []
 
     def predicate(view: PrefixView) -> bool:
@@ -169,7 +169,7 @@ async def test_until_has_no_lost_wakeup() -> None:
 
 
 async def test_until_sees_removals_and_resyncs() -> None:
-    told = Told()
+    told = ViewDriver()
     told.put("a")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(told.view.until, lambda view: "p/a" not in view.items)
@@ -184,7 +184,7 @@ async def test_until_sees_removals_and_resyncs() -> None:
 
 
 async def test_until_raises_what_its_predicate_raises_and_only_there() -> None:
-    told = Told()
+    told = ViewDriver()
     with pytest.raises(ZeroDivisionError):
         await told.view.until(lambda _: 1 / 0)
     told.put("a")
@@ -195,7 +195,7 @@ async def test_until_raises_what_its_predicate_raises_and_only_there() -> None:
 
 
 async def test_listeners_run_until_unregistered(caplog: pytest.LogCaptureFixture) -> None:
-    told = Told(size=1)
+    told = ViewDriver(size=1)
     heard: list[tuple[tuple[Changed | Removed, ...], bool | None]] = []
 
     def fail(*_: object) -> None:
@@ -216,7 +216,7 @@ async def test_listeners_run_until_unregistered(caplog: pytest.LogCaptureFixture
 
 
 async def test_closed_view_raises_for_current_and_new_readers() -> None:
-    told = Told()
+    told = ViewDriver()
     told.put("a")
     raised: list[ViewClosed] = []
 
@@ -240,7 +240,7 @@ async def test_closed_view_raises_for_current_and_new_readers() -> None:
 
 
 async def test_items_are_read_only() -> None:
-    told = Told()
+    told = ViewDriver()
     items = told.view.items
     with pytest.raises(TypeError):
         items["p/a"] = KeyValue("p/a", b"", 1, 1, 1)  # type: ignore[index]
