@@ -81,9 +81,9 @@ class Held:
 class World:
     """Time, stores, the registry, and what is checked after each step."""
 
-    def __init__(self, seed: int, weather: FaultProfile) -> None:
+    def __init__(self, seed: int, profile: FaultProfile) -> None:
         self.random = Random(seed)
-        self.weather = weather
+        self.profile = profile
         self.now = 0.0
         self.registry = Registry(SETTINGS, Random(seed))
         self.stores = [Store("one"), Store("two")]
@@ -121,20 +121,20 @@ class World:
         assert isinstance(store, Store)
         store.calls += 1
         self.taken.update((store.uid, lease_id) for lease_id in renewal.lease_ids())
-        sent, random, weather = self.now, self.random, self.weather
-        arrives = sent + random.random() * weather.slow
-        answered = arrives + random.random() * weather.slow
+        sent, random, profile = self.now, self.random, self.profile
+        arrives = sent + random.random() * profile.slow
+        answered = arrives + random.random() * profile.slow
         drawn = random.random()
         answers: dict[int, float] = {}
 
         def arrive() -> None:
             answers.update(store.renew(renewal.lease_ids(), self.now))
-            if random.random() < weather.partial:
+            if random.random() < profile.partial:
                 answers.pop(random.choice(renewal.lease_ids()))
 
-        if drawn >= weather.dropped:
+        if drawn >= profile.dropped:
             self.at(arrives, arrive)  # it may arrive after its caller has given up
-        heard = drawn >= weather.dropped + weather.unheard and answered <= sent + renewal.limit
+        heard = drawn >= profile.dropped + profile.unheard and answered <= sent + renewal.limit
 
         def land() -> None:
             if self.flying.pop(number, None) is not None:
@@ -218,7 +218,7 @@ class World:
             flying = [renewal for renewal in self.flying.values() if renewal.backend is store]
             assert len(flying) <= SETTINGS.per_backend
             assert all(len(renewal.entries) <= SETTINGS.batch for renewal in flying)
-        for line in self.registry._scheduler._scheduler.values():
+        for line in self.registry._scheduler._backends.values():
             assert line.deadlines.nodes <= 2 * line.leases + REBUILD_SLACK
             assert len(line.deadlines) == line.leases
 
@@ -243,16 +243,16 @@ weathers = st.builds(
 
 @given(
     seed=st.integers(0, 2**32),
-    weather=weathers,
+    profile=weathers,
     first=st.lists(holds, min_size=3, max_size=8),
     script=st.lists(steps, min_size=5, max_size=25),
 )
 @pytest.mark.row("channels:A78")
 @pytest.mark.row("channels:A80")
 def test_lease_is_valid_until_a_loss_is_reported(
-    seed: int, weather: FaultProfile, first: list[tuple[object, ...]], script: list[tuple[object, ...]]
+    seed: int, profile: FaultProfile, first: list[tuple[object, ...]], script: list[tuple[object, ...]]
 ) -> None:
-    world = World(seed, weather)
+    world = World(seed, profile)
     for step in first + script:
         match step:
             case ("hold", (int(which), int(lease_id)), int(ttl)):
@@ -266,11 +266,11 @@ def test_lease_is_valid_until_a_loss_is_reported(
             case _:
                 world.crash()
     world.run(world.now + 20)
-    world.weather = CALM
+    world.profile = CALM
     world.run(world.now + 30)  # calls of before have landed, and what failed was tried again
     survivors = [held for held in world.held if not held.released and not held.told]
     world.run(world.now + 60)
-    assert all(not held.told for held in survivors), "in calm weather nothing is lost"
+    assert all(not held.told for held in survivors), "in calm profile nothing is lost"
     for number in range(len(world.held)):
         world.release(number)
     world.check()
