@@ -17,7 +17,7 @@ from typing import Final
 from benchmarks._common import _command
 from benchmarks._common._harness import CaseFailed, Results, interleave
 from benchmarks._common._results import Figure, document, table
-from benchmarks.channels import _cases, _embedded, _handover
+from benchmarks.channels import _cases, _embedded, _handover, _sqlite
 from benchmarks.channels._jetstream import JetStream, jetstream
 from benchmarks.channels._servers import Servers, servers
 from benchmarks.channels._tables import AbsoluteRate, flow_lines, flows
@@ -82,6 +82,7 @@ FIGURES: Final = (
     BoundedFigure(
         "handover_closed", "failover seconds after a consumer closes", "handover.closed", target=0.2, key="max"
     ),
+    *_sqlite.FIGURES,
 )
 
 
@@ -97,6 +98,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         results = interleave(cases, some, scale=scale, progress=_progress("one process"))
         large = _embedded.large_cases(quick=options.quick)
         _add(results, interleave(large, min(some, 3), scale=scale, progress=_progress("large messages, one process")))
+        _command.progress("sqlite")
+        _add(results, _sqlite.measure(rounds, scale, left_out, quick=options.quick))
         distributions: dict[str, Distribution] = {}
         try:
             found = stack.enter_context(servers())
