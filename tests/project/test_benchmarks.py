@@ -1,4 +1,4 @@
-"""The benchmarks' own machinery, and that the command gives every key. No figure is asserted here."""
+"""The benchmark harness, and the output keys of each benchmark command. No speed is asserted."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ FIGURE_KEYS = {
 
 @pytest.fixture(autouse=True)
 def frozen() -> Iterator[None]:
-    """The commands thaw at their end what conftest.py has frozen for all tests."""
+    """Refreeze the garbage collector, because the benchmark commands undo the freeze from conftest.py."""
     yield
     gc.freeze()
 
@@ -134,10 +134,10 @@ class TestRatios:
         assert results.ratios("ours", "theirs") == [2, 2, 9]
         assert results.ratio("ours", "theirs") == 2
 
-    def test_wall_time_stands_beside_cpu_time(self) -> None:
+    def test_ratio_can_use_wall_time(self) -> None:
         assert self.results([1, 1, 1], [2, 2, 2]).ratio("ours", "theirs", "wall") == 1
 
-    def test_a_cost_is_the_other_way_round(self) -> None:
+    def test_cost_is_the_inverse_ratio(self) -> None:
         assert self.results([6, 6, 6], [2, 2, 2]).cost("ours", "theirs") == 3
 
     def test_different_sizes_are_compared_by_rate(self) -> None:
@@ -145,7 +145,7 @@ class TestRatios:
         results.samples = {"ours": [Sample(100, 1, 1)], "theirs": [Sample(10, 1, 1)]}
         assert results.ratio("ours", "theirs") == 10
 
-    def test_what_did_not_run_has_no_ratio(self) -> None:
+    def test_missing_case_has_no_ratio(self) -> None:
         results = self.results([1], [1])
         assert results.ratio("ours", "nobody") is None
         assert results.cost("ours", "nobody") is None
@@ -193,7 +193,7 @@ class TestWorkers:
     def worker(self) -> Worker:
         return Worker([sys.executable, "-c", ECHO])
 
-    def test_one_child_answers_for_all_cases(self) -> None:
+    def test_one_worker_process_serves_all_cases(self) -> None:
         with self.worker() as worker:
             assert worker.run("tell", 3) == Sample(3, 0.5, None)
             assert worker.run("ask", 4).n == 4
@@ -203,7 +203,7 @@ class TestWorkers:
         ("case", "within", "description"),
         [("bad", 20, "unknown"), ("die", 20, "ended"), ("noise", 20, "JSON"), ("hang", 0.5, "time limit")],
     )
-    def test_what_goes_wrong_is_a_failed_case_and_the_next_one_has_a_new_child(
+    def test_worker_failure_fails_the_case_and_replaces_the_process(
         self, case: str, within: float, description: str
     ) -> None:
         with self.worker() as worker:
@@ -211,11 +211,11 @@ class TestWorkers:
                 worker.run(case, 1, within=within)
             assert worker.run("tell", 1).n == 1
 
-    def test_a_command_that_is_not_there_is_a_failed_case(self) -> None:
+    def test_missing_command_fails_the_case(self) -> None:
         with Worker(["/nonexistent/python"]) as worker, pytest.raises(CaseFailed):
             worker.run("tell", 1)
 
-    def test_a_single_run_fails_with_what_it_said(self) -> None:
+    def test_failed_run_reports_stderr(self) -> None:
         with pytest.raises(CaseFailed, match="oh dear"):
             run_once([sys.executable, "-c", "raise SystemExit('oh dear')"], within=20)
         assert run_once([sys.executable, "-c", "print('{\"a\": 1}')"], within=20) == {"a": 1}
@@ -227,7 +227,7 @@ class TestEnvironments:
             assert (_environments.SCRIPTS / peer.script).exists()
             assert set(peer.n) == {"tell", "ask", "spawn_stop"}
 
-    def test_an_environment_counts_only_when_made_wholly_with_the_present_pin(
+    def test_environment_is_ready_only_with_the_current_pin(
         self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(_environments, "CACHE", tmp_path)
@@ -241,7 +241,7 @@ class TestEnvironments:
         (peer.folder / "requirement.txt").write_text("other>=1,<2")
         assert peer.ready()
 
-    def test_an_interpreter_too_new_for_anyone_is_named(self) -> None:
+    def test_missing_interpreter_error_names_the_version(self) -> None:
         with pytest.raises(CaseFailed, match=r"3\.90"):
             _environments.interpreter((3, 90))
 
@@ -266,7 +266,7 @@ def test_the_command_gives_every_key(figures: Callable[..., tuple[dict[str, obje
         assert name in output
 
 
-def test_a_part_alone_leaves_the_other_figures_empty(figures: Callable[..., tuple[dict[str, object], str]]) -> None:
+def test_only_option_leaves_other_results_empty(figures: Callable[..., tuple[dict[str, object], str]]) -> None:
     found, output = figures("--only", "raw")
     assert {found[key] for key in FIGURE_KEYS} == {None}
     assert "raw.channel_burst" in output
@@ -315,7 +315,7 @@ def test_each_command_gives_every_key(
         assert name in output
 
 
-def test_a_figure_may_go_by_the_wall() -> None:
+def test_result_can_be_based_on_wall_time() -> None:
     figure = next(figure for figure in RUNTIME_FIGURES if figure.name == "metadata_vs_naive")
     results = Results()
     results.samples = {figure.ours: [Sample(10, wall=1, cpu=1)], figure.theirs: [Sample(10, wall=30, cpu=2)]}
@@ -378,7 +378,7 @@ def test_a_loss_that_is_announced_too_late_is_measured(monkeypatch: pytest.Monke
     assert _loss.embedded(20).late == 250
 
 
-def test_a_spread_is_told_by_its_percentiles() -> None:
+def test_distribution_reports_percentiles() -> None:
     spread = Distribution.of([Distribution(10, tuple(range(1, 51)), 2.0), Distribution(10, tuple(range(51, 101)), 1.0)])
     assert spread.figures() == {"ttl": 10, "count": 100, "p50": 50, "p99": 99, "max": 100, "ttls": 10, "late_ms": 2.0}
 
@@ -443,7 +443,7 @@ def test_each_member_puts_its_part_of_the_messages() -> None:
     assert [len(body) for body in job.bodies(2)] == [100, 100]
 
 
-def test_a_member_that_did_nothing_is_told() -> None:
+def test_idle_member_is_reported() -> None:
     stats = FlowStats(3)
     stats.put(0, 10, since=stats.first - 1)
     stats.got(2, [b"x"], stamped=False)
@@ -452,7 +452,7 @@ def test_a_member_that_did_nothing_is_told() -> None:
     assert answer["p99"] >= 1
 
 
-def test_a_rate_by_itself_has_a_unit() -> None:
+def test_absolute_rate_is_scaled_by_its_unit() -> None:
     results = Results()
     results.samples = {"a": [Sample(500, wall=2.0, cpu=1.0)]}
     figure = AbsoluteRate("a_rate", "", "a", target=300, unit=0.5)
@@ -502,7 +502,7 @@ def test_the_command_for_tubes_gives_every_key(tube_figures: Callable[[], tuple[
 
 
 @pytest.mark.slow
-def test_without_a_beanstalkd_tubes_are_set_against_the_rest(
+def test_tube_benchmarks_run_without_beanstalkd(
     tube_figures: Callable[[], tuple[dict[str, Any], str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def missing() -> NoReturn:
@@ -515,12 +515,12 @@ def test_without_a_beanstalkd_tubes_are_set_against_the_rest(
     assert "skipped: beanstalkd.sequential: there is none here" in output
 
 
-def test_a_server_that_does_not_come_up_says_why() -> None:
+def test_server_start_failure_reports_stderr() -> None:
     with pytest.raises(CaseFailed, match="status is 3: oh dear"):
         ServerProcess([sys.executable, "-c", "import sys; print('oh dear', file=sys.stderr); sys.exit(3)"])
 
 
-def test_answers_that_do_not_fit_end_a_load() -> None:
+def test_unexpected_reply_fails_the_case() -> None:
     ours, theirs = socket.socketpair()
     with ours, theirs:
         client = Client(ours)
@@ -563,7 +563,7 @@ def test_the_command_for_the_page_gives_every_key(tmp_path: Path, capsys: pytest
     assert all(name in output for name in keys)
 
 
-def test_the_time_of_another_process_counts_where_it_is_asked_for() -> None:
+def test_cpu_time_includes_listed_processes() -> None:
     busy = "import sys, time\nsys.stdin.readline()\nsince = time.process_time()\n"
     busy += "while time.process_time() < since + 0.1: pass\nprint(flush=True)"
     with subprocess.Popen([sys.executable, "-c", busy], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
