@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from dis import get_instructions
 from importlib import import_module
-from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -36,9 +35,9 @@ def _imported_names(code: CodeType) -> dict[str, str]:
     """Map each name in a `from module import name` statement to its module, without leading dots."""
     names: dict[str, str] = {}
     module = ""
-    for instruction, following in pairwise(get_instructions(code)):
+    for instruction in get_instructions(code):
         if instruction.opname == "IMPORT_NAME":
             module = instruction.argval
-        elif instruction.opname == "IMPORT_FROM" and following.argval == instruction.argval:  # not pytest's aliases
+        elif instruction.opname == "IMPORT_FROM" and not module.startswith("_pytest"):  # added by assertion rewriting
             names[instruction.argval] = module
     return names
