@@ -76,7 +76,9 @@ def _check_pause(store: TubeStore, tube: Tube) -> None:
         assert tube.resumes > store.now, "the pause has ended"
     else:
         assert tube.pause == 0
-        assert not (tube.waiting and tube.ready_jobs - len(tube.offers)), f"somebody waits, and {tube!r} has ready jobs"
+        assert not (tube.waiting and tube.ready_jobs - len(tube.offers)), (
+            f"a client waits although {tube!r} has ready jobs"
+        )
 
 
 def _check_guest(store: TubeStore, guest: ClientState) -> None:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from typing import Self
 
-READY = 30.0  # seconds; the bound of each wait
+READY = 30.0  # timeout for each wait, in seconds
 
 # ---------------------------------------------------------------- the reference server
 
@@ -112,7 +112,7 @@ def beanstalkd() -> Iterator[Beanstalkd]:
         yield server
 
 
-# ---------------------------------------------------------------- what it says
+# ---------------------------------------------------------------- reply parsing
 
 
 def split_replies(stream: bytes) -> list[bytes]:

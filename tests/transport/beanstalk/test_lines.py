@@ -88,7 +88,7 @@ def read(line: bytes) -> Command:
 )
 def test_valid_command(line: bytes, command: Command) -> None:
     assert read(line) == command
-    # Commands are known by their case.
+    # Commands are case-sensitive.
     assert read(line.swapcase()) == UNKNOWN
 
 
@@ -96,7 +96,7 @@ def test_put_with_its_body() -> None:
     assert CommandParser().receive(b"put 1 2 3 4\r\nbody\r\n") == [Put(1, 2, 3, b"body")]
 
 
-# ---------------------------------------------------------------- which mistake it is
+# ---------------------------------------------------------------- invalid input
 
 
 @pytest.mark.parametrize(
@@ -146,7 +146,7 @@ def test_nul_byte_is_bad_format(line: bytes) -> None:
 
 # ---------------------------------------------------------------- numbers
 
-# A line with one number left open, the command that it makes, and the greatest number there.
+# Each case: a line template, the resulting command, and the maximum value.
 NUMBERS = [
     (b"delete %b", Delete, MAX_UINT64),
     (b"peek %b", Peek, MAX_UINT64),
@@ -245,7 +245,7 @@ def test_pause_tube_requires_name_and_delay(line: bytes) -> None:
     assert read(line) in (BAD, UNKNOWN)
 
 
-# ---------------------------------------------------------------- put: what comes first
+# ---------------------------------------------------------------- put: error precedence
 
 
 def test_job_too_big_takes_precedence_over_trailing_text() -> None:

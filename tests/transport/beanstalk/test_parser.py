@@ -100,7 +100,7 @@ def test_oversized_body_is_discarded_before_the_reply() -> None:
     assert parser.receive(b"put 0 0 1 4\r\n") == []
     assert not parser.is_reading_job
     assert parser.receive(b"stats") == []
-    assert parser.receive(b"!") == [TOO_BIG]  # whether its end is one is not looked at
+    assert parser.receive(b"!") == [TOO_BIG]  # the terminator is not checked
     assert parser.receive(b"stats\r\n") == [Stats()]
 
 
@@ -127,7 +127,7 @@ def test_a_huge_job_costs_no_memory(size: int) -> None:
         (b"put 0 0 1 3\r\nabcdefstats\r\n", [EXPECTED_CRLF, UNKNOWN]),
         (b"put 0 0 1 3\r\nabcdestats\r\n", [EXPECTED_CRLF, Stats()]),
         (b"put 0 0 1 3\r\nabc\n\rstats\r\n", [EXPECTED_CRLF, Stats()]),
-        # A client that has counted characters: the rest of them and the end are left before the next command.
+        # The client counted characters instead of bytes, so leftover bytes precede the next command.
         ("put 0 0 1 1\r\n\N{GRINNING FACE}\r\nstats\r\n".encode(), [EXPECTED_CRLF, UNKNOWN, Stats()]),
     ],
 )
@@ -161,7 +161,7 @@ def test_bytes_like_input_is_accepted() -> None:
     assert parser.receive(bytearray(b"c\r\n")) == [Put(0, 0, 1, b"abc")]
 
 
-# ---------------------------------------------------------------- any bytes, in any pieces
+# ---------------------------------------------------------------- arbitrary bytes and chunk boundaries
 
 MOST = 20
 """A small job size limit, so that many jobs exceed it."""
@@ -215,12 +215,12 @@ def test_parsing_is_independent_of_chunk_boundaries(stream: bytes, sizes: list[i
     for size in [*sizes, len(stream)]:
         commands += parser.receive(rest[:size])
         rest = rest[size:]
-        # It holds a line and a job at most.
+        # The parser buffers at most one line and one body.
         assert len(parser._line) < LONGEST_LINE
         assert len(parser._body) <= MOST + 2
         assert 0 <= parser.missing <= 2**32 + 1
     assert commands == slowly(stream)
-    # Whatever it was: when what is missing has come, and a line has ended, the next command is understood.
+    # After any input, completing the body and the line resynchronizes the parser.
     if parser.missing < 10_000:
         parser.receive(b"." * parser.missing)
         assert parser.receive(b"x\r\nstats\r\n")[-1] == Stats()

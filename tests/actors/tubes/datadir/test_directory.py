@@ -64,7 +64,7 @@ def refused(path: Path, error: type[TubesError], wanted: int | Topology | None =
     return caught.value
 
 
-# ---------------------------------------------------------------- taking one into use
+# ---------------------------------------------------------------- initialization
 
 
 @pytest.mark.row("tubes:C7")
@@ -265,7 +265,7 @@ def test_corrupt_directory_is_refused_and_unchanged(
     found = refused(full, error, 2)
     assert found.file == full / place
     assert repr(str(full / place)) in str(found)
-    # The files put back, all is there again.
+    # Restoring the files makes the directory usable again.
     shutil.rmtree(full)
     copy.rename(full)
     with open_directory(FILES, full, 2) as directory:
@@ -296,7 +296,7 @@ def test_read_error_includes_its_cause(tmp_path: Path) -> None:
     assert str(tmp_path) in str(caught.value)
 
 
-# ---------------------------------------------------------------- one server, one owner
+# ---------------------------------------------------------------- locking
 
 HOLDER = """
 import sys, time
@@ -344,7 +344,7 @@ def test_slot_lock_is_exclusive_within_a_process(full: Path) -> None:
     open_directory(FILES, full).close()
 
 
-# ---------------------------------------------------------------- a power cut, a full disk
+# ---------------------------------------------------------------- power loss and full disk
 
 
 def start(files: FileLayer, wanted: int | Topology = 2) -> bytes:

@@ -86,7 +86,7 @@ async def test_ids_never_repeat_after_a_crash_and_leave_out_at_most_a_thousand(a
                 assert numbers.job() == last + 1
                 last += 1
             nursery.cancel_scope.cancel()
-        cut.kill()  # every job may have been deleted: nothing but the mark knows of them
+        cut.kill()  # if all jobs were deleted, only the high-water mark records their IDs
 
 
 async def give(cut: PowerCut, numbers: IdSequences, count: int) -> None:

@@ -81,7 +81,7 @@ async def test_another_process_has_every_tube_in_the_same_slot(place: Path) -> N
 @pytest.mark.row("tubes:H1")
 async def test_ids_continue_after_restart_even_without_jobs(place: Path) -> None:
     last = 0
-    most = 0  # ids that may be left out
+    most = 0  # IDs that may be skipped
     for end in (signal.SIGTERM, signal.SIGTERM, signal.SIGKILL, signal.SIGKILL, signal.SIGTERM, signal.SIGTERM):
         async with serving(place, end) as client:
             for name in ("a", "b", "c", "d"):

@@ -89,7 +89,7 @@ def test_invalid_file_error_names_the_problem_and_path(name: str) -> None:
         decode_topology(FILE, data)
     assert caught.value.problem == problem
     assert str(caught.value).startswith(f"'/data/topology.json' is corrupt: {problem}")
-    assert len({problem for _, problem in MISTAKES.values()}) >= len(MISTAKES) - 1  # empty and blank are one
+    assert len({problem for _, problem in MISTAKES.values()}) >= len(MISTAKES) - 1  # empty and blank share a message
 
 
 @pytest.mark.row("tubes:T1")

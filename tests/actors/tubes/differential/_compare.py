@@ -17,8 +17,7 @@ if TYPE_CHECKING:
 GRACE = 5.0
 """The reply timeout in seconds."""
 
-# What is to take time takes one second, and is begun in the first part of a beat. So it is over, or goes on, for every
-# server in the same way whenever anybody says something.
+# Every timer lasts one second and starts early in a beat, so at each command it has expired on all servers or on none.
 BEAT = 1.5
 SHARE = 0.35
 MOST_TRIES = 6
@@ -99,7 +98,7 @@ class _Conversation:
                 self._gives_up_soon = waits[0] != b"reserve\r\n"
                 self._has_said_more = waits[0] != step.commands[-1]
             return True
-        # What is behind a wait may be carried out or not when the client is gone.
+        # After a disconnect, commands pipelined behind a blocked reserve may or may not run.
         return step.client not in waiting or (
             isinstance(step, Leave) and not step.unfinished and not self._has_said_more
         )

@@ -21,13 +21,13 @@ from ._differences import plain
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-READY = 30.0  # seconds; the bound of each wait
+READY = 30.0  # timeout for each wait, in seconds
 
 Connect = Callable[[], Awaitable[trio.abc.HalfCloseableStream]]
 """Opens a connection to a server."""
 
 
-# ---------------------------------------------------------------- what happens
+# ---------------------------------------------------------------- steps
 
 
 @attrs.frozen
@@ -71,7 +71,7 @@ OBSERVER = -1
 """The client that queries statistics."""
 
 
-# ---------------------------------------------------------------- with one server
+# ---------------------------------------------------------------- running steps against one server
 
 
 class ClientGroup:
@@ -138,7 +138,7 @@ class ClientGroup:
         """
         with trio.fail_after(READY):
             await trio.testing.wait_all_tasks_blocked()
-            while asked := len(self._unanswered):  # before the figures are taken: someone is answered meanwhile
+            while asked := len(self._unanswered):  # count before reading stats: replies may arrive meanwhile
                 if (await (await self.client(OBSERVER)).stats())["current-waiting"] == asked:
                     break
         answered, self._answered = self._answered, {}
@@ -239,7 +239,7 @@ async def say_all(stream: trio.abc.HalfCloseableStream, pieces: Iterable[bytes])
 
 
 async def _send_pieces(stream: trio.abc.HalfCloseableStream, pieces: Iterable[bytes]) -> None:
-    with contextlib.suppress(trio.BrokenResourceError):  # it has heard enough
+    with contextlib.suppress(trio.BrokenResourceError):  # the server has closed the connection
         for piece in pieces:
             await stream.send_all(piece)
         await stream.send_eof()

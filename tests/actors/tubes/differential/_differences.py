@@ -64,7 +64,7 @@ LINES = [
     Line(
         "a malformed `pause-tube` counts as none, like every malformed command but `put`",
         _begins(rb"pause-tube (?! *[A-Za-z0-9+/;.$_()][A-Za-z0-9+/;.$_()\-]{0,199} +[0-9]{1,9}\r\n)"),
-        b"pause-tube -x 0\r\nstats-tube nosuch\r\n",  # the figure itself has a test of its own
+        b"pause-tube -x 0\r\nstats-tube nosuch\r\n",  # the counter has its own test
         (b"BAD_FORMAT\r\n", b"NOT_FOUND\r\n"),
         (b"BAD_FORMAT\r\n", b"NOT_FOUND\r\n"),
     ),
@@ -100,7 +100,7 @@ def differs(said: bytes) -> bool:
     return any(line.pattern.search(said) for line in LINES)
 
 
-# ---------------------------------------------------------------- replies without what may differ
+# ---------------------------------------------------------------- reply normalization
 
 _QUOTED = re.compile(rb'^(name|tube): "?(.*?)"?$', re.MULTILINE)
 _OWN = re.compile(

@@ -35,7 +35,7 @@ _priorities = st.sampled_from([b"0", b"1", b"1", b"1023", b"1024", b"4294967295"
 _jobs = st.integers(0, 7).map(lambda number: b"<%d>" % number)
 _mine = st.one_of(st.just(b"<mine>"), st.just(b"<mine>"), st.just(b"<mine>"), _jobs)
 _tubes = st.sampled_from([b"default", b"default", b"default", b"a", b"a", b"a-longer.name", b"emails", b"b"])
-# Which would be taken for a job.
+# These would be parsed as a job.
 _bodies = st.one_of(
     st.binary(max_size=6).map(lambda body: body.replace(b"<", b"(")),
     st.sampled_from([b"\r\n", b"kick 1\r\n", b"x" * 300]),
@@ -55,21 +55,21 @@ def _put(priority: bytes, delay: bytes, ttr: bytes, body: bytes, more: bytes) ->
     return (b"put %b %b %b %d\r\n%b%b" % (priority, delay, ttr, len(body), body, more),)
 
 
-# ---------------------------------------------------------------- mistakes
+# ---------------------------------------------------------------- invalid input
 
 _verbs = st.sampled_from(
     b"put use reserve reserve-with-timeout reserve-job delete release bury touch watch ignore peek peek-ready"
     b" peek-delayed peek-buried kick kick-job pause-tube stats-tube stats-job list-tubes list-tube-used"
     b" list-tubes-watched quit nosuch PUT".split()
 )
-# None of them is right for any verb, whatever is before and behind it.
+# These are invalid for every command, in any position.
 _wrong = st.sampled_from([b"-1", b"+1", b"0x1", b"1x", b"1.0", b"\t1", b"18446744073709551616", b"-x", b"\xff", b"a\0"])
 _right = st.sampled_from([b"", b"0", b"1", b"007", b"default"])
 _mistakes: Commands = st.one_of(
     st.tuples(_verbs, _right, _wrong, _right).map(lambda words: (b" ".join(words).rstrip(b" ") + b"\r\n",)),
     _line(st.binary(max_size=8).map(lambda noise: noise.replace(b"\r", b"\n"))),
     _line(_verbs.filter(lambda verb: verb not in (b"quit", b"reserve")), st.just(b"")),
-    # A line that is too long, a job that is too large, one that is not where it was said to be.
+    # An overlong line, an oversized job, and a body of the wrong length.
     _said(b"x" * 222 + b"\r\n", b"x" * 230 + b"\r\n", b"use " + b"x" * 500 + b"\r\n"),
     _said(b"put 0 0 900 70000 x\r\n<70002x>", b"put 0 0 900 3\r\nabcde", b"put 0 0 900 0\r\nxx"),
     st.sampled_from(
@@ -111,7 +111,7 @@ def _commands(times: Times) -> Commands:
 _harmless = _said(b"list-tube-used\r\n", b"list-tubes-watched\r\n", b"nosuch\r\n")
 
 
-# ---------------------------------------------------------------- bytes without order
+# ---------------------------------------------------------------- arbitrary bytes and chunk boundaries
 
 
 def _cut(stream: bytes, sizes: list[int]) -> tuple[bytes, ...]:
@@ -155,8 +155,8 @@ def meetings(clients: int, *, timed: bool = False) -> st.SearchStrategy[list[Ste
     times = SHORT if timed else ENDLESS
     several = _several(_commands(times))
     said = st.builds(Say, speaker, several)
-    # Some have said more when they begin to wait, and want to know more afterwards: but nothing that depends on how far
-    # the others are, whose commands go on at the same time.
+    # Some clients pipeline commands around a blocking reserve, but none whose result depends on other clients'
+    # progress.
     timeouts = [b"reserve\r\n", *(b"reserve-with-timeout %b\r\n" % timeout for timeout in times.timeout)]
     waits = st.builds(
         lambda client, before, wait, behind: Say(client, (*before, wait, *behind)),
@@ -169,7 +169,7 @@ def meetings(clients: int, *, timed: bool = False) -> st.SearchStrategy[list[Ste
     kinds: list[st.SearchStrategy[Step]] = [said, said, said, waits, ends]
     if timed:
         kinds.append(st.just(Rest()))
-    # Some jobs are there at the beginning, and some are with a worker.
+    # Start with some jobs, a few of them reserved.
     puts = _several(
         st.builds(_put, _priorities, st.just(b"0"), st.sampled_from(times.ttr), _bodies, st.just(b"\r\n")), 4
     )

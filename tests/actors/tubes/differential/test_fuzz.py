@@ -18,7 +18,7 @@ from ._servers import Server, listening
 if TYPE_CHECKING:
     from tests.actors.tubes.server._servers import Served
 
-# What hurts most: commands for everybody's jobs and tubes, half of them cut or broken.
+# The worst case: commands for shared jobs and tubes, half of them truncated or malformed.
 _words = st.sampled_from(
     b"put use reserve reserve-with-timeout reserve-job delete release bury touch watch ignore peek peek-ready kick"
     b" kick-job pause-tube stats stats-tube stats-job list-tubes list-tubes-watched quit 0 1 2 3 -1 4294967295"
@@ -54,7 +54,7 @@ async def attack(server: Server, pieces: tuple[bytes, ...], *, reads: bool) -> N
             while reads and await stream.receive_some():
                 pass
         except trio.BrokenResourceError:
-            pass  # it has said `quit`
+            pass  # the input contained `quit`
 
 
 async def work(client: TubeClient, number: int) -> None:

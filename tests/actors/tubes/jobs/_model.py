@@ -80,7 +80,7 @@ class Model:
     reservations: int = 0
     burials: int = 0
 
-    # ---------------------------------------------------------------- looking
+    # ---------------------------------------------------------------- queries
 
     def job(self, number: int) -> Job | None:
         return next((job for job in self.jobs if job.id == number), None)
@@ -155,7 +155,7 @@ class Model:
                 job.state, job.guest = "ready", ""
         self.tubes = {name: Tube() for name in (b"default", *(job.tube for job in self.jobs))}
 
-    # ---------------------------------------------------------------- who gets what
+    # ---------------------------------------------------------------- job assignment
 
     def make_ready(self, job: Job) -> None:
         """Requeue the job, or give it to the tube's first waiter."""
@@ -189,7 +189,7 @@ class Model:
             wanted.update(guest.watched, [guest.used] if guest.used else [])
         self.tubes = {name: tube for name, tube in self.tubes.items() if name in wanted}
 
-    # ---------------------------------------------------------------- guests
+    # ---------------------------------------------------------------- clients
 
     def arrive(self, guest: Name) -> None:
         self.tubes.setdefault(b"default", Tube())
@@ -198,7 +198,7 @@ class Model:
     def leave(self, guest: Name) -> None:
         self.remove_waiter(guest)
         held = [job for job in self.jobs if job.state == "reserved" and job.guest == guest]
-        for job in sorted(held, key=lambda job: job.taken):  # the one that it has had longest first
+        for job in sorted(held, key=lambda job: job.taken):  # oldest reservation first
             self.make_ready(job)
         del self.guests[guest]
         self.drop_unwanted()
@@ -231,7 +231,7 @@ class Model:
             if job is None or job.place != place:
                 return None
         self.hand(guest, job)
-        self.remove_waiter(guest)  # what else it was offered is not wanted any more
+        self.remove_waiter(guest)  # decline any other offer
         return job
 
     def take_away(self, job: Job) -> None:
@@ -281,7 +281,7 @@ class Model:
         job = self.job(number)
         if job is None or job.state == "reserved":
             return b"NOT_FOUND\r\n"
-        if self.is_full and job.state in ("buried", "delayed"):  # where it is now must be written down
+        if self.is_full and job.state in ("buried", "delayed"):  # the state change must be logged
             return b"OUT_OF_MEMORY\r\n"
         self.take_away(job)
         return self.hand(guest, job)

@@ -57,7 +57,7 @@ class Machine(RuleBasedStateMachine):
                 self.watch(name, b"b")
                 self.watch(name, b"a")
 
-    # ---------------------------------------------------------------- the two side by side
+    # ---------------------------------------------------------------- comparing store and model
 
     def tick(self) -> None:
         self.harness.pass_time(MOMENT)
@@ -72,7 +72,7 @@ class Machine(RuleBasedStateMachine):
         self.model.told.clear()
         self.model.offered.clear()
         for guest, _ in told:
-            if self.model.guests[guest].is_elsewhere:  # it looks at all owners again
+            if self.model.guests[guest].is_elsewhere:  # its session queries all owners again
                 self.harness.store.remove_waiter(self.harness.guests[guest])
                 self.model.remove_waiter(guest)
         assert set(self.harness.store.tubes) == set(self.model.tubes)
@@ -177,7 +177,7 @@ class Machine(RuleBasedStateMachine):
     def pause(self, guest: str, tube: bytes, seconds: int) -> None:
         self.do(guest, b"pause-tube %b %d" % (tube, seconds), lambda: self.model.pause(guest, tube, seconds))
 
-    # ---------------------------------------------------------------- what sessions do
+    # ---------------------------------------------------------------- session operations
 
     @rule(guest=guests)
     def leave_and_come_back(self, guest: str) -> None:
@@ -201,8 +201,8 @@ class Machine(RuleBasedStateMachine):
 
     @rule(guest=guests)
     def add_waiter(self, guest: str) -> None:
-        self.abort(guest)
-        if self.model.soonest(guest) - 1 > self.model.now:  # else a session is told at once, and does not wait
+        self.cancel_wait(guest)
+        if self.model.soonest(guest) - 1 > self.model.now:  # otherwise DEADLINE_SOON is immediate
             self.harness.store.add_waiter(self.harness.guests[guest], 1)
             self.model.add_waiter(guest)
             self.harness.check()
@@ -254,7 +254,7 @@ class Machine(RuleBasedStateMachine):
 
     def nobody_waits(self) -> None:
         for guest in list(self.model.waiting):
-            self.abort(guest)
+            self.cancel_wait(guest)
 
     @rule(is_full=st.booleans())
     def fill(self, is_full: bool) -> None:
@@ -272,7 +272,7 @@ class Machine(RuleBasedStateMachine):
             assert (job.buries, job.releases, job.kicks, job.created) == (
                 kept.buries, kept.releases, kept.kicks, kept.created,
             )  # fmt: skip
-            # These are noted with the next change only.
+            # These counters are logged only with the next change.
             assert job.reserves >= kept.reserves
             assert job.timeouts >= kept.timeouts
             job.reserves, job.timeouts = kept.reserves, kept.timeouts
@@ -284,13 +284,14 @@ TestAgainstModel = Machine.TestCase
 TestAgainstModel.settings = settings(stateful_step_count=40, max_examples=25)
 
 
-# ---------------------------------------------------------------- long stories
+# ---------------------------------------------------------------- long random sequences
 
-# Hypothesis finds short ones, and shows the shortest. What takes many workers and much time comes up in long ones.
+# Hypothesis generates and shrinks short sequences. Cases with many workers and timeouts need long ones.
 OFTEN = {
     "put": 6, "reserve": 12, "delete": 5, "release": 3, "bury": 2, "touch": 4, "kick": 2, "look_at_a_job": 1,
     "look_at_tubes": 1, "use": 1, "watch": 1, "ignore": 1, "pause": 2, "finish_what_is_ready": 2, "cancel_wait": 1,
-    "add_waiter": 3, "claim": 3, "sleep": 5, "oversleep": 0.2, "leave_and_come_back": 0.5, "reserve_job": 1, "kick_job": 1,
+    "add_waiter": 3,
+    "claim": 3, "sleep": 5, "oversleep": 0.2, "leave_and_come_back": 0.5, "reserve_job": 1, "kick_job": 1,
     "restart": 0.2, "fill": 0.3,
 }  # fmt: skip
 CHOICES: dict[str, Sequence[object]] = {

@@ -79,7 +79,7 @@ def test_delayed_jobs_are_ready_one_by_one_and_priority_counts_from_then(harness
     harness.pass_time(0.25)
     put(harness, b"10 1 9")
     harness.pass_time(2)
-    assert harness.told() == [("worker", 1)]  # who waits takes the first that is ready
+    assert harness.told() == [("worker", 1)]  # a waiter gets the first job that is ready
     put(harness, b"20 1 9")
     harness.pass_time(0.25)
     put(harness, b"10 1 9")
@@ -104,7 +104,7 @@ def test_waiter_on_several_tubes_gets_one_job(harness: StoreHarness) -> None:
     assert figure(harness, b"job 2", "state") == "ready"
 
 
-# ---------------------------------------------------------------- the time of a worker
+# ---------------------------------------------------------------- time to run
 
 
 def test_reservation_expires_after_ttr(harness: StoreHarness) -> None:
@@ -136,7 +136,7 @@ def test_waiter_gets_deadline_soon_one_second_before_expiry(harness: StoreHarnes
     assert harness.told() == []
     harness.pass_time(0.1)
     assert harness.told() == [("worker", None)]
-    # Not limited in number, and before TIMED_OUT.
+    # DEADLINE_SOON repeats, and takes precedence over TIMED_OUT.
     assert [harness.say("worker", b"reserve-with-timeout 0") for _ in range(3)] == [b"DEADLINE_SOON\r\n"] * 3
     assert harness.say("other", b"reserve-with-timeout 0") == b"TIMED_OUT\r\n"
     # Touching ends it.
@@ -150,7 +150,7 @@ def test_touch_postpones_deadline_soon(harness: StoreHarness) -> None:
     harness.pass_time(2)
     harness.say("worker", b"touch 1")
     assert harness.say("worker", b"reserve") is None
-    harness.pass_time(2.9)  # the end that it had before is over
+    harness.pass_time(2.9)  # past the original deadline
     assert harness.told() == []
     harness.pass_time(0.1)
     assert harness.told() == [("worker", None)]
@@ -181,7 +181,7 @@ def test_a_deadline_soon_disregards_that_a_tube_is_paused(harness: StoreHarness)
     assert harness.say("worker", b"reserve") == b"DEADLINE_SOON\r\n"
 
 
-# ---------------------------------------------------------------- who may do what
+# ---------------------------------------------------------------- job ownership
 
 
 def test_only_the_holder_releases_buries_and_touches(harness: StoreHarness) -> None:

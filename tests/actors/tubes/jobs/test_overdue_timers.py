@@ -61,7 +61,7 @@ def test_invariants_hold_when_timers_fire_late(seed: int) -> None:
             harness.store.remove_waiter(harness.guests[told])
         served["offer"] += len(harness.offered())
     assert min(served["job"], served["offer"]) > 0, served
-    # Time brings back all that is neither buried nor reserved anew.
+    # Every job that is not buried or reserved again eventually becomes ready.
     for name in GUESTS:
         harness.leave(name)
     harness.store.advance(harness.store.now + 100)

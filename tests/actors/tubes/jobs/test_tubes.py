@@ -22,7 +22,7 @@ def harness() -> StoreHarness:
     return harness
 
 
-# ---------------------------------------------------------------- why a tube is there
+# ---------------------------------------------------------------- tube lifetime
 
 
 def _put(harness: StoreHarness, numbers: bytes) -> None:
@@ -46,7 +46,7 @@ def _wait(harness: StoreHarness) -> None:
     assert harness.say("worker", b"reserve") is None
 
 
-# What keeps a tube, and what lets it go.
+# Each case creates a reference to a tube and then removes it.
 REASONS: dict[str, tuple[Callable[[StoreHarness], object], Callable[[StoreHarness], object]]] = {
     "a ready job": (lambda harness: _put(harness, b"0 0 9"), lambda harness: harness.say("other", b"delete 1")),
     "a delayed job": (lambda harness: _put(harness, b"0 9 9"), lambda harness: harness.say("other", b"delete 1")),
@@ -182,7 +182,7 @@ def test_a_later_pause_replaces_the_one_before(harness: StoreHarness, second: in
     assert harness.told() == [("worker", 1)]
 
 
-# ---------------------------------------------------------------- figures
+# ---------------------------------------------------------------- statistics
 
 
 def test_exact_stats_job_reply(harness: StoreHarness) -> None:

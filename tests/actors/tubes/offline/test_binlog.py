@@ -62,7 +62,7 @@ async def test_all_jobs_of_a_real_binlog_are_read(tmp_path: Path) -> None:
         after = time.time()
     with Beanstalkd("-b", str(tmp_path), "-f0") as server:  # it begins another file
         async with TubeClient(await server.connect()) as client:
-            assert await client.put(b"later") == 2  # it has stopped to read at the largest job
+            assert await client.put(b"later") == 2  # beanstalkd's recovery stopped at the maximum-size job
     files = everything(tmp_path)
     found = read_beanstalkd(FILES, tmp_path)
     assert [summary(found.jobs[number]) for number in sorted(found.jobs)] == [
@@ -122,7 +122,7 @@ async def test_a_torn_end_costs_one_job_and_the_next_file_is_read(tmp_path: Path
     assert 0 < damage.offset < end
 
 
-# ---------------------------------------------------------------- made by hand
+# ---------------------------------------------------------------- synthetic binlogs
 
 
 def record(

@@ -187,7 +187,7 @@ def test_a_changed_byte_stops_the_server_and_costs_at_most_one_job(imported: Pat
         assert damage.offset <= place < damage.offset + 500
         stopped += found.problem is not None
         log.write_bytes(good)
-    assert stopped > 20  # what was written last may be taken for unfinished
+    assert stopped > 20  # corruption of the last write looks like a torn write
     assert check_directory(FILES, imported).problem is None
 
 

@@ -76,7 +76,7 @@ class Served:
             found.append(name)
         return found
 
-    # ---------------------------------------------------------------- what the owners have
+    # ---------------------------------------------------------------- owner state
 
     def check(self) -> None:
         """Check the invariants of each store and across stores."""

@@ -196,7 +196,7 @@ async def test_shutdown_is_prompt_at_the_connection_limit(actor_system: System, 
         assert await outcome(client.reserve()) is TubeDisconnected
 
 
-# ---------------------------------------------------------------- clients that do not do their part
+# ---------------------------------------------------------------- stalled and misbehaving clients
 
 
 @pytest.mark.row("tubes:H15")
@@ -217,7 +217,7 @@ async def test_slow_reader_does_not_block_other_clients(served: Served) -> None:
         assert (await other.reserve()).id == 2
         await other.release(2)
     assert (await other.stats_job(1))["state"] == "reserved"
-    await trio.sleep(11)  # its time for the job runs though it has not read that it has it
+    await trio.sleep(11)  # the TTR runs although the client has not read the reply
     assert (await other.stats_job(1))["timeouts"] == 1
     assert sum(served.state.counters.commands.values()) < counted + 50
 
@@ -234,7 +234,7 @@ async def test_stalled_job_body_times_out(actor_system: System, slots: int) -> N
         async with waiting(stalled.exchange(b"put 0 0 9 100\r\nhalf of it", 1)) as wait:
             await slow.exchange(b"put 0 0 9 5\r\n", 0)
             for _ in range(4):
-                await trio.sleep(9)  # each byte gives it new time
+                await trio.sleep(9)  # each byte restarts the stall timeout
                 await slow.exchange(b"x", 0)
         assert wait.result is TubeDisconnected
         assert await slow.exchange(b"x\r\n", 1) == [b"INSERTED 1\r\n"]

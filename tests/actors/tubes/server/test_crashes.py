@@ -149,7 +149,7 @@ async def test_stale_crash_event_does_not_end_a_later_reserve(served: Served) ->
     await worker.ignore("default")
     await producer.use(tube)
     await crash_owner(served, home_of(served, tube))
-    # It waits, but its session does not hear anything before this client reads.
+    # The reserve is waiting, but its session handles no events until the client reads.
     await worker.exchange(b"list-tube-used\r\nreserve\r\n", 0)
     await wait_all_tasks_blocked()
     await producer.exchange(3 * b"put 0 0 100 0\r\n\r\n", 3)
@@ -176,7 +176,7 @@ async def test_owner_crash_closes_a_job_holder_waiting_on_another_owner(
     assert await other.reserve_job(1) == TubeJob(1, b"")
 
 
-# ---------------------------------------------------------------- an owner is away, or slow
+# ---------------------------------------------------------------- an owner is down or slow
 
 
 @pytest.mark.row("tubes:H2")
@@ -236,7 +236,7 @@ async def test_frontend_crash_releases_its_clients_state(actor_system: System, s
         assert set(served.jobs().values()) == {"reserved"}
 
         _, theirs = memory_stream_pair()
-        assert isinstance(await outcome(served.ref.ask(CrashingConnect(theirs))), type), "its client is told"
+        assert isinstance(await outcome(served.ref.ask(CrashingConnect(theirs))), type), "the Connect request must fail"
         await wait_all_tasks_blocked()
         assert served.jobs() == dict.fromkeys(range(1, 7), "ready")
         served.check_idle()
@@ -321,7 +321,7 @@ async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System
                     assert references.get(old, (0, 0))[0] + references.get(new, (0, 0))[0] >= 2
                     await trio.sleep(0.05)
             assert served.references()[new][0] >= 1
-        # One that ends in the middle of it leaves nothing.
+        # A session that exits midway leaves no state.
         for turn in range(8):
             client = await served.connect()
             await client.exchange(f"use {two}\r\nwatch {two}\r\n".encode(), 0)
@@ -332,7 +332,7 @@ async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System
         assert two not in served.references()
 
 
-# ---------------------------------------------------------------- everything at once
+# ---------------------------------------------------------------- random crashes
 
 
 @pytest.mark.row("tubes:T4")
@@ -343,7 +343,7 @@ async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System
 @pytest.mark.parametrize("seed", range(2))
 def test_crashes_lose_no_jobs_and_leak_no_references(slots: int, what: str, seed: int) -> None:
     odds = {"owners": 0.01, "sessions": 0.5, "frontends": 0.1}
-    plan = FaultPlan(seed, crash=odds[what], limit=None if what == "sessions" else 9)  # a supervisor bears that many
+    plan = FaultPlan(seed, crash=odds[what], limit=None if what == "sessions" else 9)  # within the restart limit
 
     @simulated(seed=seed)
     async def run(system: System) -> None:

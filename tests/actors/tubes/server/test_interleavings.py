@@ -39,7 +39,7 @@ async def test_workers_with_tubes_in_common_get_all_jobs_once(system: System) ->
                 nursery.start_soon(reserve, worker)
                 nursery.start_soon(produce, producer)
             await wait_all_tasks_blocked()
-            # Whoever has the first two may have left the last one with a job that is in none of its tubes.
+            # Depending on who got the first two jobs, the last worker may not watch the remaining job's tube.
             served.check()
             left = [number for number, state in served.jobs().items() if state == "ready"]
             assert len(got) + len(left) == 3
@@ -60,7 +60,7 @@ async def test_job_passes_to_the_next_waiter_when_the_first_gives_up(system: Sys
         first, second = await worker_of(served, one, two), await worker_of(served, two, one)
         producer = await producer_of(served, one)
         async with waiting(first.reserve(1)) as early, waiting(second.reserve(5)) as late:
-            await trio.sleep(1)  # the time of the first is over now
+            await trio.sleep(1)  # the first reserve times out now
             async with trio.open_nursery() as nursery:
                 if leaves == "connection":
                     nursery.start_soon(first.aclose)

@@ -283,7 +283,7 @@ HERE: Any = Session()
         (Execute(HERE, 1, [Put(0, 0, 1, b"")]), False),
         (StopUsing(HERE, 1), True),
         (ClaimJob(HERE, 1, 5), False),
-        (RemoveWaiter(HERE, 1), False),  # the one that is gone may have served it
+        (RemoveWaiter(HERE, 1), False),  # the dead owner may have served the session
     ],
 )
 async def test_only_idempotent_requests_are_retried(tmp_path: Path, question: Any, is_repeated: bool) -> None:

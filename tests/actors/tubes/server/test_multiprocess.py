@@ -162,7 +162,7 @@ async def test_killed_owner_recovers_while_others_keep_serving(directory: Path) 
         await other.delete(job)
         assert await outcome(other.delete(job)) is TubeNotFound
     async with family(directory) as server, await server.program.connect() as client:
-        assert await client.put(b"") == fast + 1  # a clean end leaves no gap
+        assert await client.put(b"") == fast + 1  # a clean shutdown leaves no gap
         assert (await client.peek(kept)).body == b"kept"
 
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from ._servers import Served
 
-# Blocking calls are made in threads, for which the clock is the real one.
+# Blocking calls run in threads, so these tests need the real clock.
 
 
 def contents(directory: Path) -> dict[str, str]:

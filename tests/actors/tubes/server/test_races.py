@@ -41,7 +41,7 @@ async def producer_of(served: Served, tube: str) -> TubeClient:
     return client
 
 
-# ---------------------------------------------------------------- one waits, two jobs come
+# ---------------------------------------------------------------- two jobs for one waiter
 
 
 @pytest.mark.row("tubes:H4")
@@ -124,7 +124,7 @@ async def test_nonblocking_reserve_can_take_an_offered_job(system: System, slots
         assert {answer.id, wait.result.id} == {1, 2}
 
 
-# ---------------------------------------------------------------- the time is over at that moment
+# ---------------------------------------------------------------- races with a timeout
 
 
 @pytest.mark.row("tubes:H5")
@@ -241,7 +241,7 @@ def test_every_job_is_finished_once_by_a_client_that_had_it(slots: int, seed: in
                     nursery.start_soon(produce, number)
                 for number in range(16):
                     nursery.start_soon(work, number)
-            await trio.sleep(1)  # slow owners hear late that somebody has left
+            await trio.sleep(1)  # slow owners notice disconnects late
             served.check_idle()
             left = served.jobs()
             assert set(finished.values()) == {1}

@@ -157,7 +157,7 @@ async def test_delay_expires_on_an_idle_server(served: Served) -> None:
     assert (await client.stats_tube(tube))["current-jobs-ready"] == 1
 
 
-# ---------------------------------------------------------------- the time for a job
+# ---------------------------------------------------------------- time to run
 
 
 @pytest.mark.row("tubes:H7")
@@ -171,7 +171,7 @@ async def test_deadline_soon_covers_all_owners(served: Served) -> None:
     await worker.reserve(0)
     await worker.reserve(0)
     start = trio.current_time()
-    # What it holds counts, not what it watches.
+    # DEADLINE_SOON depends on reserved jobs, not on watched tubes.
     await worker.watch(three)
     for tube in (one, two, "default"):
         await worker.ignore(tube)
@@ -217,7 +217,7 @@ async def test_reserve_job_affects_the_next_pipelined_reserve(served: Served) ->
     await producer.put(b"", ttr=5)
     await worker.watch(two)
     await worker.ignore("default")
-    await outcome(worker.reserve(0))  # the job named next is looked for there first
+    await outcome(worker.reserve(0))  # the next job lookup tries this slot first
     start = trio.current_time()
     replies = await worker.exchange(b"reserve-job 1\r\nreserve\r\n", 2)
     assert replies == [b"RESERVED 1 0\r\n\r\n", b"DEADLINE_SOON\r\n"]

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from ._servers import Served
 
 
-# ---------------------------------------------------------------- the life of a tube
+# ---------------------------------------------------------------- tube lifetime
 
 
 @pytest.mark.row("tubes:T5")
@@ -157,7 +157,7 @@ async def test_default_tube_is_shared_by_all_clients(served: Served) -> None:
     assert await first.list_tubes() == ["default", tube]
 
 
-# ---------------------------------------------------------------- at the same moment
+# ---------------------------------------------------------------- concurrent creation
 
 
 @pytest.mark.row("tubes:S1")
@@ -214,7 +214,7 @@ async def test_the_last_watched_tube_cannot_be_ignored(served: Served) -> None:
     assert await client.list_tubes_watched() == [two]
 
 
-# ---------------------------------------------------------------- figures
+# ---------------------------------------------------------------- statistics
 
 
 @pytest.mark.row("tubes:H8")

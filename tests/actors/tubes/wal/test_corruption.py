@@ -65,7 +65,7 @@ async def test_any_byte_that_is_flipped_is_found(tmp_path: Path, close: bool) ->
     for path in log_files(tmp_path):
         number = int(path.suffix[1:])
         good = path.read_bytes()
-        # What was written last, and was not said to be on the disk by anything after it, may be half-written.
+        # The last write may be torn, because no later MARK record shows that it was fsynced.
         end = used.get(number, 0) - (250 if number == last.number and not close else 0)
         places = [*range(0, min(end, HEADER_SIZE + 30), 3), *(dice.randrange(end) for _ in range(50 if end > 0 else 0))]
         for place in places:
@@ -97,7 +97,7 @@ async def test_torn_write_is_discarded_and_logged(tmp_path: Path, caplog: pytest
     path = tmp_path / f"log.{last.number}"
     good = path.read_bytes()
     group = len(harness.recorder.history)
-    for cut in range(1, 180, 7):  # into the last record, and away with all of it
+    for cut in range(1, 180, 7):  # truncate part or all of the last record
         torn = good[: last.used - cut] + bytes(len(good) - last.used + cut)
         path.write_bytes(torn)
         caplog.clear()
@@ -110,7 +110,7 @@ async def test_torn_write_is_discarded_and_logged(tmp_path: Path, caplog: pytest
         caplog.clear()
         assert all_kept(found(tmp_path)) == lost
         assert not caplog.records  # once is enough
-    # And it goes on from there.
+    # The log accepts new records afterward.
     async with playing(FILES, SETTINGS, tmp_path) as after:
         await after.put(b"new")
     assert all_kept(found(tmp_path)) == after.recorder.history[-1]

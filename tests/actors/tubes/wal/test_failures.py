@@ -24,7 +24,7 @@ async def play_until_failure(cut: PowerCut, layer: FailingFiles, plays: list[Log
     try:
         async with playing(layer, SETTINGS, cut=cut) as harness:
             plays.append(harness)
-            with trio.move_on_after(60):  # nobody is told anything more when the log has failed
+            with trio.move_on_after(60):  # a failed log never commits again
                 await work(harness, 40)
     except* LogFailed as failed:
         group: BaseException = failed
@@ -57,7 +57,7 @@ async def test_committed_changes_survive_any_io_failure(
             continue
         recorder = plays[0].recorder
         assert found in recorder.history[recorder.promised :]
-        # The next owner acts on what it has found: a power cut must not take it back any more.
+        # The next owner serves the recovered jobs, so they must now survive a power loss.
         recorder.promise(max(place for place, jobs in enumerate(recorder.history) if jobs == found))
         cut.check(recover, recorder.rule, limit=40, seed=number)
     assert number > 40

@@ -42,9 +42,9 @@ async def test_a_full_disk(size: int, autojump_clock: trio.abc.Clock) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 200_000)
     async with playing(disk.layer(), SETTINGS) as harness:
         first = await fill(harness, size)
-        assert first * (size + 300) > 50_000  # most of it was of use
+        assert first * (size + 300) > 50_000  # most of the disk was usable
         assert disk.refusals
-        # Whoever has a job can still do with it what he likes, once each.
+        # Each reserved job can still be changed once.
         for job in [harness.store.reserve(harness.guest) for _ in range(first)]:
             assert job is not None
             assert harness.store.bury(harness.guest, job.id, 7)
@@ -78,7 +78,7 @@ async def test_change_is_refused_without_log_space(autojump_clock: trio.abc.Cloc
             if done % 5 == 0:
                 await harness.settled()
             assert done < 10_000
-        assert number in guest.reserved  # it is still his
+        assert number in guest.reserved  # the reservation is kept
         assert store.release(guest, number, 1, 5) is None
         assert store.touch(guest, number)
         assert store.delete(guest, number)

@@ -64,7 +64,7 @@ async def run(
                 await work(harness, steps // 6, number)
                 await harness.settled()
                 noted = harness.log.position
-                await trio.sleep(0.6)  # nothing happens, and it must be on the disk all the same
+                await trio.sleep(0.6)  # the fsync must happen without further writes
                 harness.recorder.promise(noted)
     return harness
 
@@ -75,7 +75,7 @@ async def test_power_loss_respects_the_fsync_policy(policy: str, autojump_clock:
     cut = PowerCut()
     harness = await run(cut, policy)
     assert recover(cut.layer()) == harness.recorder.history[-1]
-    assert harness.log.stats.oldest > 1  # files have gone
+    assert harness.log.stats.oldest > 1  # segments were deleted
     report = cut.check(recover, harness.recorder.rule, limit=1200, again=1)
     assert report.states > 800
 
@@ -93,7 +93,7 @@ async def test_writes_survive_a_process_crash_without_fsync(autojump_clock: trio
             await harness.log.abort()
 
 
-# -- planted mistakes
+# Injected bugs.
 
 
 async def found_out(cut: PowerCut, harness: LogHarness) -> None:

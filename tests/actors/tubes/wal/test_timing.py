@@ -52,7 +52,7 @@ async def test_blocking_call_completes_despite_lane_errors(autojump_clock: trio.
         raise LaneTaskTimedOut("storage_io", "work", 30.0, False)
 
     async with trio.open_nursery() as nursery:
-        with trio.move_on_after(5):  # not even a cancellation lets it go
+        with trio.move_on_after(5):  # cancellation must not abandon the call
             assert await run_to_completion(impatient, lambda: "result") == "result"
             assert trio.current_time() >= 300
     assert not refusals
