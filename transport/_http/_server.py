@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from lifecycle import ContractViolation
-from transport._accept import AcceptPolicy
+from lifecycle._util._accept import AcceptPolicy
 from transport._errors import AcceptFailed, ListenFailed, NotBound, SocketClosed
 
 from ._admin_token import AdminToken

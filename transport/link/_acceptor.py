@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
-from transport._accept import AcceptPolicy
+from lifecycle._util._accept import AcceptPolicy
 
 from .._errors import AcceptFailed, ListenFailed
 from ._address import TcpAddress, UnixAddress, check_protection, encrypted, listen

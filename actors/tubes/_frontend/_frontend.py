@@ -17,7 +17,7 @@ from actors._core._handlers import handles
 from actors._core._message import Request
 from actors._errors import StartFailed
 from actors.tubes._listen import name_of
-from transport._accept import AcceptPolicy
+from lifecycle._util._accept import AcceptPolicy
 
 from ._connection import FencedConnection, HangupMonitor, StreamConnection, wrap_socket
 from ._session import Session

@@ -16,9 +16,9 @@ from hypothesis import example, given, settings, strategies as st
 
 from actors.testing import eventually
 from lifecycle import ContractViolation
+from lifecycle._util._accept import AcceptPolicy
 from tests.transport.http._client import Reply, ask, connect, read_all, request, talk
 from transport import AcceptFailed, HttpRequest, HttpSettings, HttpSettingsInvalid, HttpSurface, NotBound
-from transport._accept import AcceptPolicy
 from transport._http._request import HttpExchange, HttpGone, HttpRefused
 
 PAGES = {"/ok": lambda: (200, "text/plain", b"fine")}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from typing import final
 
-from lifecycle._util._backoff import backoff_delay
+from ._backoff import backoff_delay
 
 MAX_FAILURES = 64
 """Consecutive failures after which an unexpected error is fatal."""
