@@ -55,10 +55,10 @@ class Roster:
     def __init__(self, store: str, cluster: str) -> None:
         self._store = store
         self._cluster = cluster
-        self._records: dict[str, Member] = {}  # by key
-        self._by_name: dict[str, dict[str, Member]] = {}  # by name, then by key
-        self._current: dict[str, Member] = {}  # by name
-        self._unreadable: dict[str, NewerFormat | RecordDamaged] = {}  # by key
+        self._records: dict[str, Member] = {}  # By key.
+        self._by_name: dict[str, dict[str, Member]] = {}  # By name, then by key.
+        self._current: dict[str, Member] = {}  # By name.
+        self._unreadable: dict[str, NewerFormat | RecordDamaged] = {}  # By key.
         self.current: Mapping[str, Member] = MappingProxyType(self._current)
         self.unreadable: Mapping[str, NewerFormat | RecordDamaged] = MappingProxyType(self._unreadable)
 

@@ -79,7 +79,7 @@ class PrefixWatcher:
         self.prefix: str = prefix
         self.cache: PrefixCache = PrefixCache()
         self.views: list[PrefixView] = []
-        self.initialized: trio.Event = trio.Event()  # Set when the initial list succeeds or sets `refusal`.
+        self.initialized: trio.Event = trio.Event()  # Set when the initial list succeeds or fails permanently.
         self.permanent_error: LeasesError | None = None
         self.failure: LeasesError | None = None
         self.ended: bool = False

@@ -67,7 +67,7 @@ class TcpProxy:
 
     @property
     def open(self) -> int:
-        """How many connections there are now."""
+        """The number of open connections."""
         return len(self._links)
 
     def cut(self, *, reset: bool = True) -> int:

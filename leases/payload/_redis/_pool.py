@@ -94,7 +94,7 @@ class ConnectionPool:
         """Send commands on one connection and return their replies. If canceled, they may still take effect.
 
         Retries on a new connection if a pooled one leads to a demoted primary or, if `idempotent`, turns out to be
-        broken. Raises Unsent, Unanswered, or the first error reply as a RedisError.
+        broken. Raises ConnectFailed, CommandUnconfirmed, or the first error reply as a RedisError.
         """
         while self._idle:
             connection = self._idle.pop()

@@ -56,7 +56,7 @@ class ValueDescriptor:
 
     @classmethod
     def read(cls, written: bytes) -> ValueDescriptor:
-        """Parse a stored descriptor. Raises Unreadable."""
+        """Parse a stored descriptor. Raises UnreadablePayload."""
         version, _, rest = written.partition(b" ")
         check_format(version)
         place, _, sizes = rest.rpartition(b" ")
@@ -128,7 +128,7 @@ def split_chunks(parts: Parts) -> Iterator[Parts]:
 
 
 def restore_parts(record: ValueDescriptor, pieces: Sequence[bytes]) -> Parts:
-    """Rebuild a value's parts from its chunks. Raises Unreadable if the total size is wrong."""
+    """Rebuild a value's parts from its chunks. Raises UnreadablePayload if the total size is wrong."""
     there = sum(map(len, pieces))
     if there != record.size:
         raise UnreadablePayload(f"it has {there} bytes instead of {record.size}")

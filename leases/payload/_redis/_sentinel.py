@@ -68,7 +68,7 @@ class PrimaryLocator:
     async def refresh(self) -> Endpoint:
         """The primary, according to a lookup that starts after this call. Concurrent callers share the lookup.
 
-        While no Sentinel replies, returns the last known primary without waiting. Raises Unsent if there is none.
+        While no Sentinel replies, immediately returns the last known primary. Raises ConnectFailed if there is none.
         """
         if self._error is None or self.primary is None:
             self._wanted.set()

@@ -53,11 +53,11 @@ class Child:
         self._running.send_signal(number)
 
     def heard(self, key: str) -> Any:
-        """What it said first of this, or None."""
+        """Return the first matching event, or None."""
         return next((line[key] for line in self.said if key in line), None)
 
     def outcome(self, order: str) -> str | None:
-        """How the last order of these words went."""
+        """Return the outcome of the last matching command."""
         return next((line["outcome"] for line in reversed(self.said) if line.get("order") == order), None)
 
     async def token(self, within: float = START) -> int:

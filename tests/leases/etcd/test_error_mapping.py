@@ -30,7 +30,7 @@ def read(body: bytes, *, status: int = 400, write: bool = False) -> LeasesError:
 
 
 def shapes(code: int, message: str) -> list[bytes]:
-    """The same error as 3.4 and 3.5 write it, as they write it in an answer with streams, and as 3.6 does."""
+    """Return an error in the 3.4/3.5, streaming and 3.6 body formats."""
     return [
         json.dumps(body).encode()
         for body in (

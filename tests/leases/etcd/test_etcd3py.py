@@ -68,7 +68,7 @@ class Client:
         return self.transport.stream(self.endpoint, "/v3/watch", body, token=None, deadline=deadline)
 
     async def fails(self, *, kind: CallKind = "read", within: float = SOON) -> NotSent | SentUnanswered:
-        """How a call fails that gets no answer."""
+        """Make a call that gets no response, and return its error."""
         with pytest.raises((NotSent, SentUnanswered)) as caught:
             await self.call(kind=kind, within=within)
         return caught.value
@@ -91,7 +91,7 @@ async def talking(peer: Peer, transport: Etcd3Py | None = None) -> AsyncGenerato
 
 
 def busy_threads() -> int:
-    """How many threads are making a call, those included that nobody waits for any more."""
+    """Count the threads that are in a call, including abandoned ones."""
     return sum(
         any(frame.f_code.co_filename == _etcd3py_session.__file__ for frame, _ in traceback.walk_stack(top))
         for top in sys._current_frames().values()

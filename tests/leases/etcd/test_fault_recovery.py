@@ -51,7 +51,7 @@ async def serving(serve: Callable[[trio.SocketStream], Awaitable[None]]) -> Asyn
 
 
 class SilentDropProxy:
-    """What lies between, such as a NAT, has forgotten the connections that were there: nothing passes them."""
+    """A proxy that silently drops existing connections, as a NAT can."""
 
     def __init__(self, port: int) -> None:
         self.port = port

@@ -39,7 +39,7 @@ async def connected(peer: Peer, **options: int) -> AsyncGenerator[H11Connection,
 
 
 async def raw(data: bytes, *, close: bool = True, **options: int) -> Exception | bytes:
-    """What a call gives if the peer answers with these bytes, and then closes the connection."""
+    """Make a call to a peer that sends these bytes and disconnects."""
 
     async def behave(request: object, stream: trio.abc.Stream) -> None:
         await stream.send_all(data)

@@ -36,7 +36,7 @@ LEASES = [2**62 + number for number in range(50)]
 
 
 class Lessor:
-    """What a peer knows of leases: which there are (with their TTL), in which term, and whether a quorum is there."""
+    """A fake server's leases, Raft term and quorum state."""
 
     def __init__(self, ids: Sequence[int] = LEASES, ttl: int = 10) -> None:
         self.leases: dict[int, int] = dict.fromkeys(ids, ttl)

@@ -50,7 +50,7 @@ def is_a_read(body: dict[str, list[dict[str, object]]]) -> bool:
 
 
 class Sent:
-    """What the stores of a test send from now on. `before` is called before each call, with its body."""
+    """A recorder of outgoing requests. `before` is called with each body before it is sent."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.paths: list[str] = []

@@ -392,7 +392,7 @@ class Child:
                 self.done += not said
 
     async def take(self, count: int) -> None:
-        """So many ids, and wait until it has them."""
+        """Ask the child to allocate IDs, and wait until it has."""
         assert self.running.stdin is not None
         done = self.done
         await self.running.stdin.send_all(b"%d\n" % count)
@@ -419,7 +419,7 @@ async def child(url: str, directory: Path) -> AsyncGenerator[Child, None]:
 
 
 async def obey(url: str, directory: str) -> None:
-    """What a child does: it says what it takes, and an empty list when that is as much as it was told."""
+    """Run the child: print allocated IDs, then an empty list when the request is complete."""
     from leases.etcd import EtcdStore
 
     cache = BlockCache(directory)

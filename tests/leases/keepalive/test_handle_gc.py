@@ -102,7 +102,7 @@ def elsewhere(action: Callable[[], None]) -> None:
 
 
 async def drop(way: str, handles: list[LeaseHandle]) -> None:
-    """Let the only handle in the list end in one of the ways that there are."""
+    """Dispose of the list's only handle in the given way."""
     match way:
         case "release":
             handles.pop().release()
@@ -133,7 +133,7 @@ async def owner(handle: LeaseHandle) -> None:
 
 
 async def failing_owner(handle: LeaseHandle) -> None:
-    """The same, and fails."""
+    """Hold the handle like `owner`, then raise."""
     await trio.lowlevel.checkpoint()
     handle.check()
     raise RuntimeError("planted")

@@ -228,7 +228,7 @@ def test_a_backend_that_fails_is_asked_by_one_call_at_a_time() -> None:
 
 @pytest.mark.parametrize("granted", [5, 6])
 def test_a_short_lease_is_renewed_in_time_though_long_ones_have_failed_for_long(granted: int) -> None:
-    """It is granted while the last call that fails is under way, or after that."""
+    """The short lease is granted during or after the last failing call."""
     leases = registry()
     backend = Named()
     add(leases, backend, 1, ttl=60)

@@ -56,7 +56,7 @@ class Store:
 
 @attrs.frozen
 class FaultProfile:
-    """How calls go: the shares that never arrive, are never heard of, are answered in part; the longest delay."""
+    """The rates of lost requests, lost replies and partial replies, and the maximum delay."""
 
     dropped: float
     unheard: float

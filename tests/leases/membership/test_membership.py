@@ -69,7 +69,7 @@ class Process:
 async def processes(
     number: int, settings: HubSettings | None = None, store: MemoryStore | None = None
 ) -> AsyncGenerator[list[Process], None]:
-    """So many of them on one store, running."""
+    """Run several simulated processes on one store."""
     store = store or MemoryStore(seed=1)
     group: list[Process] = []
     for place in range(number):

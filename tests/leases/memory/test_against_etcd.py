@@ -80,7 +80,7 @@ class Pair:
         return self.memory.state().revision
 
     async def both(self, name: str, *arguments: object, **options: object) -> object:
-        """What both say. A transaction that one refuses is refused by both."""
+        """Run a call on both stores. They must reject the same transactions."""
         answers = [await outcome(store, name, *arguments, **options) for store in (self.memory, self.other)]
         assert back(answers[1], self.ahead) == answers[0], (name, arguments, options)
         return answers[0]

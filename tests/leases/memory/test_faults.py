@@ -344,7 +344,7 @@ def test_clear_removes_faults_and_rates_replace_each_other() -> None:
 @settings(max_examples=25)
 @given(seed=st.integers(0, 2**32))
 def test_errors_accurately_report_write_outcomes(seed: int) -> None:
-    """What raised StoreUnavailable is never there, what returned always was, at the revision that it said."""
+    """StoreUnavailable means no effect, and success means a write at the reported revision."""
 
     async def main() -> list[object]:
         store = MemoryStore(seed=seed)

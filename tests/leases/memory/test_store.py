@@ -66,7 +66,7 @@ async def filled(store: MemoryStore) -> None:
 
 
 async def everything(store: MemoryStore) -> tuple[object, ...]:
-    """What a write could have changed."""
+    """Return all state that a write could change."""
     return store.state(), await store.range(""), await store.time_to_live(7, keys=True)
 
 

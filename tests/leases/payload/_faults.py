@@ -65,12 +65,12 @@ class FaultyPayloads:
         self.delay(name, nth, seconds=float("inf"), after=after)
 
     def count(self, name: CallName) -> int:
-        """How many calls of a name there were."""
+        """Return the number of calls to a method."""
         return sum(call.name == name for call in self.calls)
 
     @property
     def planned(self) -> int:
-        """How many faults have not happened yet."""
+        """The number of pending faults."""
         return len(self._faults)
 
     async def _call(self, call: PayloadCall, effect: Callable[[], Awaitable[_Answer]]) -> _Answer:

@@ -306,7 +306,7 @@ async def test_tls(redis_server: RedisServer) -> None:
     context.verify_mode = ssl.CERT_REQUIRED
 
     async def relay(stream: trio.SocketStream) -> None:
-        """What stands before a Redis and speaks TLS for it."""
+        """Terminate TLS and forward the connection to Redis."""
         secured = trio.SSLStream(stream, context, server_side=True, https_compatible=True)
         try:
             async with (
@@ -415,7 +415,7 @@ async def test_concurrent_overwrite_does_not_tear_a_read(redis_server: RedisServ
 
 async def test_reads_are_batched_into_bounded_replies(redis_server: RedisServer) -> None:
     def asked() -> int:
-        """How often fields were asked for, since the server has started."""
+        """Count the field reads since the server started."""
         _, _, found = redis_server.ask("INFO", "commandstats").decode().partition("cmdstat_hmget:calls=")
         return int(found.partition(",")[0] or 0)
 

@@ -87,13 +87,13 @@ class Scene:
         return self.kind.use(self)
 
     def lease_name(self, lease: int) -> str | None:
-        """What the table would call a lease."""
+        """Return a lease's name in the key table."""
         if lease == NO_LEASE:
             return None
         return self.given.get(lease) or {"object": OWN}.get(self.log.grants[lease].name, "somebody's")
 
     async def violations(self) -> list[Violation]:
-        """What the table does not allow, now that the object is closed."""
+        """Return the key table violations after the object has closed."""
         return self.log.violations(LEASE_KEYS, left=await self.log.look(), leases=self.given)
 
 
@@ -353,7 +353,7 @@ async def test_audit_detects_a_leaked_key(autojump_clock: trio.testing.MockClock
 
 
 async def test_audit_distinguishes_successive_owners(autojump_clock: trio.testing.MockClock) -> None:
-    """Who deletes is compared with who has created the key that is there now."""
+    """The deleter is compared with the creator of the current key."""
     table = KeyTable((KeyRule("ready/{channel}", "who reads it", (OWN,), "Claim", "the claim"),))
     planted = await Planted().grant()
     await planted.a.create("ready/1", b"", lease=planted.lease_a)

@@ -45,7 +45,7 @@ async def now(store: CoordinationStore) -> int:
 
 
 async def take(stream: WatchStream, count: int) -> list[Change]:
-    """So many changes, or more if the last batch has more; the batches are as batches must be."""
+    """Receive and validate batches until enough changes have arrived."""
     found: list[Change] = []
     with trio.fail_after(SOON):
         while len(found) < count:
@@ -64,7 +64,7 @@ def check(batch: Batch, *, after: int) -> None:
 
 
 async def nothing(stream: WatchStream) -> None:
-    """Nothing comes, as far as that can be seen."""
+    """Check that no batch arrives."""
     with trio.move_on_after(0.1):
         batch = await stream.receive()
         pytest.fail(f"there is {batch}")

@@ -26,7 +26,7 @@ def counts(process: Played) -> HubCounts:
 
 
 async def read_events(view: PrefixView) -> list[Change | Resynced]:
-    """What comes within ten seconds."""
+    """Collect the events of the next ten seconds."""
     found: list[Change | Resynced] = []
     with trio.move_on_after(10):
         async for change in view:

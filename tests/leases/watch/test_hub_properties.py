@@ -28,7 +28,7 @@ STEP = st.one_of(
 
 @attrs.define
 class Truth:
-    """What every store that there was has held, at every revision."""
+    """The full history of every store, used as the test oracle."""
 
     cluster: str
     held: dict[str, KeyValue] = attrs.field(factory=dict[str, KeyValue])
@@ -49,7 +49,7 @@ class Truth:
         self.held.clear()
 
     def at(self, cluster: str, key: str, revision: int) -> KeyValue | None:
-        """What a key held at a revision; they are noted in order."""
+        """Return a key's state at a revision."""
         item = None
         for at, held in self.past.get((cluster, key), {}).items():
             if at <= revision:

@@ -132,7 +132,7 @@ STEPS = st.lists(
 
 @attrs.define
 class Store:
-    """What etcd does to a few keys."""
+    """A minimal model of etcd's key versioning."""
 
     revision: int = 1
     items: dict[str, KeyValue] = attrs.field(factory=dict[str, KeyValue])

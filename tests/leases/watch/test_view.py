@@ -45,7 +45,7 @@ class ViewDriver:
 
 
 async def taken(view: PrefixView) -> list[Changed | Removed | Resynced]:
-    """What is there without waiting."""
+    """Return the events that are available without waiting."""
     found: list[Changed | Removed | Resynced] = []
     with trio.move_on_after(0.1):
         async for change in view:
