@@ -27,14 +27,14 @@ class ConfigInvalid(ContractViolation):
         self.mistakes = mistakes
 
     def __str__(self) -> str:
-        return f"the configuration has {len(self.mistakes)} mistake(s): " + "; ".join(self.mistakes)
+        return "Invalid configuration: " + "; ".join(self.mistakes)
 
 
 class AlreadyInTrio(ContractViolation):
     """`Runtime.run` was called inside a running Trio program, which it would have to block."""
 
     def __str__(self) -> str:
-        return "Runtime.run() starts a Trio program and one is already running in this thread: use open_runtime() here"
+        return "Cannot call Runtime.run() while Trio is running in this thread. Use open_runtime() instead."
 
 
 class AlreadyRun(ContractViolation):
@@ -45,7 +45,7 @@ class AlreadyRun(ContractViolation):
         self.runtime = runtime
 
     def __str__(self) -> str:
-        return f"runtime {self.runtime!r} has been run and cannot run again: build another one from the same plan"
+        return f"Runtime {self.runtime!r} has already been run. Build a new one from the same plan."
 
 
 class SignalsUnavailable(ContractViolation):
@@ -57,8 +57,8 @@ class SignalsUnavailable(ContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"runtime {self.runtime!r} cannot take signals outside the main thread: "
-            "run it there, or give it RuntimeConfig(signals=False) and call request_shutdown() yourself"
+            f"Runtime {self.runtime!r} cannot handle signals outside the main thread. Run it in the main thread, or "
+            "use RuntimeConfig(signals=False) and call request_shutdown()."
         )
 
 
@@ -70,7 +70,7 @@ class NameBlank(ContractViolation):
         self.parent = parent
 
     def __str__(self) -> str:
-        return f"a component of {self.parent!r} was asked for under a blank name: give it one that people can find"
+        return f"Cannot create a component under {self.parent!r}: the name must not be blank"
 
 
 class GroupClosed(OperationalError):
@@ -82,7 +82,7 @@ class GroupClosed(OperationalError):
         self.state = state
 
     def __str__(self) -> str:
-        return f"task group {self.group!r} is {self.state} and takes no new work: its owner is shutting down"
+        return f"Task group {self.group!r} is {self.state} and accepts no new tasks: its owner is shutting down"
 
 
 class GroupPoisoned(OperationalError):
@@ -95,7 +95,10 @@ class GroupPoisoned(OperationalError):
 
     def __str__(self) -> str:
         kind = "an unhandled failure" if self.cause is None else f"an unhandled {type(self.cause).__name__}"
-        return f"task group {self.group!r} is poisoned by {kind} of one of its tasks and takes no new work: see .cause"
+        return (
+            f"Task group {self.group!r} was poisoned by {kind} in one of its tasks and accepts no new tasks. See "
+            ".cause."
+        )
 
 
 class TaskDidNotComplete(OperationalError):
@@ -107,7 +110,7 @@ class TaskDidNotComplete(OperationalError):
         self.outcome = outcome
 
     def __str__(self) -> str:
-        return f"task {self.task!r} has no result, it ended as {self.outcome}: its work may have been done in part"
+        return f"Task {self.task!r} was {self.outcome} before it returned a result. Its work may be incomplete."
 
 
 class OperationClosed(OperationalError):
@@ -119,7 +122,7 @@ class OperationClosed(OperationalError):
         self.why = why
 
     def __str__(self) -> str:
-        return f"the operation ({self.kind}) is {self.why} and takes no new task: begin another one for further work"
+        return f"The operation ({self.kind}) is {self.why} and accepts no new tasks. Create a new Operation."
 
 
 class OperationBound(ContractViolation):
@@ -133,8 +136,8 @@ class OperationBound(ContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"the operation ({self.kind}) belongs to group {self.owner!r} and was used with {self.group!r}: "
-            "an operation has one owner, make one for each group"
+            f"The operation ({self.kind}) belongs to group {self.owner!r} and cannot be used with {self.group!r}. "
+            "Create one Operation per group."
         )
 
 
@@ -147,8 +150,8 @@ class ObserverRefused(ContractViolation):
         self.taken = taken
 
     def __str__(self) -> str:
-        why = "has an observer already" if self.taken else "has been given tasks already"
-        return f"the operation ({self.kind}) {why}: set one observer, before the first task"
+        why = "already has an observer" if self.taken else "already has tasks"
+        return f"The operation ({self.kind}) {why}. Call observe() once, before the first task."
 
 
 class FormatTooNew(OperationalError):
@@ -162,8 +165,8 @@ class FormatTooNew(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"the {self.what} has format {self.found} and this version reads up to {self.supported}: "
-            "read it with the version that wrote it, or a later one"
+            f"The {self.what} has format {self.found}, but this version of Tenure reads up to {self.supported}. "
+            "Upgrade to the version that wrote it, or a later one."
         )
 
 
@@ -175,4 +178,4 @@ class ReportMalformed(OperationalError):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"this is not a shutdown report: {self.problem}"
+        return f"Invalid shutdown report: {self.problem}"

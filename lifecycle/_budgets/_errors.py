@@ -25,17 +25,17 @@ BudgetRule = Literal[
 """The rules for the limits of a budget."""
 
 _RULES: dict[BudgetRule, str] = {
-    "name_blank": "has a blank name: give it one that people can find",
-    "name_has_slash": "has a name with a slash, which separates the names of a path: leave it out",
-    "name_in_use": "is there already: give each child of a budget a name of its own",
-    "not_a_number": "has a limit ({what}) that is no finite number of the right kind: see Budget.child",
-    "capacity_zero": "has a limit ({what}) below 1: it would admit nothing; leave it out if there is to be none",
-    "rate_zero": "has a rate or a burst below or at 0: it would admit nothing",
-    "max_age_zero": "has a max_age below or at 0 seconds: everything would be stale at once",
-    "reserve_exceeds_capacity": "reserves more ({what}) for control than it has: lower the reserve",
-    "reserve_without_capacity": "reserves a share ({what}) for control of what it does not limit: limit that too",
-    "child_exceeds_parent": "is to admit more ({what}) than the budgets above it: lower the limit, or leave it out",
-    "child_max_age_exceeds_parent": "has a max_age above that of the budgets above it: lower it, or leave it out",
+    "name_blank": "the name must not be blank",
+    "name_has_slash": "the name must not contain a slash, which is the path separator",
+    "name_in_use": "the parent already has a child with this name",
+    "not_a_number": "the {what} limit must be a finite number (a non-negative integer for count, bytes and burst)",
+    "capacity_zero": "the {what} limit must be at least 1, or None for no limit",
+    "rate_zero": "the rate and burst must be greater than 0",
+    "max_age_zero": "max_age must be greater than 0 seconds",
+    "reserve_exceeds_capacity": "control_reserve exceeds the {what} limit",
+    "reserve_without_capacity": "control_reserve sets {what}, so the budget needs its own {what} limit",
+    "child_exceeds_parent": "the {what} limit exceeds that of an ancestor; lower it or omit it",
+    "child_max_age_exceeds_parent": "max_age exceeds that of an ancestor; lower it or omit it",
 }
 
 
@@ -50,7 +50,7 @@ class BudgetInvalid(ContractViolation):
         self.dimension: Dimension | None = dimension
 
     def __str__(self) -> str:
-        return f"budget {self.path!r} " + _RULES[self.rule].format(what=self.dimension or "max_age")
+        return f"Invalid budget {self.path!r}: " + _RULES[self.rule].format(what=self.dimension or "max_age")
 
 
 class AmountInvalid(ContractViolation):
@@ -62,7 +62,7 @@ class AmountInvalid(ContractViolation):
         self.path = path
 
     def __str__(self) -> str:
-        return f"budget {self.path!r} was asked for a count below 1 or for bytes below 0: ask for whole numbers"
+        return f"Invalid amount for budget {self.path!r}: count must be at least 1 and bytes at least 0"
 
 
 class DifferentTree(ContractViolation):
@@ -75,8 +75,8 @@ class DifferentTree(ContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"a permit of budget {self.path!r} cannot be moved to {self.target!r}, which belongs to another tree: "
-            "reserve there, then release here"
+            f"Cannot move a permit from budget {self.path!r} to {self.target!r}, which is in another tree. Reserve "
+            "from the target, then release this permit."
         )
 
 
@@ -84,7 +84,7 @@ class PermitSpent(ContractViolation):
     """A permit was used that holds nothing any more: it was released, or moved into a queue."""
 
     def __str__(self) -> str:
-        return "this permit was released, or moved on with its payload, and holds nothing: reserve another one"
+        return "The permit was already released or moved, or is too small to split. Reserve a new one."
 
 
 class QueueInvalid(ContractViolation):
@@ -96,7 +96,7 @@ class QueueInvalid(ContractViolation):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"the queue on budget {self.path!r} refuses this: {self.problem}"
+        return f"Invalid use of the queue on budget {self.path!r}: {self.problem}"
 
 
 class BudgetRefusal(OperationalError):
@@ -124,10 +124,10 @@ class BudgetExhausted(BudgetRefusal):
         self.policy = policy
 
     def __str__(self) -> str:
-        who = f"budget {self.path!r}" + ("" if self.exhausted == self.path else f" asked {self.exhausted!r}, which")
+        who = f"Budget {self.exhausted!r}" + ("" if self.exhausted == self.path else f" (ancestor of {self.path!r})")
         if self.never_fits:
-            return f"{who} can never admit this, its {self.dimension} limit is lower: split it, or raise the limit"
-        return f"{who} has reached its {self.dimension} limit (policy {self.policy}): shed load, or try again later"
+            return f"{who} can never admit this request, which exceeds its {self.dimension} limit. Split the request."
+        return f"{who} has reached its {self.dimension} limit (policy {self.policy}). Shed load or retry later."
 
 
 class BudgetClosed(BudgetRefusal):
@@ -138,7 +138,7 @@ class BudgetClosed(BudgetRefusal):
         self.closed = closed
 
     def __str__(self) -> str:
-        return f"budget {self.path!r} takes nothing more, {self.closed!r} is closed: what it holds may still be used"
+        return f"Cannot reserve from budget {self.path!r}: key {self.closed!r} is closed. Existing permits stay valid."
 
 
 class BudgetKeyInUse(BudgetRefusal):
@@ -149,7 +149,7 @@ class BudgetKeyInUse(BudgetRefusal):
         self.generation = generation
 
     def __str__(self) -> str:
-        return f"the key {self.path!r} is registered (generation {self.generation}): retire that one first"
+        return f"Budget key {self.path!r} is already registered (generation {self.generation}). Retire it first."
 
 
 class BudgetKeysExhausted(BudgetRefusal):
@@ -160,7 +160,7 @@ class BudgetKeysExhausted(BudgetRefusal):
         self.capacity = capacity
 
     def __str__(self) -> str:
-        return f"the key {self.path!r} is one more than the {self.capacity} that its tree takes: retire idle keys first"
+        return f"Cannot register budget key {self.path!r}: the limit is {self.capacity} keys. Retire idle keys first."
 
 
 class QueueClosed(BudgetRefusal):
@@ -172,11 +172,11 @@ class QueueClosed(BudgetRefusal):
 
     def __str__(self) -> str:
         why = "its consumer was too slow" if self.slow_consumer else "close() was called"
-        return f"the queue on budget {self.path!r} takes nothing more, {why}"
+        return f"The queue on budget {self.path!r} is closed because {why}"
 
 
 class WaitExpired(BudgetRefusal):
     """The deadline that was given for a wait had come. `path` is the budget."""
 
     def __str__(self) -> str:
-        return f"budget {self.path!r} had no room before the deadline of the wait: shed load, or allow more time"
+        return f"Timed out waiting for capacity in budget {self.path!r}. Shed load or use a later deadline."

@@ -13,4 +13,4 @@ class DiagnosticsInvalid(ContractViolation):
         self.mistakes = mistakes
 
     def __str__(self) -> str:
-        return f"these diagnostics options have {len(self.mistakes)} mistake(s): " + "; ".join(self.mistakes)
+        return "Invalid diagnostics options: " + "; ".join(self.mistakes)

@@ -40,7 +40,7 @@ class Envelope(NamedTuple):
 def seal_envelope(generation: int, data: FileData) -> bytes:
     """The bytes of a file that holds `data` as generation `generation`, 0 to 2**64 - 1, for `read_envelope`."""
     if not 0 <= generation < _NUMBERS:
-        raise ValueError(f"a generation is a number from 0 to 2**64 - 1, not {generation!r}")
+        raise ValueError(f"generation must be from 0 to 2**64 - 1 (got {generation!r})")
     numbers = b"%d %d" % (generation, memoryview(data).nbytes)
     head = b"tenure %d %b %b\n" % (ENVELOPE_FORMAT, numbers, _digest(numbers, data))
     return b"".join((head, data))
@@ -68,19 +68,19 @@ def open_envelope(target: Path, sealed: bytes) -> Envelope:
     """The same for bytes that were read already; `target` is for the errors alone."""
     magic = _MAGIC.match(sealed)
     if magic is None:
-        raise EnvelopeCorrupt(target, "it does not begin as a sealed file does" if sealed else "it is empty")
+        raise EnvelopeCorrupt(target, "the header is missing" if sealed else "it is empty")
     found = int(magic[1])
     if found > ENVELOPE_FORMAT:
         raise FormatTooNew(f"file {str(target)!r}", found, ENVELOPE_FORMAT)
     head = _HEAD.match(sealed, 0, _LONGEST_HEAD)
     if head is None:
-        raise EnvelopeCorrupt(target, "its first line is not that of a sealed file")
+        raise EnvelopeCorrupt(target, "the header is malformed")
     generation, length = int(head[1]), int(head[2])
     data = sealed[head.end() :]
     if len(data) != length:
-        raise EnvelopeCorrupt(target, f"it has {len(data)} bytes of content and should have {length}")
+        raise EnvelopeCorrupt(target, f"expected {length} bytes of content, found {len(data)}")
     if _digest(b"%d %d" % (generation, length), data) != head[3]:
-        raise EnvelopeCorrupt(target, "its checksum is not that of its content")
+        raise EnvelopeCorrupt(target, "checksum mismatch")
     return Envelope(generation, data)
 
 

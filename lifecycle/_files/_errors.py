@@ -47,12 +47,12 @@ class PersistFailed(OperationalError):
         why = f" ({cause.strerror})" if isinstance(cause, OSError) and cause.strerror else ""
         if self.committed == "no":
             return (
-                f"{str(self.target)!r} was not replaced, step {self.step} failed{why}: it is as it was; "
-                "mend the cause, then write it again"
+                f"File {str(self.target)!r} was not replaced: step {self.step} failed{why}. "
+                "It is unchanged. Fix the cause and write it again."
             )
         return (
-            f"whether {str(self.target)!r} was replaced is unknown, step {self.step} failed{why}: "
-            "it holds the old content or the new; write it again, or read it with settle=True"
+            f"The outcome of replacing {str(self.target)!r} is unknown: step {self.step} failed{why}. The file has "
+            "either the old or the new content. Write it again, or read it with settle=True."
         )
 
 
@@ -64,7 +64,7 @@ class EnvelopeMissing(OperationalError):
         self.target = target
 
     def __str__(self) -> str:
-        return f"there is no file {str(self.target)!r}: it was never written, or is elsewhere"
+        return f"File {str(self.target)!r} does not exist. It was never written, or the path is wrong."
 
 
 class EnvelopeUnreadable(OperationalError):
@@ -77,7 +77,7 @@ class EnvelopeUnreadable(OperationalError):
     def __str__(self) -> str:
         cause = self.__cause__
         why = f" ({cause.strerror})" if isinstance(cause, OSError) and cause.strerror else ""
-        return f"{str(self.target)!r} could not be read{why}: mend the cause, then read it again"
+        return f"File {str(self.target)!r} could not be read{why}"
 
 
 class EnvelopeCorrupt(OperationalError):
@@ -90,8 +90,8 @@ class EnvelopeCorrupt(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"{str(self.target)!r} is damaged, {self.problem}: put a good copy in its place; "
-            "no write by atomic replacement leaves this, so look at the disk too"
+            f"File {str(self.target)!r} is corrupt: {self.problem}. Restore it from a backup and check the disk; an "
+            "interrupted write cannot cause this."
         )
 
 
@@ -104,5 +104,5 @@ class DirectoryInUse(OperationalError):
         self.holder = holder
 
     def __str__(self) -> str:
-        who = "somebody else" if self.holder is None else f"process {self.holder}"
-        return f"the directory {str(self.directory)!r} is in use by {who}: end that first, or use another directory"
+        who = "another owner" if self.holder is None else f"process {self.holder}"
+        return f"Directory {str(self.directory)!r} is in use by {who}. Stop it or use another directory."

@@ -72,7 +72,7 @@ class CallPlan:
         self.deadline: float = deadline
         self.caller: Call[object] | None = _blocked_caller()
         if not (self.queue_timeout > 0 and self.task_timeout > 0) or isnan(deadline):
-            raise LaneMisused(board.name, "a time-out must be above 0 seconds, and a deadline must be a number")
+            raise LaneMisused(board.name, "timeouts must be greater than 0 seconds, and the deadline must not be NaN")
 
     def moved(self, now: float) -> CallPlan:
         """The same with as much time left as there was at `now`, on the clock of the program that runs here."""
@@ -182,7 +182,7 @@ class Call(LaneTicket, Generic[T]):
     def work(self) -> T:
         """Run the closure; what it was given is gone when this returns."""
         self.thread = threading.get_ident()
-        assert self._work is not None, "a call works once"
+        assert self._work is not None, "a call runs only once"
         fn, args = self._work
         self._work = None
         previous = self._context.run(_current_call.set, cast("Call[object]", self))
@@ -200,7 +200,7 @@ class Call(LaneTicket, Generic[T]):
             self.returned = True
         if isinstance(result, CoroutineType):
             result.close()
-            raise TypeError(f"lane {self.board.name!r} runs blocking functions, and {self.name!r} is an async one")
+            raise TypeError(f"Lane {self.board.name!r} runs only blocking functions, but {self.name!r} is async")
         return result
 
     def _log_late_failure(self, error: BaseException) -> None:

@@ -94,7 +94,7 @@ class CrossThreadCall(Generic[T]):
 
     def _withdraw(self, owner: trio.lowlevel.TrioToken | None) -> None:
         try:
-            assert owner is not None, "it was submitted there"
+            assert owner is not None, "the call was submitted to an event loop"
             owner.run_sync_soon(self._cancel)
         except trio.RunFinishedError:
             pass

@@ -39,7 +39,7 @@ class DrainLease:
         self, pool: LanePool, board: LaneCounters, scope: TaskGroup, deadline: float, allowance: int, /
     ) -> None:
         if allowance < 1 or isnan(deadline):
-            raise LaneMisused(board.name, "a drain lease is for at least one call, and its deadline must be a number")
+            raise LaneMisused(board.name, "a drain lease needs an allowance of at least 1 and a non-NaN deadline")
         self._pool = pool
         self._board = board
         self._scope = scope

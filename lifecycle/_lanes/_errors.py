@@ -13,7 +13,7 @@ class LaneSettingsInvalid(ContractViolation):
         self.mistakes = mistakes
 
     def __str__(self) -> str:
-        return f"these settings of blocking lanes have {len(self.mistakes)} mistake(s): " + "; ".join(self.mistakes)
+        return "Invalid lane settings: " + "; ".join(self.mistakes)
 
 
 class LaneMisused(ContractViolation):
@@ -25,7 +25,7 @@ class LaneMisused(ContractViolation):
         self.problem = problem
 
     def __str__(self) -> str:
-        return f"lane {self.lane!r}: {self.problem}"
+        return f"Invalid use of lane {self.lane!r}: {self.problem}"
 
 
 class LaneManaged(ContractViolation):
@@ -37,8 +37,8 @@ class LaneManaged(ContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"lane {self.lane!r} is shared by the whole runtime and is not closed by one of its users: "
-            "close your own scope, or use an isolated lane"
+            f"Cannot close lane {self.lane!r}: it is shared by the whole runtime. Close your own task group, or use "
+            "an isolated lane."
         )
 
 
@@ -52,8 +52,8 @@ class LongRunningRefused(ContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"lane {self.lane!r} does not take the long-running {self.call!r}, which would hold a slot for good: "
-            "give it a thread of its own with lanes.start_thread(), or make it many short calls"
+            f"Lane {self.lane!r} rejected the long-running call {self.call!r}, which would hold a slot indefinitely. "
+            "Use lanes.start_thread(), or split the work into short calls."
         )
 
 
@@ -74,7 +74,7 @@ class LaneFull(LaneRefusal):
         self.depth = depth
 
     def __str__(self) -> str:
-        return f"lane {self.lane!r} refused {self.call!r}: {self.depth} calls wait already, its max_queue; shed load"
+        return f"Lane {self.lane!r} rejected {self.call!r}: its queue is full (max_queue={self.depth}). Shed load."
 
 
 class LaneClosed(LaneRefusal):
@@ -86,8 +86,8 @@ class LaneClosed(LaneRefusal):
 
     def __str__(self) -> str:
         return (
-            f"lane {self.lane!r} takes no more calls from {self.scope!r}, which has closed, and did not run "
-            f"{self.call!r}: for last calls take a drain lease while it is open"
+            f"Lane {self.lane!r} did not run {self.call!r}: {self.scope!r} has stopped. To make calls during "
+            "shutdown, take a drain lease beforehand."
         )
 
 
@@ -101,8 +101,8 @@ class LaneCallCancelled(LaneRefusal):
 
     def __str__(self) -> str:
         return (
-            f"{self.call!r} was in hand in lane {self.lane!r} when its scope {self.scope!r} was cancelled: its outcome "
-            "is unknown; ask earlier, or have somebody in the scope wait for it"
+            f"Call {self.call!r} in lane {self.lane!r} was in flight when task group {self.scope!r} was cancelled. "
+            "Its outcome is unknown."
         )
 
 
@@ -110,7 +110,7 @@ class LanesGone(LaneRefusal):
     """The Trio program that the lane belongs to has ended, or has not begun. The closure never runs."""
 
     def __str__(self) -> str:
-        return f"lane {self.lane!r} did not run {self.call!r}: the Trio program that it belongs to is not running"
+        return f"Lane {self.lane!r} did not run {self.call!r}: the Trio event loop that owns it is not running"
 
 
 class LaneTimedOut(LaneRefusal):
@@ -124,7 +124,7 @@ class LaneTimedOut(LaneRefusal):
 
     @property
     def _by(self) -> str:
-        return "its deadline came" if self.by_deadline else "its time-out came"
+        return "its deadline passed" if self.by_deadline else "its timeout expired"
 
 
 class LaneQueueTimedOut(LaneTimedOut):
@@ -132,8 +132,8 @@ class LaneQueueTimedOut(LaneTimedOut):
 
     def __str__(self) -> str:
         return (
-            f"lane {self.lane!r} did not run {self.call!r}: {self._by} {self.waited:.3f} s after the call, before "
-            "it had a slot; shed load, or look in the lane's snapshot for what holds them"
+            f"Lane {self.lane!r} did not run {self.call!r}: {self._by} after waiting {self.waited:.3f} s for a slot. "
+            "Shed load, or check lane.snapshot() for stuck calls."
         )
 
 
@@ -147,8 +147,8 @@ class LaneTaskTimedOut(LaneTimedOut):
 
     def __str__(self) -> str:
         return (
-            f"{self.call!r} in lane {self.lane!r} had not returned when {self._by} {self.waited:.3f} s after the call: "
-            "its outcome is unknown, and it keeps its slot for as long as it runs"
+            f"Call {self.call!r} in lane {self.lane!r} was still running when {self._by} after {self.waited:.3f} s. "
+            "Its outcome is unknown, and it holds its slot until it finishes."
         )
 
 
@@ -161,8 +161,8 @@ class LeaseExhausted(LaneRefusal):
 
     def __str__(self) -> str:
         return (
-            f"the drain lease of lane {self.lane!r} is used up and {self.call!r} did not run: it was for "
-            f"{self.allowance} call(s); take one for more while the scope is open"
+            f"Lane {self.lane!r} did not run {self.call!r}: the drain lease is used up (allowance={self.allowance}). "
+            "Request a larger allowance."
         )
 
 
@@ -170,10 +170,7 @@ class LeaseExpired(LaneRefusal):
     """A drain lease was taken or used when its deadline had come. The closure never runs."""
 
     def __str__(self) -> str:
-        return (
-            f"the drain lease of lane {self.lane!r} is past its deadline and {self.call!r} did not run: "
-            "no time is left for clean-up"
-        )
+        return f"Lane {self.lane!r} did not run {self.call!r}: the drain lease is past its deadline"
 
 
 class WorkNotPortable(ContractViolation):
@@ -186,8 +183,8 @@ class WorkNotPortable(ContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"process lane {self.lane!r} cannot send this call: {self.problem}; give it a function of an importable "
-            "module, and arguments that pickle takes"
+            f"Process lane {self.lane!r} cannot serialize this call: {self.problem}. Use a module-level function and "
+            "picklable arguments."
         )
 
 
@@ -201,8 +198,8 @@ class WorkerDied(LaneRefusal):
 
     def __str__(self) -> str:
         return (
-            f"the process of {self.call!r} in lane {self.lane!r} ended with status {self.status} and gave no answer: "
-            "the outcome is unknown; the next call has a new process"
+            f"The worker process of lane {self.lane!r} exited with status {self.status} during {self.call!r}. The "
+            "outcome is unknown; the worker will be replaced."
         )
 
 
@@ -216,8 +213,8 @@ class AnswerTooLarge(LaneRefusal):
 
     def __str__(self) -> str:
         return (
-            f"the result of {self.call!r} in process lane {self.lane!r} has {self.size} bytes and the limit is "
-            f"{self.limit}: return less, or raise max_bytes"
+            f"The result of {self.call!r} in process lane {self.lane!r} is {self.size} bytes, over the limit of "
+            f"{self.limit}. Return less data or increase max_bytes."
         )
 
 
@@ -231,7 +228,10 @@ class WorkFailed(LaneRefusal):
         self.text = text
 
     def __str__(self) -> str:
-        return f"{self.call!r} in process lane {self.lane!r} raised {self.kind}, which cannot be sent: see .text"
+        return (
+            f"Call {self.call!r} in process lane {self.lane!r} raised {self.kind}, which cannot be re-raised in this "
+            "process. See .text for the traceback."
+        )
 
 
 class DedicatedThreadsExhausted(OperationalError):
@@ -244,6 +244,6 @@ class DedicatedThreadsExhausted(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"thread {self.thread!r} was not started: the runtime has {self.limit} dedicated threads, its limit; "
-            "end some, or raise LaneSettings.dedicated_threads"
+            f"Cannot start thread {self.thread!r}: the limit is {self.limit} dedicated threads. Stop one or increase "
+            "LaneSettings.dedicated_threads."
         )

@@ -118,7 +118,7 @@ class Lane:
         `LaneMisused` if it could never get a slot.
         """
         if trio.lowlevel.in_trio_run():
-            raise LaneMisused(self.name, "call_from_thread() would block the loop of a Trio program: await run() there")
+            raise LaneMisused(self.name, "call_from_thread() would block the Trio event loop; use await run() instead")
         plan = CallPlan(self._board, name or name_of(fn), kind, queue_timeout, task_timeout, within)
         foreign = self._foreign(plan, 0.0, fn, args)
         del fn, args

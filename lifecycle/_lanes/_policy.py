@@ -118,7 +118,7 @@ def _settings_mistakes(settings: LaneSettings) -> Iterator[str]:
     # The types are checked too: settings often come from a file. Hence `object`.
     capacity: object = settings.capacity
     if not is_integer(capacity, LEAST_CAPACITY, MOST_CAPACITY):
-        yield f"capacity must be a whole number from {LEAST_CAPACITY} to {MOST_CAPACITY}"
+        yield f"capacity must be an integer from {LEAST_CAPACITY} to {MOST_CAPACITY}"
     for name in LANES:
         policy = settings.policy(name)
         if not isinstance(policy, LanePolicy):  # pyright: ignore[reportUnnecessaryIsInstance]
@@ -130,26 +130,26 @@ def _settings_mistakes(settings: LaneSettings) -> Iterator[str]:
             and is_integer(policy.max_concurrency, 1)
             and policy.max_concurrency > settings.capacity
         ):
-            yield f"{name}.max_concurrency must not be above the capacity of all lanes"
+            yield f"{name}.max_concurrency must not exceed the shared capacity"
     reserved: list[object] = [getattr(settings.policy(name), "reserved", None) for name in LANES]
     amounts = [amount for amount in reserved if isinstance(amount, int)]
     if is_integer(capacity, 1) and sum(amounts) > settings.capacity:
         yield "the lanes together must not reserve more than the capacity"
     if settings.headroom is not None and not is_integer(settings.headroom, 1):
-        yield "headroom must be None or a whole number, at least 1"
+        yield "headroom must be None or an integer, at least 1"
     if not is_integer(settings.dedicated_threads, 0):
-        yield "dedicated_threads must be a whole number, at least 0"
+        yield "dedicated_threads must be an integer, at least 0"
 
 
 def _policy_mistakes(name: str, policy: LanePolicy) -> Iterator[str]:
     if not is_integer(policy.max_concurrency, 1, MOST_CAPACITY):
-        yield f"{name}.max_concurrency must be a whole number from 1 to {MOST_CAPACITY}"
+        yield f"{name}.max_concurrency must be an integer from 1 to {MOST_CAPACITY}"
     if not is_integer(policy.max_queue, 1, MOST_QUEUE):
-        yield f"{name}.max_queue must be a whole number from 1 to {MOST_QUEUE}"
+        yield f"{name}.max_queue must be an integer from 1 to {MOST_QUEUE}"
     for field in ("queue_timeout", "task_timeout", "warn_after"):
         if not is_number(seconds := getattr(policy, field), 0, MOST_SECONDS) or seconds == 0:
             yield f"{name}.{field} must be a finite number of seconds above 0"
     if not is_integer(policy.reserved, 0):
-        yield f"{name}.reserved must be a whole number, at least 0"
+        yield f"{name}.reserved must be an integer, at least 0"
     elif is_integer(policy.max_concurrency, 1) and policy.reserved > policy.max_concurrency:
-        yield f"{name}.reserved must not be above its max_concurrency"
+        yield f"{name}.reserved must not exceed max_concurrency"

@@ -250,7 +250,7 @@ class LanePool:
     @staticmethod
     def _wake(ticket: LaneTicket) -> None:
         assert isinstance(ticket, Call)
-        assert ticket.task is not None, "who waits in the queue has a task that waits"
+        assert ticket.task is not None, "every queued call has a waiting task"
         trio.lowlevel.reschedule(ticket.task)
 
     # -- the end

@@ -104,7 +104,7 @@ class ProcessLane:
         plan = CallPlan(self._board, name or name_of(fn), "cpu_bound", queue_timeout, task_timeout, deadline)
         pool = self._pool
         if pool.is_elsewhere():
-            raise LaneMisused(self.name, "a process lane is used in the Trio program that it was made in")
+            raise LaneMisused(self.name, "a process lane can be used only in the Trio run that created it")
         request = pack(self.name, fn, args, self._max_bytes)
         call = make_call(pool, self._board, plan, fn, args)
         del fn, args

@@ -109,4 +109,4 @@ class DedicatedThread(TaskHandle[T]):
             try:
                 self._wake()
             except Exception:
-                _log.exception("the wake-up of dedicated thread %s failed", self.path)
+                _log.exception("the wake callback of dedicated thread %s failed", self.path)

@@ -99,7 +99,7 @@ class Worker:
         while len(found) < size:
             part = await self._replies.receive_some(min(size - len(found), 1 << 20))
             if not part:
-                raise trio.BrokenResourceError("the pipe has ended")
+                raise trio.BrokenResourceError("the worker closed its reply pipe")
             found += part
         return bytes(found)
 
@@ -122,17 +122,17 @@ def pack(lane: str, fn: Callable[..., object], args: tuple[object, ...], limit: 
     module = getattr(fn, "__module__", None)
     qualname = getattr(fn, "__qualname__", None)
     if not isinstance(module, str) or not isinstance(qualname, str) or module == "__main__":
-        raise WorkNotPortable(lane, "what is to be called is no function of an importable module")
+        raise WorkNotPortable(lane, "the callable is not a function in an importable module")
     try:
         found = reduce(getattr, qualname.split("."), cast("object", sys.modules.get(module)))
     except AttributeError:
         found = None
     if found is not fn:
-        raise WorkNotPortable(lane, f"{module}:{qualname} is not the function that was given")
+        raise WorkNotPortable(lane, f"{module}:{qualname} does not resolve to the given function")
     try:
         request = pickle.dumps((module, qualname, pickle.dumps(args, pickle.HIGHEST_PROTOCOL)), pickle.HIGHEST_PROTOCOL)
     except Exception as exc:
         raise WorkNotPortable(lane, f"its arguments cannot be pickled ({type(exc).__name__})") from exc
     if len(request) > limit:
-        raise WorkNotPortable(lane, f"its arguments have {len(request)} bytes and the limit is {limit}")
+        raise WorkNotPortable(lane, f"its arguments are {len(request)} bytes, but the limit is {limit}")
     return request

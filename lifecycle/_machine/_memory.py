@@ -98,13 +98,13 @@ class MemoryPolicy:
 def _whole(value: object, name: str, least: int) -> Iterator[str]:
     # The types are checked too: limits often come from a file. Hence `object`.
     if not is_integer(value):
-        yield f"{name} must be a whole number of bytes, not {type(value).__name__}"
+        yield f"{name} must be an integer number of bytes, not {type(value).__name__}"
     elif value < least:
         yield f"{name} must be at least {least}"
 
 
 def _share(numerator: object, denominator: object) -> Iterator[str]:
     if not (is_integer(numerator) and is_integer(denominator)):
-        yield "a fraction must be given as two whole numbers, numerator and denominator"
+        yield "a fraction must be given as two integers, numerator and denominator"
     elif not 0 < numerator <= denominator:
         yield "a fraction must be more than 0 and at most 1"

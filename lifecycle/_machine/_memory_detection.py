@@ -41,7 +41,7 @@ def detect_memory_limit(*, machine: MachineView | None = None) -> MemoryLimit:
     if physical is not None:
         found.append((physical, "physical"))
     if not found:
-        raise MemoryUndetected(None, "does not say how much memory it has")
+        raise MemoryUndetected(None, "does not report its physical memory")
     size, source = min(found, key=lambda limit: limit[0])  # of equal ones the first: the group says it more exactly
     return MemoryLimit(size, source)
 
@@ -56,7 +56,7 @@ def _cgroup_limits(machine: MachineView) -> Iterator[tuple[int, MemorySource]]:
     try:
         places = cgroup_places(machine, "memory")
     except OSError as exc:
-        raise MemoryUndetected(str(exc.filename or MEMBERSHIP), "exists and cannot be read") from exc
+        raise MemoryUndetected(str(exc.filename or MEMBERSHIP), "exists but cannot be read") from exc
     for directory in places.v2:
         limit = _limit(machine, f"{directory}/memory.max", unlimited="max")
         if limit is not None:
@@ -71,11 +71,11 @@ def _limit(machine: MachineView, path: str, unlimited: str) -> int | None:
     try:
         text = machine.read_file(path)
     except OSError as exc:
-        raise MemoryUndetected(path, "exists and cannot be read") from exc
+        raise MemoryUndetected(path, "exists but cannot be read") from exc
     if text is None or text.strip() == unlimited:
         return None
     if not _is_number(text.strip()) or int(text) < 1:
-        raise MemoryUndetected(path, "does not hold a number of bytes of at least 1")
+        raise MemoryUndetected(path, "does not contain a positive integer")
     return int(text)
 
 

@@ -16,7 +16,7 @@ class MemoryInvalid(ContractViolation):
         self.mistakes = mistakes
 
     def __str__(self) -> str:
-        return f"memory was given with {len(self.mistakes)} mistake(s): " + "; ".join(self.mistakes)
+        return "Invalid memory settings: " + "; ".join(self.mistakes)
 
 
 class MemoryVariableInvalid(OperationalError):
@@ -28,8 +28,8 @@ class MemoryVariableInvalid(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"the environment variable {self.variable} is not a whole number of bytes, at least 1: "
-            "write decimal digits without a unit, or unset it to have the limit detected"
+            f"Environment variable {self.variable} must be a positive integer: bytes, without a unit. Unset it to "
+            "detect the limit automatically."
         )
 
 
@@ -46,8 +46,8 @@ class MemoryUndetected(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"the memory limit of this process is not known: {self.path or 'the machine'} {self.problem}; "
-            f"correct that, or set {MEMORY_VARIABLE} or RuntimeConfig(memory_limit=...)"
+            f"Cannot detect the memory limit: {self.path or 'the machine'} {self.problem}. Set {MEMORY_VARIABLE} or "
+            "RuntimeConfig(memory_limit=...)."
         )
 
 
@@ -62,6 +62,6 @@ class MemoryTooSmall(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"the memory limit of {self.limit} bytes ({self.source}) leaves nothing to manage with a headroom of "
-            f"{self.headroom} bytes: give the process more memory, or its MemoryPolicy less headroom or a larger share"
+            f"The memory limit of {self.limit} bytes ({self.source}) leaves nothing for budgets with a headroom of "
+            f"{self.headroom} bytes. Raise the limit, or use a MemoryPolicy with less headroom or a larger fraction."
         )

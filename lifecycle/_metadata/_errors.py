@@ -19,7 +19,7 @@ class MetadataRequestInvalid(ContractViolation):
         self.mistake = mistake
 
     def __str__(self) -> str:
-        return f"the metadata request for {self.resource!r} cannot be taken: {self.mistake}"
+        return f"Invalid metadata write for {self.resource!r}: {self.mistake}"
 
 
 class GenerationConflict(ContractViolation):
@@ -32,8 +32,8 @@ class GenerationConflict(ContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"generation {self.generation} of {self.resource!r} is taken by other content: "
-            "give every content a generation of its own, submit_next() does so"
+            f"Generation {self.generation} of {self.resource!r} was already submitted with different data. Use a new "
+            "generation, or submit_next()."
         )
 
 
@@ -47,8 +47,8 @@ class GenerationsExhausted(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"{self.resource!r} has used the last generation, {self.last}, and generations do not wrap: "
-            "retire the resource and begin another one"
+            f"Resource {self.resource!r} has reached the maximum generation, {self.last}. Retire it and create a new "
+            "resource."
         )
 
 
@@ -62,7 +62,8 @@ class MetadataClosed(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"metadata writer {self.writer!r} admits nothing more for {self.resource!r}: it is shutting down or retired"
+            f"Metadata writer {self.writer!r} rejected {self.resource!r}: the writer is shutting down or the resource "
+            "is closed"
         )
 
 
@@ -76,8 +77,8 @@ class MetadataQueueFull(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"metadata writer {self.writer!r} has {self.limit} writes pending, its limit: "
-            "wait for a receipt, or raise max_operations"
+            f"Metadata writer {self.writer!r} has reached its limit of {self.limit} pending writes. Wait for a "
+            "receipt or increase max_operations."
         )
 
 
@@ -92,8 +93,8 @@ class MetadataBytesExceeded(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"metadata writer {self.writer!r} would hold {self.requested} bytes and may hold {self.limit}: "
-            "wait for a receipt, or raise max_bytes"
+            f"Metadata writer {self.writer!r} would have {self.requested} bytes pending, over its limit of "
+            f"{self.limit}. Wait for a receipt or increase max_bytes."
         )
 
 
@@ -107,8 +108,8 @@ class MetadataWaitersFull(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"{self.limit} waits for metadata writer {self.writer!r} are open, its limit: "
-            "look at receipt.outcome later, or raise max_waiters"
+            f"Metadata writer {self.writer!r} has reached its limit of {self.limit} waiters. Check receipt.outcome "
+            "later or increase max_waiters."
         )
 
 
@@ -121,7 +122,7 @@ class MetadataDeadlineExceeded(OperationalError):
         self.operation = operation
 
     def __str__(self) -> str:
-        return f"{self.operation} of {self.resource!r} came after its own deadline and did nothing: give it more time"
+        return f"{self.operation}() for {self.resource!r} was called after its deadline and had no effect"
 
 
 class MetadataTargetsFull(OperationalError):
@@ -134,8 +135,8 @@ class MetadataTargetsFull(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"{self.resource!r} would be one more than the {self.capacity} resources that may be known at a time: "
-            "retire those that are done with, or raise the capacity"
+            f"Cannot register metadata resource {self.resource!r}: the limit is {self.capacity} resources. Retire "
+            "unused ones or increase the registry's capacity."
         )
 
 
@@ -148,7 +149,7 @@ class MetadataTargetTaken(OperationalError):
         self.why: ConflictWhy = why
 
     def __str__(self) -> str:
-        return f"{self.resource!r} cannot be read at this target, since {self.why}: retire the one that is done with"
+        return f"Cannot load metadata resource {self.resource!r}: {self.why}. Retire the unused resource first."
 
 
 class MetadataAlreadyRunning(ContractViolation):
@@ -159,7 +160,7 @@ class MetadataAlreadyRunning(ContractViolation):
         self.writer = writer
 
     def __str__(self) -> str:
-        return f"metadata writer {self.writer!r} is already running: call start() or run() only once"
+        return f"Metadata writer {self.writer!r} is already running. Call start() or run() only once."
 
 
 class MetadataFenced(OperationalError):
@@ -172,8 +173,8 @@ class MetadataFenced(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"{self.resource!r} is fenced: whether generation {self.generation} was committed is unknown; "
-            "await clear_fence(), which reads the target again"
+            f"Resource {self.resource!r} is fenced because the outcome of writing generation {self.generation} is "
+            "unknown. Call clear_fence() to check the file."
         )
 
 
@@ -212,10 +213,10 @@ class FenceStands(OperationalError):
         self.found = found
 
     def __str__(self) -> str:
-        holds = "" if self.found is None else f" (it holds generation {self.found})"
+        holds = "" if self.found is None else f" (found generation {self.found})"
         return (
-            f"the fence of {self.resource!r} at generation {self.generation} stays, the target is {self.why}{holds}: "
-            "put the file right, then await clear_fence() again"
+            f"Cannot clear the fence of {self.resource!r} at generation {self.generation}; file status: "
+            f"{self.why}{holds}. Wait for pending writes or repair the file, then call clear_fence() again."
         )
 
 
@@ -230,8 +231,8 @@ class MetadataWriteFailed(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"generation {self.generation} of {self.resource!r} was not written ({self.step}) and the target is as it "
-            "was: mend the cause, then submit it again"
+            f"Failed to write generation {self.generation} of {self.resource!r} ({self.step}). The file is unchanged. "
+            "Fix the cause and submit it again."
         )
 
 
@@ -246,6 +247,6 @@ class MetadataCommitUnknown(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"whether generation {self.generation} of {self.resource!r} is durable is unknown ({self.step}): "
-            "the resource is fenced; await clear_fence(), which reads the target again"
+            f"The outcome of writing generation {self.generation} of {self.resource!r} is unknown ({self.step}), so "
+            "the resource is fenced. Call clear_fence() to check the file."
         )

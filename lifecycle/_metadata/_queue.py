@@ -134,9 +134,9 @@ class MetadataQueue:
 
     def _check(self, request: MetadataWrite) -> None:
         if type(request.data) is not bytes:
-            raise MetadataRequestInvalid(request.resource, "its data must be bytes, which nobody can change")
+            raise MetadataRequestInvalid(request.resource, "data must be bytes, because it is retained without copying")
         if not 0 < request.generation <= LAST_GENERATION:
-            raise MetadataRequestInvalid(request.resource, f"its generation must be from 1 to {LAST_GENERATION}")
+            raise MetadataRequestInvalid(request.resource, f"generation must be from 1 to {LAST_GENERATION}")
 
     def find(self, request: MetadataWrite) -> ResourceState | TargetConflict:
         """The history of the request's resource at the request's target."""
@@ -169,7 +169,7 @@ class MetadataQueue:
         slot = history.in_flight
         if slot is None or generation > slot.generation:
             slot = history.queued
-        assert slot is not None, "what is up to the highest generation is durable or pending"
+        assert slot is not None, "every generation up to the highest is durable or pending"
         if generation == slot.generation and request.data != slot.data:
             raise GenerationConflict(history.resource, generation)
         return MetadataReceipt(generation, slot)

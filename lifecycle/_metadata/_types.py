@@ -69,7 +69,7 @@ def _mistakes(settings: MetadataSettings) -> Iterator[str]:
         if name == "max_waiters" and value is None:
             continue
         if not is_integer(value):
-            yield f"{name} must be a whole number, not {type(value).__name__}"
+            yield f"{name} must be an integer, not {type(value).__name__}"
         elif value < 1:
             yield f"{name} must be at least 1, not {value}"
     mode = values["file_mode"]

@@ -9,4 +9,4 @@ class MetricsUnavailable(OperationalError):
     """Metrics were asked for where the package `prometheus-client` is not installed."""
 
     def __str__(self) -> str:
-        return "metrics need the package prometheus-client, which is not installed: pip install prometheus-client"
+        return "Metrics require prometheus-client. Install it with: pip install prometheus-client"

@@ -95,10 +95,10 @@ def age_in_force(policy: DropStale | CloseSlowConsumer, path: str, most: float |
     age = policy.age
     if age is None:
         if most is None and isinstance(policy, DropStale):
-            raise QueueInvalid(path, "drop_stale needs an age, here or as max_age of the budget")
+            raise QueueInvalid(path, "drop_stale needs an age argument or a budget with max_age")
         return inf if most is None else most
     if not 0 < age < inf:
-        raise QueueInvalid(path, "an age must be a finite number of seconds above 0")
+        raise QueueInvalid(path, "age must be a finite number of seconds above 0")
     if most is not None and age > most:
-        raise QueueInvalid(path, "its age is above the max_age of the budget: lower it, or leave it out")
+        raise QueueInvalid(path, "age exceeds the max_age of the budget; lower it or omit it")
     return age

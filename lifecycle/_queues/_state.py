@@ -92,7 +92,7 @@ class QueueState(Generic[T]):
 
     def _check(self, item: T, nbytes: int) -> None:
         if item is None:
-            raise QueueInvalid(self._leaf.path, "None cannot be queued, it is what recv() returns at the end")
+            raise QueueInvalid(self._leaf.path, "None cannot be queued, because recv() returns it for a closed queue")
         if nbytes < 0:
             raise AmountInvalid(self._leaf.path)
 

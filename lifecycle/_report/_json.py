@@ -40,7 +40,7 @@ def report_from_json(text: str | bytes) -> ShutdownReport:
     try:
         data = json.loads(text)
     except (ValueError, RecursionError) as exc:
-        raise ReportMalformed("the text is not JSON that can be read") from exc
+        raise ReportMalformed("the text is not valid JSON") from exc
     return _from_data(data)
 
 
@@ -142,18 +142,18 @@ class _Fields:
         return key in self._data
 
     def text(self, key: str) -> str:
-        return self._typed(key, self._data.get(key), str, "a text")
+        return self._typed(key, self._data.get(key), str, "a string")
 
     def text_or_none(self, key: str) -> str | None:
         return None if self._data.get(key) is None else self.text(key)
 
     def texts(self, key: str) -> tuple[str, ...]:
-        return tuple(self._typed(key, item, str, "a list of texts") for item in self.items(key))
+        return tuple(self._typed(key, item, str, "a list of strings") for item in self.items(key))
 
     def count(self, key: str) -> int:
-        value = self._typed(key, self._data.get(key), int, "a whole number")
+        value = self._typed(key, self._data.get(key), int, "an integer")
         if value < 0:
-            raise self._wrong(key, "a number that is not negative")
+            raise self._wrong(key, "a non-negative number")
         return value
 
     def number(self, key: str) -> float:

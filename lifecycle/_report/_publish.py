@@ -41,10 +41,10 @@ def publish(report: ShutdownReport, sink: Callable[[ShutdownReport], None] | Non
 def say_still_running(runtime: str, paths: list[str], late: float) -> None:
     """Say again that the runtime has not ended, `late` seconds after its end."""
     _log.critical(
-        "runtime %s should have ended %.0f s ago and waits for %s",
+        "runtime %s is %.0f s past its shutdown deadline and still waiting for %s",
         runtime,
         late,
-        ", ".join(paths) or "the end of its tasks",
+        ", ".join(paths) or "its tasks to finish",
         extra={"runtime": runtime, "late": late, "still_running": paths},
     )
 

@@ -22,13 +22,13 @@ MAX_FRAMES = 40
 
 def render_report(report: ShutdownReport, max_lines: int) -> str:
     """The verdict, what was still running and where, then the tree, in about `max_lines` lines at most."""
-    lines = [_verdict(report), f"  in all: {_counts(report.totals())}"]
+    lines = [_verdict(report), f"  total: {_counts(report.totals())}"]
     lines += [f"  note: {_clean(note)}" for note in report.annotations]
     # What was still running is what people look for: it gets up to three quarters of the room.
     running = itertools.chain(_remaining_lines(report), _blocking_lines(report))
-    lines += _bounded(running, max(8, max_lines * 3 // 4), "of what was still running")
+    lines += _bounded(running, max(8, max_lines * 3 // 4), "running tasks")
     lines.append("")
-    lines += _bounded(_tree_lines(report, max_lines), max(8, max_lines - len(lines)), "of the tree")
+    lines += _bounded(_tree_lines(report, max_lines), max(8, max_lines - len(lines)), "components")
     return "\n".join(lines)
 
 
@@ -72,7 +72,7 @@ def _task_lines(task: RemainingTask) -> Iterator[str]:
 def _stack_lines(stack: tuple[str, ...]) -> Iterator[str]:
     hidden = len(stack) - MAX_FRAMES
     if hidden > 0:
-        yield f"      ({hidden} outer frames left out)"
+        yield f"      ({hidden} outer frames omitted)"
     for frame in stack[-MAX_FRAMES:]:
         yield f"      {_clean(frame)}"
 
@@ -139,7 +139,7 @@ def _bounded(lines: Iterator[str], most: int, of_what: str) -> list[str]:
     kept: list[str] = []
     for line in lines:
         if len(kept) == most:
-            return [*kept, f"(more {of_what} is left out here; the JSON has it)"]
+            return [*kept, f"(more {of_what} omitted; see the JSON report)"]
         kept.append(line)
     return kept
 

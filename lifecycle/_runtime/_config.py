@@ -166,7 +166,7 @@ def _memory_mistakes(limit: object, policy: object, detect: object) -> Iterator[
 
 def _count_mistakes(field: str, count: object, least: int) -> Iterator[str]:
     if not is_integer(count):
-        yield f"{field} must be a whole number, not {_kind(count)}"
+        yield f"{field} must be an integer, not {_kind(count)}"
     elif count < least:
         yield f"{field} must be at least {least}, not {count}"
 
@@ -178,9 +178,9 @@ def _seconds_mistakes(field: str, seconds: object) -> Iterator[str]:
 
 def _overrun_status_mistakes(status: object) -> Iterator[str]:
     if not is_integer(status):
-        yield f"overrun_status must be a whole number, not {_kind(status)}"
+        yield f"overrun_status must be an integer, not {_kind(status)}"
     elif not 1 <= status <= 255:
-        yield f"overrun_status must be from 1 to 255, not {status} (0 would tell the system that all went well)"
+        yield f"overrun_status must be from 1 to 255, not {status} (0 means success)"
 
 
 def _kind(value: object) -> str:

@@ -37,13 +37,13 @@ class ServiceContext:
 
     def __init__(self, group: TaskGroup, runtime: RuntimeHandle, /) -> None:
         if not isinstance(group, TaskGroup):  # pyright: ignore[reportUnnecessaryIsInstance]
-            raise TypeError("a ServiceContext is made by the runtime or by component(), not by hand")
+            raise TypeError("ServiceContext cannot be constructed directly; use context.component()")
         self._group = group
         self._runtime = runtime
         self._lanes: LaneSet | None = None
 
     def __reduce__(self) -> NoReturn:
-        raise TypeError("a ServiceContext is one place in one tree: it cannot be copied or pickled, pass it on")
+        raise TypeError("ServiceContext cannot be copied or pickled; pass the object itself")
 
     def __repr__(self) -> str:
         return f"<ServiceContext {self.path} {self._group.state}>"

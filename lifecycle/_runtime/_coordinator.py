@@ -178,7 +178,7 @@ class RuntimeCoordinator:
         first = self.tree.deadline.freeze(trio.current_time(), given, reason)
         if first:
             _log.info(
-                "runtime %s: shutdown requested (%s), to end within %.3g s",
+                "runtime %s: shutdown requested (%s), timeout %.3g s",
                 self.config.name,
                 reason,
                 given,
@@ -224,7 +224,7 @@ class RuntimeCoordinator:
         self.shutdown_after_delay("signal", elapsed=0.0 if self._watchdog is None else self._watchdog.since_signal())
 
     def _end_by_signal(self) -> None:
-        _log.warning("runtime %s: a further signal, everything ends now", self.config.name, extra=place("/"))
+        _log.warning("runtime %s: second signal, forcing shutdown", self.config.name, extra=place("/"))
         self.request_shutdown("signal")
         self.tree.deadline.expire(trio.current_time())
 
@@ -304,13 +304,13 @@ class RuntimeCoordinator:
         try:
             leaving.report = self.report  # type: ignore[attr-defined]
         except Exception:
-            _log.debug("%s takes no attribute: the report is in the log only", type(leaving).__name__)
+            _log.debug("cannot attach the shutdown report to %s; see the log", type(leaving).__name__)
         return leaving
 
     def _grouped(self, errors: list[BaseException]) -> BaseException:
         group = BaseExceptionGroup(f"unhandled failures in runtime {self.config.name!r}", [*errors, *self._failures])
         if self._failed > len(self._failures):
-            group.add_note(f"and {self._failed - len(self._failures)} more failures of tasks, which are in the log")
+            group.add_note(f"and {self._failed - len(self._failures)} more task failures; see the log")
         return group
 
     # -- the way to the end
@@ -381,7 +381,7 @@ class RuntimeCoordinator:
                 waited_for = [task.path for task in now.still_running()[:8]]
                 waited_for += [f"{call.name} in lane {call.lane}" for call in now.blocking[:8]]
                 say_still_running(self.config.name, waited_for, trio.current_time() - end)
-        late = f"everything had ended {trio.current_time() - end:.3f} s after the deadline"
+        late = f"all tasks finished {trio.current_time() - end:.3f} s after the deadline"
         _log.warning("runtime %s: %s", self.config.name, late)
         self.report = attrs.evolve(report, annotations=(*report.annotations, late))
 
@@ -433,5 +433,5 @@ class RuntimeCoordinator:
         if self.tree.interrupted_errors:
             notes.append(f"tasks cancelled while handling an exception (see the log): {self.tree.interrupted_errors}")
         if self.tree.closed_component_requests:
-            notes.append(f"{self.tree.closed_component_requests} components were asked of parents that were closed")
+            notes.append(f"{self.tree.closed_component_requests} components were requested from closed parents")
         return notes

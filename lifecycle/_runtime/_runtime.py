@@ -66,7 +66,7 @@ class Runtime:
         async def program() -> ShutdownReport:
             async with conductor.opened() as context:
                 await main(context, *args)
-            assert conductor.report is not None, "the block ends with the report"
+            assert conductor.report is not None, "leaving the block produces the report"
             return conductor.report
 
         return trio.run(program, clock=self._clock)

@@ -23,7 +23,7 @@ class BoundedCatchUp:
 
     def __attrs_post_init__(self) -> None:
         if not is_integer(self.runs, 1, MOST_PENDING):
-            raise InvalidSchedule("bounded_catch_up", f"runs must be a whole number from 1 to {MOST_PENDING}")
+            raise InvalidSchedule("bounded_catch_up", f"runs must be an integer from 1 to {MOST_PENDING}")
 
 
 def bounded_catch_up(runs: int) -> BoundedCatchUp:
@@ -107,7 +107,7 @@ class Backlog:
 
     def ended(self) -> None:
         """A run has ended, or could not be started: its slot is free."""
-        assert self.active > 0, "a slot was given back twice"
+        assert self.active > 0, "a slot was released twice"
         self.active -= 1
 
     def drop_pending(self) -> None:
@@ -136,7 +136,7 @@ class Backlog:
 def check_limits(slots: object, missed: object) -> None:
     """Raise `InvalidSchedule` unless a `Backlog` can be made of these."""
     if not is_integer(slots, 1, MOST_PENDING):
-        raise InvalidSchedule("schedule", f"max_active must be a whole number from 1 to {MOST_PENDING}")
+        raise InvalidSchedule("schedule", f"max_active must be an integer from 1 to {MOST_PENDING}")
     if not isinstance(missed, BoundedCatchUp) and missed not in ("skip", "coalesce_latest"):
         raise InvalidSchedule("schedule", "missed must be 'skip', 'coalesce_latest' or bounded_catch_up(n)")
 

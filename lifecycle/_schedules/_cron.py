@@ -72,7 +72,7 @@ class Cron:
             raise InvalidSchedule("Cron", "jitter must be a finite number of seconds, at least 0")
         object.__setattr__(self, "_tz", _zone(self.zone))
         if next(_matches(self.expression, datetime(2000, 1, 1)), None) is None:
-            raise InvalidSchedule("Cron", "the expression matches no time at all")
+            raise InvalidSchedule("Cron", "the expression never matches")
         time_of_day = self.expression.split()[-5:-3]  # minute and hour
         object.__setattr__(self, "_fixed", not any(field.startswith("*") for field in time_of_day))
         if self.jitter > 1 and self.jitter > (interval := _shortest_interval(self.expression)):
@@ -152,7 +152,7 @@ def _zone(zone: object) -> tzinfo:
     try:
         return ZoneInfo(str(zone))
     except (ZoneInfoNotFoundError, ValueError, OSError) as exc:
-        mistake = "zone is no time zone that is known here: use a name like Europe/Berlin, or pip install tzdata"
+        mistake = "unknown time zone. Use a case-sensitive name such as UTC or Europe/Berlin, or pip install tzdata"
         raise InvalidSchedule("Cron", mistake) from exc
 
 
@@ -168,7 +168,7 @@ def _matches(expression: object, since: datetime) -> Iterator[datetime]:
         return CronSim(expression, since)
     except CronSimError as exc:
         # What is wrong is one of a few fixed texts: the name of a field, or that their number is not 5 or 6.
-        raise InvalidSchedule("Cron", f"the expression was not understood: {str(exc).lower()}") from exc
+        raise InvalidSchedule("Cron", f"cannot parse the expression: {str(exc).lower()}") from exc
 
 
 def _shortest_interval(expression: str) -> float:

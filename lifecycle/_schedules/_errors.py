@@ -15,7 +15,7 @@ class InvalidSchedule(ContractViolation):
         self.mistake = mistake
 
     def __str__(self) -> str:
-        return f"this {self.what} cannot work: {self.mistake}"
+        return f"Invalid {self.what}: {self.mistake}"
 
 
 class ScheduleInUse(ContractViolation):
@@ -26,9 +26,7 @@ class ScheduleInUse(ContractViolation):
         self.schedule = schedule
 
     def __str__(self) -> str:
-        return (
-            f"schedule {self.schedule!r} is running already: one object has one driver, make another for a second one"
-        )
+        return f"Schedule {self.schedule!r} is already running. Create another Schedule to run the job twice."
 
 
 class ScheduleNotRunning(OperationalError):
@@ -40,7 +38,10 @@ class ScheduleNotRunning(OperationalError):
         self.state = state
 
     def __str__(self) -> str:
-        return f"schedule {self.schedule!r} is {self.state} and starts no run: it must be driven by run() or a registry"
+        return (
+            f"Schedule {self.schedule!r} is {self.state} and cannot start a run. Start it with run() or "
+            "Schedules.add()."
+        )
 
 
 class SchedulesActive(OperationalError):
@@ -58,8 +59,8 @@ class SchedulesActive(OperationalError):
     def __str__(self) -> str:
         names = ", ".join(map(repr, self.active)) + (", ..." if self.count > len(self.active) else "")
         return (
-            f"{self.count} schedule(s) of {self.group!r} have not ended ({names}): nothing was cleared; "
-            "remove() them singly, or wait until they have ended"
+            f"Cannot clear the schedules of {self.group!r}: {self.count} still active ({names}). Call remove() for "
+            "each, or wait until they stop."
         )
 
 
@@ -73,8 +74,8 @@ class TooManySchedules(OperationalError):
 
     def __str__(self) -> str:
         return (
-            f"the registry of {self.group!r} holds {self.capacity} schedules, which is its capacity: "
-            "remove() some, clear those that have ended, or give it a larger one"
+            f"The registry of {self.group!r} is full at {self.capacity} schedules. Call remove() or "
+            "clear_completed(), or increase its capacity."
         )
 
 
@@ -82,4 +83,4 @@ class CronUnavailable(OperationalError):
     """A `Cron` was made where the package that reads its expressions is not installed."""
 
     def __str__(self) -> str:
-        return "Cron needs the package cronsim, which is not installed: pip install cronsim tzdata"
+        return "Cron requires cronsim. Install it with: pip install cronsim tzdata"

@@ -315,7 +315,7 @@ class Schedule:
     def _now(self) -> Now:
         wall = self._wall_clock()
         if wall.tzinfo is None:
-            raise InvalidSchedule("schedule", "wall_clock must give times with a zone, as datetime.now(UTC) does")
+            raise InvalidSchedule("schedule", "wall_clock must return timezone-aware values, like datetime.now(UTC)")
         now = Now(trio.current_time(), wall.timestamp())
         previous, self._wall_offset = self._wall_offset, now.wall - now.time
         jump = 0.0 if previous is None else self._wall_offset - previous
@@ -330,7 +330,7 @@ def _check_name_and_job(name: object, job: object) -> None:
     if not isinstance(name, str) or not name.strip():
         raise InvalidSchedule("schedule", "name must be a string that is not blank")
     if not callable(job):
-        raise InvalidSchedule("schedule", "job must be a function that returns something to await")
+        raise InvalidSchedule("schedule", "job must be a function that returns an awaitable")
 
 
 def _task_name(run: ScheduledRun) -> str:

@@ -44,9 +44,7 @@ class ScheduleSettings:
             raise InvalidSchedule("schedule", "trigger must be a FixedDelay, a FixedRate or a Cron")
         check_limits(self.max_active, self.missed)
         if not trigger.on_grid and (self.max_active != 1 or self.missed != "skip"):
-            mistake = (
-                "a FixedDelay runs one at a time and misses nothing: leave max_active and missed, or use FixedRate"
-            )
+            mistake = "FixedDelay runs never overlap or miss ticks; omit max_active and missed, or use FixedRate"
             raise InvalidSchedule("schedule", mistake)
         if self.max_run_time is not None and not (is_number(self.max_run_time, 0) and self.max_run_time > 0):
             raise InvalidSchedule("schedule", "max_run_time must be a finite number of seconds above 0, or None")

@@ -123,9 +123,7 @@ class FixedRate:
     def __attrs_post_init__(self) -> None:
         _check_times(self)
         if self.jitter > self.period:
-            raise InvalidSchedule(
-                self.__class__.__name__, "jitter must not be longer than period, ticks keep their order"
-            )
+            raise InvalidSchedule(self.__class__.__name__, "jitter must not exceed period")
 
     def look(self, last: TriggerState, now: Now, name: str, active: int) -> TriggerResult:
         """See `TriggerResult`."""

@@ -126,7 +126,7 @@ class CriticalFailures:
         dropped: `pending` is what counts. Close it to end it. Raises `ContractViolation` for a capacity under 1 and
         `SubscribersExhausted` beyond 64 open channels."""
         if capacity < 1:
-            raise ContractViolation(f"a channel of critical failures needs room for 1 at least, not {capacity}")
+            raise ContractViolation(f"Subscription capacity must be at least 1 (got {capacity})")
         for subscriber in tuple(self._subscribers):
             if not subscriber.statistics().open_receive_channels:
                 del self._subscribers[subscriber]

@@ -19,8 +19,8 @@ class TransitionRefused(OperationalError):
     def __str__(self) -> str:
         what = f"{self.call}() was refused: the service is {self.state}"
         if self.state == "starting":
-            return f"{what}, call mark_ready() first"
-        return f"{what} and does not come back from there: leave off, and let it end"
+            return f"{what}; call mark_ready() first"
+        return f"{what}, which is irreversible"
 
 
 class ServiceStarted(ContractViolation):
@@ -31,7 +31,7 @@ class ServiceStarted(ContractViolation):
         self.component = component
 
     def __str__(self) -> str:
-        return f"the service lifecycle was started at {self.component!r} and starts once: name all servers there"
+        return f"The service lifecycle was already started at {self.component!r}. Pass all servers to one start() call."
 
 
 class ServiceObserverRefused(ContractViolation):
@@ -43,8 +43,8 @@ class ServiceObserverRefused(ContractViolation):
         self.taken = taken
 
     def __str__(self) -> str:
-        why = "has an observer already" if self.taken else f"is {self.state} already"
-        return f"the service {why}: attach one observer, before mark_ready()"
+        why = "already has an observer" if self.taken else f"is already {self.state}"
+        return f"The service {why}. Call observe() once, before mark_ready()."
 
 
 class DependenciesExhausted(OperationalError):
@@ -55,7 +55,7 @@ class DependenciesExhausted(OperationalError):
         self.limit = limit
 
     def __str__(self) -> str:
-        return f"{self.limit} dependencies are degraded and no more are kept: name few of them, such as one per store"
+        return f"Too many degraded dependencies (limit {self.limit}). Use fewer names, such as one per store."
 
 
 class MonitorMisplaced(ContractViolation):
@@ -67,8 +67,8 @@ class MonitorMisplaced(ContractViolation):
 
     def __str__(self) -> str:
         return (
-            f"group {self.group!r} has critical tasks and would have their monitor: a failure poisons the group, so "
-            "spawn the monitor in another one, such as context.component('monitor')"
+            f"A monitor cannot share group {self.group!r} with its critical tasks, because their failure poisons the "
+            "group. Use another group, such as context.component('monitor').group."
         )
 
 
@@ -80,4 +80,4 @@ class SubscribersExhausted(OperationalError):
         self.limit = limit
 
     def __str__(self) -> str:
-        return f"{self.limit} receivers of critical failures are open and no more are kept: close those not needed"
+        return f"Too many subscribers to critical failures (limit {self.limit}). Close unused channels."

@@ -223,7 +223,7 @@ class ServiceLifecycle:
                     try:
                         self._observer(transition)
                     except Exception:
-                        _log.exception("the observer of the service failed at %s", transition.next)
+                        _log.exception("the service observer failed on the transition to %s", transition.next)
         finally:
             self._held = False
 
@@ -243,7 +243,7 @@ class ServiceLifecycle:
                 self._freeze(reason, inf if within is None else self._clock() + max(0.0, within))
             else:
                 self._request_of(self._runtime, reason, within)
-        assert self._request is not None, "the runtime's deadline tells of it"
+        assert self._request is not None, "set by the runtime's deadline callback"
         return self._request
 
     def shutdown_after_delay_(self, reason: str) -> None:

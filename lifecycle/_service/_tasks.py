@@ -124,7 +124,7 @@ class ServiceTasks:
                 await stopping.wait()
             late = trio.current_time() - due
             if late > STALL:
-                _log.warning("the event loop stood still for %.1f s: run code that blocks in a lane", late)
+                _log.warning("the event loop was blocked for %.1f s; run blocking code in a lane", late)
         polls = 0
         while not self._alone():
             self._progress()

@@ -144,4 +144,4 @@ class ShutdownDeadline:
 
 def _refuse_nan(*times: float) -> None:
     if any(isnan(time) for time in times):
-        raise ContractViolation("a shutdown deadline was given a time that is not a number (nan)")
+        raise ContractViolation("Invalid shutdown deadline: not a number (nan)")

@@ -165,7 +165,7 @@ class Operation:
     def __init__(self, deadline: float = inf, kind: TaskKind = "operation") -> None:
         """`deadline` is a time on Trio's clock (`trio.current_time() + seconds`)."""
         if isnan(deadline):
-            raise ContractViolation("an operation was given a deadline that is not a number (nan)")
+            raise ContractViolation("Invalid operation deadline: not a number (nan)")
         self._state = _State(deadline)
         self.kind: TaskKind = kind
 
