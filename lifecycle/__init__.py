@@ -1,4 +1,9 @@
-"""How work is owned, bounded and ended: the runtime, its tree of task groups, the one deadline, the report."""
+"""Task ownership, resource limits and graceful shutdown for Trio services.
+
+A `Runtime` owns a tree of task groups that stop within one deadline and produce a `ShutdownReport`. Each component gets
+a `ServiceContext`, which provides budgets, lanes (thread and process pools), schedules and diagnostics. This is
+Tenure's lowest layer: it imports none of the other packages and can be used without actors.
+"""
 
 from __future__ import annotations
 

@@ -1,26 +1,26 @@
-"""The errors of this package, in two families that never mix.
+"""Base exception classes, and errors raised by the runtime and task groups.
 
-A `ContractViolation` is a mistake in the calling program: correct the call, retrying cannot help. An `OperationalError`
-is a state of the running system that a correct program meets. Texts name fields and rules, never the value of a string.
+A `ContractViolation` is a programming error. An `OperationalError` is a condition that a correct program can encounter.
+No class is both. Validation messages name fields and rules but omit string values, which could be secrets.
 """
 
 from __future__ import annotations
 
 
 class LifecycleError(Exception):
-    """Root of all errors that this package raises."""
+    """Base class for all errors raised by this package."""
 
 
 class ContractViolation(LifecycleError):
-    """The caller broke a rule of the interface; the same call will always fail."""
+    """A programming error: the caller misused the API, and retrying cannot succeed."""
 
 
 class OperationalError(LifecycleError):
-    """The system is in a state in which the call cannot succeed."""
+    """A run-time condition, such as overload or shutdown, prevented the call from succeeding."""
 
 
 class ConfigInvalid(ContractViolation):
-    """A configuration was refused. `mistakes` holds every one of them, each a sentence that names its field."""
+    """A configuration is invalid. `mistakes` lists every problem, each naming its field."""
 
     def __init__(self, mistakes: tuple[str, ...]) -> None:
         super().__init__(mistakes)
@@ -31,7 +31,7 @@ class ConfigInvalid(ContractViolation):
 
 
 class AlreadyInTrio(ContractViolation):
-    """`Runtime.run` was called inside a running Trio program, which it would have to block."""
+    """`Runtime.run` was called from a thread that is already running Trio."""
 
     def __str__(self) -> str:
         return "Cannot call Runtime.run() while Trio is running in this thread. Use open_runtime() instead."
@@ -49,7 +49,7 @@ class AlreadyRun(ContractViolation):
 
 
 class SignalsUnavailable(ContractViolation):
-    """A runtime was to take signals where the interpreter does not deliver them. `runtime` is its name."""
+    """The runtime named `runtime` tried to handle signals outside the main thread."""
 
     def __init__(self, runtime: str) -> None:
         super().__init__(runtime)
@@ -63,7 +63,7 @@ class SignalsUnavailable(ContractViolation):
 
 
 class NameBlank(ContractViolation):
-    """A component was asked for under a blank name. `parent` is the path of the component it was asked of."""
+    """A component name is blank. `parent` is the path of the parent component."""
 
     def __init__(self, parent: str) -> None:
         super().__init__(parent)
@@ -74,7 +74,7 @@ class NameBlank(ContractViolation):
 
 
 class GroupClosed(OperationalError):
-    """A task group takes no more work. `group` is its path, `state` the state that closed its gate."""
+    """A task group no longer accepts tasks. `group` is its path and `state` its state."""
 
     def __init__(self, group: str, state: str) -> None:
         super().__init__(group, state)
@@ -86,7 +86,7 @@ class GroupClosed(OperationalError):
 
 
 class GroupPoisoned(OperationalError):
-    """A task group takes no more work since one of its tasks failed. `cause` is what that task raised."""
+    """A task group no longer accepts tasks because one of its tasks raised the exception `cause`."""
 
     def __init__(self, group: str, cause: BaseException | None) -> None:
         super().__init__(group, cause)
@@ -102,7 +102,7 @@ class GroupPoisoned(OperationalError):
 
 
 class TaskDidNotComplete(OperationalError):
-    """A task that somebody joined was cancelled before it returned. `task` is its path, `outcome` how it ended."""
+    """A joined task was cancelled before it returned. `task` is its path and `outcome` its outcome."""
 
     def __init__(self, task: str, outcome: str) -> None:
         super().__init__(task, outcome)
@@ -114,7 +114,10 @@ class TaskDidNotComplete(OperationalError):
 
 
 class OperationClosed(OperationalError):
-    """An operation takes no more tasks. `kind` is its label, `why` is "closed", "cancelled" or "past its deadline"."""
+    """An operation no longer accepts tasks.
+
+    `kind` is its label; `why` is "closed", "cancelled" or "past its deadline".
+    """
 
     def __init__(self, kind: str, why: str) -> None:
         super().__init__(kind, why)
@@ -126,7 +129,7 @@ class OperationClosed(OperationalError):
 
 
 class OperationBound(ContractViolation):
-    """An operation was used with a second group. `kind` is its label; `owner` and `group` are the paths of the two."""
+    """An operation that belongs to group `owner` was used with `group`. `kind` is its label."""
 
     def __init__(self, kind: str, owner: str, group: str) -> None:
         super().__init__(kind, owner, group)
@@ -171,7 +174,7 @@ class FormatTooNew(OperationalError):
 
 
 class ReportMalformed(OperationalError):
-    """A text given to `ShutdownReport.from_json` is not a report. `problem` says where it differs."""
+    """The input to `ShutdownReport.from_json` is not a valid report. `problem` gives the details."""
 
     def __init__(self, problem: str) -> None:
         super().__init__(problem)

@@ -1,4 +1,4 @@
-"""Budgets: limits in a tree, for what work may hold at a time and be admitted over time."""
+"""The public budget API: limits on concurrency, bytes and rate."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ NO_RESERVE = Reserve()
 
 @final
 class Budget:
-    """A limit in a tree of limits. Whatever is reserved here is reserved in all budgets above too, or nowhere.
+    """A node in a tree of resource limits.
 
-    `Budget.root` makes a tree; everything in it belongs to the thread that runs Trio. A budget lives as long as its
-    tree; for what comes and goes, use `key`.
+    A reservation is charged atomically to this budget and all its ancestors. Create a tree with `Budget.root` and use
+    it only in the Trio thread. A child lives as long as its tree; use `key` for a budget that can be removed.
     """
 
     __slots__ = ("chain_",)
@@ -52,8 +52,11 @@ class Budget:
         clock: Callable[[], float] = trio.current_time,
         key_capacity: int = 4096,
     ) -> Budget:
-        """A new tree. `clock` gives seconds for rates and ages; `key_capacity` bounds the keys that are registered at a
-        time. For the limits see `child`."""
+        """Create the root of a new budget tree.
+
+        `clock` returns the time in seconds for rates and ages. `key_capacity` is the maximum number of registered keys.
+        See `child` for the limits.
+        """
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         name = name.strip()
         check_name(name, name)
@@ -70,12 +73,13 @@ class Budget:
         control_reserve: Reserve = NO_RESERVE,
         max_age: float | None = None,
     ) -> Budget:
-        """A budget below this one, for the life of the tree.
+        """Create a child budget that lives as long as the tree.
 
-        `count` and `bytes` limit what is held at a time, `rate` what is admitted over time, `control_reserve` is the
-        part of each that only control work may use, `max_age` (seconds) is for queues whose policy looks at age. None:
-        those above hold, and no limit may be above theirs. Raises `BudgetInvalid`, and `BudgetClosed` below a closed
-        key.
+        `count` and `bytes` limit current usage, and `rate` limits admissions over time. `control_reserve` sets part of
+        each aside for control work. `max_age`, in seconds, applies to queues with an age-based policy. A limit of None
+        is inherited, and no limit may exceed an ancestor's.
+
+        Raises `BudgetInvalid`, or `BudgetClosed` under a closed key.
         """
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         node = self._new_node(name, limits, 0)
@@ -94,8 +98,10 @@ class Budget:
         control_reserve: Reserve = NO_RESERVE,
         max_age: float | None = None,
     ) -> BudgetKey:
-        """Register a budget that can be closed and retired, for a tenant or a connection. The limits are as for
-        `child`. Raises also `BudgetKeyInUse` and `BudgetKeysExhausted`."""
+        """Register a removable child budget, for example for a tenant or connection.
+
+        Arguments and errors are those of `child`. Also raises `BudgetKeyInUse` and `BudgetKeysExhausted`.
+        """
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         tree = self._node.tree
         node = self._new_node(name, limits, tree.generation + 1)
@@ -120,7 +126,7 @@ class Budget:
             raise BudgetClosed(path, found[0].path)
         return BudgetNode(parent.tree, parent, name, limits, generation)
 
-    # -- what it is
+    # -- inspection
 
     def __repr__(self) -> str:
         return f"<Budget {self.path!r}>"
@@ -131,32 +137,31 @@ class Budget:
 
     @property
     def name(self) -> str:
-        """Its name among its siblings."""
+        """The name, unique among siblings."""
         return self._node.name
 
     @property
     def path(self) -> str:
-        """The names from the root to it, joined by slashes."""
+        """The slash-separated path from the root budget."""
         return self._node.path
 
     @property
     def parent(self) -> Budget | None:
-        """The budget above; None for the root."""
+        """The parent budget, or None for the root."""
         return None if self._node.parent is None else Budget(self._node.parent)
 
     @property
     def limits(self) -> BudgetLimits:
-        """The limits that it was given."""
+        """The limits configured on this budget."""
         return self._node.limits
 
     @property
     def limits_in_force(self) -> BudgetLimits:
-        """The limits that hold: where it was given none, those of the nearest budget above that was. The reserve is its
-        own."""
+        """The effective limits, including inherited ones. The control reserve is never inherited."""
         return self._node.in_force
 
     def snapshot(self) -> BudgetSnapshot:
-        """What is held here and what was counted. Sync."""
+        """Return the current usage and counters."""
         node = self._node
         node.tree.collect()
         return BudgetSnapshot(
@@ -180,21 +185,24 @@ class Budget:
         )
 
     def walk(self) -> Iterator[Budget]:
-        """This budget and all below it, each before those below it."""
+        """Yield this budget and its descendants, parents first."""
         todo = [self._node]
         while todo:
             node = todo.pop()
             yield Budget(node)
             todo.extend(reversed(node.children.values()))
 
-    # -- taking
+    # -- reservation
 
     @trio.lowlevel.enable_ki_protection
     def reserve(self, bytes: int = 0, *, count: int = 1, control: bool = False) -> Permit:
-        """Take a share here and in all budgets above, or raise `BudgetExhausted` or `BudgetClosed` and take nothing.
+        """Reserve `count` units and `bytes` from this budget and its ancestors without waiting.
 
-        `control` work may use what is reserved for it. Sync, no checkpoint; it takes what is free now, whoever waits
-        for more than that. Raises `AmountInvalid` for a count below 1 or bytes below 0.
+        With `control`, the request may use the control reserve. Free capacity is granted even if larger requests are
+        waiting.
+
+        Raises `BudgetExhausted`, `BudgetClosed`, or `AmountInvalid` if `count` is below 1 or `bytes` is negative. A
+        failed call reserves nothing.
         """
         if count > 0 <= bytes and not control:
             chain = self.chain_
@@ -214,7 +222,7 @@ class Budget:
 
     @trio.lowlevel.enable_ki_protection
     def try_reserve(self, bytes: int = 0, *, count: int = 1, control: bool = False) -> Permit | None:
-        """`reserve` that returns None where that raises for want of room."""
+        """Reserve like `reserve`, but return None if the budget is exhausted or closed."""
         result = self._reserve(bytes, count, control)
         return result if isinstance(result, Permit) else None
 
@@ -231,12 +239,14 @@ class Budget:
 
     @trio.lowlevel.enable_ki_protection
     async def acquire(self, bytes: int = 0, *, count: int = 1, control: bool = False, deadline: float = inf) -> Permit:
-        """Take a share, waiting for it: first come, first served among all that wait on this tree, data and control
-        apart.
+        """Wait for capacity and rate tokens, then return a permit.
 
-        Waits for capacity and for rate. Raises at once what will never fit (`BudgetExhausted`), `BudgetClosed`, and
-        `WaitExpired` when `deadline` (on Trio's clock) has come, even if there is room. Always a cancel point, before
-        anything is taken and never after; it suspends only to wait.
+        Waiters are served in FIFO order across the tree, with separate queues for data and control work.
+
+        Raises `BudgetExhausted` immediately if the request can never fit, `BudgetClosed` under a closed key, and
+        `WaitExpired` once `deadline` (on Trio's clock) has passed, even if capacity is free.
+
+        Always checks for cancellation, but yields only if it must wait. A cancelled call reserves nothing.
         """
         await checkpoint_if_cancelled()
         self._check(bytes, count)
@@ -253,7 +263,7 @@ class Budget:
     # -- for mailboxes
 
     def offer_(self, nbytes: int, control: bool, instead_of: Sequence[Permit] = ()) -> Permit | BudgetRefusal:
-        """Reserve one, as though the permits `instead_of` (all of this budget) were released. They are, if it fits."""
+        """Reserve one unit, replacing this budget's permits in `instead_of`. They are released only on success."""
         node = self._node
         node.tree.collect()
         for permit in instead_of:
@@ -272,7 +282,7 @@ class Budget:
         return Permit(self.chain_, 1, nbytes, control)
 
     def fits_(self, nbytes: int, instead_of: Sequence[Permit]) -> bool:
-        """Whether `offer_` would succeed, for data work."""
+        """Return whether `offer_` would succeed for data work."""
         for permit in instead_of:
             give_back(self.chain_, permit.count_, permit.bytes_, permit.control_)
         found = obstacle(self.chain_, 1, nbytes, control=False)
@@ -281,7 +291,7 @@ class Budget:
         return found is None
 
     def permanent_error_(self, nbytes: int) -> BudgetRefusal | None:
-        """Why to wait for one would be in vain, for data work."""
+        """Return the error for a data permit of `nbytes` that can never be granted, or None if waiting can succeed."""
         found = closed_node(self.chain_) or impossible(self.chain_, 1, nbytes, control=False)
         return None if found is None else refusal(self._node, found, 1, nbytes, control=False, policy="wait")
 
@@ -292,18 +302,20 @@ class Budget:
         on_failed: Callable[[BudgetRefusal], object],
         call_after: Callable[[float, Callable[[], None]], object],
     ) -> CallbackWaiter:
-        """Wait for one without a task, for data work that is not hopeless. One of the first two is called, perhaps at
-        once."""
+        """Queue for a data permit without a task. Check `permanent_error_` first.
+
+        Calls either `on_granted` or `on_failed`, possibly before returning.
+        """
         waiter = CallbackWaiter(self.chain_, nbytes, on_granted, on_failed, call_after)
         self._node.tree.enter(waiter)
         return waiter
 
     def has_waiters_(self) -> bool:
-        """Whether others wait for a share, at this level or above."""
+        """Return whether this budget or an ancestor has waiters."""
         return any(node.data_waiters or node.control_waiters for node in self.chain_)
 
     def free_count_(self) -> int:
-        """For how many of no bytes there is room."""
+        """Return how many zero-byte data permits would fit."""
         return min(0 if node.closed else node.data_count_limit - node.used for node in self.chain_)
 
     def _check(self, nbytes: int, count: int) -> None:

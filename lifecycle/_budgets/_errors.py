@@ -1,4 +1,4 @@
-"""What budgets and queues refuse, and why."""
+"""Errors raised by budgets and budgeted queues."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Literal
 from lifecycle._errors import ContractViolation, OperationalError
 
 Dimension = Literal["count", "bytes", "rate"]
-"""What a budget limits: how many at a time, how many bytes at a time, how many per second."""
+"""The kind of limit: concurrent count, concurrent bytes, or admissions per second."""
 
 BudgetRule = Literal[
     "name_blank",
@@ -22,7 +22,7 @@ BudgetRule = Literal[
     "child_exceeds_parent",
     "child_max_age_exceeds_parent",
 ]
-"""The rules for the limits of a budget."""
+"""The validation rule that a `BudgetInvalid` error reports."""
 
 _RULES: dict[BudgetRule, str] = {
     "name_blank": "the name must not be blank",
@@ -40,8 +40,10 @@ _RULES: dict[BudgetRule, str] = {
 
 
 class BudgetInvalid(ContractViolation):
-    """A budget was described in a way that breaks a rule. `path` is its place, `rule` which rule, `dimension` of what
-    (None where the rule is about no dimension)."""
+    """The name or limits of budget `path` are invalid.
+
+    `rule` is the violated rule. `dimension` is the affected limit, or None.
+    """
 
     def __init__(self, path: str, rule: BudgetRule, dimension: Dimension | None = None) -> None:
         super().__init__(path, rule, dimension)
@@ -54,8 +56,7 @@ class BudgetInvalid(ContractViolation):
 
 
 class AmountInvalid(ContractViolation):
-    """A share was asked for that is none: `count` must be a whole number of at least 1, `bytes` of at least 0. `path`
-    is the budget."""
+    """A request to budget `path` had a count below 1 or a negative number of bytes."""
 
     def __init__(self, path: str) -> None:
         super().__init__(path)
@@ -66,7 +67,7 @@ class AmountInvalid(ContractViolation):
 
 
 class DifferentTree(ContractViolation):
-    """A permit was to be moved to a budget of another tree. `path` is where it stays, `target` where it was to go."""
+    """A permit cannot move to `target`, which is in another budget tree. It remains charged to `path`."""
 
     def __init__(self, path: str, target: str) -> None:
         super().__init__(path, target)
@@ -81,14 +82,14 @@ class DifferentTree(ContractViolation):
 
 
 class PermitSpent(ContractViolation):
-    """A permit was used that holds nothing any more: it was released, or moved into a queue."""
+    """A permit was used after being released or moved into a queue, or is too small to split."""
 
     def __str__(self) -> str:
         return "The permit was already released or moved, or is too small to split. Reserve a new one."
 
 
 class QueueInvalid(ContractViolation):
-    """A queue was described or used in a way that cannot work. `path` is its budget, `problem` what is wrong."""
+    """The queue on budget `path` was configured or used incorrectly. `problem` gives the details."""
 
     def __init__(self, path: str, problem: str) -> None:
         super().__init__(path, problem)
@@ -100,8 +101,10 @@ class QueueInvalid(ContractViolation):
 
 
 class BudgetRefusal(OperationalError):
-    """Root of what an overloaded or closed budget or queue answers. `path` is the budget that was asked; `item` what
-    was to be pushed (None where nothing was): it is not in the queue."""
+    """Base class for rejections by a full or closed budget or queue.
+
+    `path` is the requested budget. `item` is the item that was not queued, or None if the call was not a push.
+    """
 
     item: object = None
 
@@ -111,8 +114,11 @@ class BudgetRefusal(OperationalError):
 
 
 class BudgetExhausted(BudgetRefusal):
-    """There is no room. `exhausted` is the path of the budget that has none, which may be one above `path`;
-    `dimension` of what; `never_fits` is true if there would be none if all were free. `policy` is that of the queue."""
+    """A budget has reached a limit.
+
+    `exhausted` is the path of the full budget, possibly an ancestor of `path`, and `dimension` is the limit.
+    `never_fits` is true if the request would fail even on an empty budget. `policy` is the queue's overflow policy.
+    """
 
     def __init__(
         self, path: str, exhausted: str, dimension: Dimension, never_fits: bool = False, policy: str = "reject"
@@ -131,7 +137,7 @@ class BudgetExhausted(BudgetRefusal):
 
 
 class BudgetClosed(BudgetRefusal):
-    """A budget takes nothing more. `closed` is the path of the key that was closed, `path` itself or one above."""
+    """A budget accepts no new reservations. `closed` is the closed key: `path` or one of its ancestors."""
 
     def __init__(self, path: str, closed: str) -> None:
         super().__init__(path, closed)
@@ -142,7 +148,7 @@ class BudgetClosed(BudgetRefusal):
 
 
 class BudgetKeyInUse(BudgetRefusal):
-    """A key was to be registered under a name that another one has. `generation` is that of the other."""
+    """A budget key with this name already exists. `generation` identifies the existing key."""
 
     def __init__(self, path: str, generation: int) -> None:
         super().__init__(path, generation)
@@ -153,7 +159,7 @@ class BudgetKeyInUse(BudgetRefusal):
 
 
 class BudgetKeysExhausted(BudgetRefusal):
-    """A tree has as many keys as it may. `path` is the key that was refused, `capacity` the limit."""
+    """Key `path` was rejected because the tree already has `capacity` keys."""
 
     def __init__(self, path: str, capacity: int) -> None:
         super().__init__(path, capacity)
@@ -164,7 +170,7 @@ class BudgetKeysExhausted(BudgetRefusal):
 
 
 class QueueClosed(BudgetRefusal):
-    """A queue takes no more items. `slow_consumer` is true if it closed itself because nobody emptied it in time."""
+    """A queue is closed. `slow_consumer` is true if its `close_slow_consumer` policy closed it."""
 
     def __init__(self, path: str, slow_consumer: bool = False) -> None:
         super().__init__(path, slow_consumer)
@@ -176,7 +182,7 @@ class QueueClosed(BudgetRefusal):
 
 
 class WaitExpired(BudgetRefusal):
-    """The deadline that was given for a wait had come. `path` is the budget."""
+    """The deadline passed while waiting for budget `path`."""
 
     def __str__(self) -> str:
         return f"Timed out waiting for capacity in budget {self.path!r}. Shed load or use a later deadline."

@@ -1,4 +1,4 @@
-"""Keys: budgets that come and go with what they are for, such as tenants and connections."""
+"""Removable budgets for tenants, connections and other short-lived owners."""
 
 from __future__ import annotations
 
@@ -15,21 +15,20 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class KeyRetirement:
-    """How far a key has been retired."""
+    """The result of `BudgetKey.retire`."""
 
     released: bool
-    """Whether this call has freed the name. False for a key whose name was freed before, and may be another's now."""
+    """Whether this call freed the name. False if an earlier call did; the name may have been reused since."""
     outstanding_count: int
-    """What was held still."""
+    """Units still reserved."""
     outstanding_bytes: int
 
 
 @final
 class BudgetKey:
-    """A budget with an end. `Budget.key` registers it.
+    """A budget that can be closed and removed. Created by `Budget.key`.
 
-    Its `generation` is a number that no other key of the tree has had: one that was retired can neither charge nor
-    release a later one of its name.
+    Each key has a unique `generation`. A retired key cannot charge or release a later key with the same name.
     """
 
     __slots__ = ("_budget", "_node")
@@ -43,43 +42,45 @@ class BudgetKey:
 
     @property
     def budget(self) -> Budget:
-        """What to reserve from."""
+        """The budget to reserve from."""
         return self._budget
 
     @property
     def name(self) -> str:
-        """The name among the children of its budget."""
+        """The name, unique among siblings."""
         return self._node.name
 
     @property
     def path(self) -> str:
-        """Its place in the tree."""
+        """The slash-separated path from the root budget."""
         return self._node.path
 
     @property
     def generation(self) -> int:
-        """Which registration it is, counted over the tree."""
+        """The registration number, unique within the tree."""
         return self._node.generation
 
     @property
     def closed(self) -> bool:
-        """Whether it admits nothing more."""
+        """Whether the key rejects new reservations."""
         return self._node.closed
 
     def close(self) -> None:
-        """Admit nothing more: by nobody that has got hold of the budget, by no budget below it, by no permit that is to
-        be moved in. Those that wait get `BudgetClosed`. What is held stays held, and may be released, used, and moved
-        within or out. Sync; the second time it does nothing."""
+        """Reject new reservations on this key and its descendants, including permits moved in from outside.
+
+        Waiters get `BudgetClosed`. Existing permits stay valid and can be released, or moved within or out of the key.
+        Idempotent.
+        """
         node = self._node
         if not node.closed:
             node.close()
             node.tree.close(node)
 
     async def retire(self, until: float = inf) -> KeyRetirement:
-        """Close it, wait until nothing is held, and free its name; at the latest until `until`, on Trio's clock.
+        """Close the key, wait for all its permits to be released, and free its name.
 
-        If something is held then, the key stays closed and registered, and the call may be repeated. A checkpoint;
-        cancelling it is like the end of the time.
+        If `until` (on Trio's clock) passes or the call is cancelled, the key stays closed and registered, and the call
+        can be retried. This is a checkpoint.
         """
         self.close()
         node = self._node
@@ -111,7 +112,7 @@ class BudgetKey:
         assert node.parent is not None
         del node.parent.children[node.name]
         todo = [node]
-        while todo:  # the keys below have ended with it
+        while todo:  # descendant keys are retired too
             level = todo.pop()
             node.tree.keys -= level.generation > 0
             todo += level.children.values()

@@ -1,4 +1,4 @@
-"""The limits of a budget and the rules that they obey."""
+"""Budget limits and their validation."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ._errors import BudgetInvalid, BudgetRule, Dimension
 
 @attrs.frozen
 class Rate:
-    """How many may be admitted over time: `per_second` on average, `burst` at once after a pause."""
+    """A token bucket rate limit: `per_second` on average, in bursts of up to `burst`."""
 
     per_second: float
     burst: int = 1
@@ -19,7 +19,7 @@ class Rate:
 
 @attrs.frozen
 class Reserve:
-    """The share of a budget that only control work may use. None of `rate`: control has no tokens of its own."""
+    """The part of a budget that only control work may use. With `rate=None`, no tokens are reserved."""
 
     count: int = 0
     bytes: int = 0
@@ -28,21 +28,21 @@ class Reserve:
 
 @attrs.frozen
 class BudgetLimits:
-    """What a budget admits. None: no limit of its own, those above it hold."""
+    """The limits of a budget. None means that only the ancestors' limits apply."""
 
     count: int | None = None
-    """Permits at a time (a permit of count n is n of them)."""
+    """Maximum units reserved at a time. A permit uses `Permit.count` units."""
     bytes: int | None = None
-    """Bytes at a time."""
+    """Maximum bytes reserved at a time."""
     rate: Rate | None = None
-    """Permits over time. Releasing gives no tokens back."""
+    """Maximum admission rate. Releasing a permit does not return its tokens."""
     control_reserve: Reserve = Reserve()
-    """What of the above data work leaves to control work."""
+    """The part of each limit that is reserved for control work."""
     max_age: float | None = None
-    """Seconds after which an item in a queue on this budget is stale, for the policies that look at age."""
+    """Seconds after which a queued item is stale, for age-based queue policies."""
 
     def under(self, parent: BudgetLimits) -> BudgetLimits:
-        """The limits that hold here: its own, or else the parent's."""
+        """Return these limits with unset values inherited from `parent`."""
         return BudgetLimits(
             count=parent.count if self.count is None else self.count,
             bytes=parent.bytes if self.bytes is None else self.bytes,
@@ -53,7 +53,7 @@ class BudgetLimits:
 
 
 def check_name(path: str, name: str) -> None:
-    """Refuse a name that is blank or would break a path."""
+    """Raise `BudgetInvalid` if `name` is blank or contains a slash."""
     if not name:
         raise BudgetInvalid(path, "name_blank")
     if "/" in name:
@@ -61,7 +61,7 @@ def check_name(path: str, name: str) -> None:
 
 
 def check_limits(path: str, own: BudgetLimits, parent: BudgetLimits | None) -> None:
-    """Refuse limits that break a rule; `parent` holds what is in force above."""
+    """Raise `BudgetInvalid` if `own` is invalid or exceeds the effective limits of `parent`."""
     reserve = own.control_reserve
     _check_amount(path, "count", own.count, reserve.count, None if parent is None else parent.count)
     _check_amount(path, "bytes", own.bytes, reserve.bytes, None if parent is None else parent.bytes)

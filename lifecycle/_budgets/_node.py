@@ -1,8 +1,11 @@
-"""A budget's own state: plain integers, and the steps that take from them and give back.
+"""Per-budget counters and the functions that charge and release them.
 
-A chain is a node and all above it, the root first. All steps are synchronous and look before they take, so that a
-refusal at any level has changed nothing at the others. `Budget`, `Permit` and the queue repeat the plain case inline
-(data work, no rate, open), which is what `count_until` and `bytes_until` are for: anything else is made to fail there.
+A chain is the path from the root to a node. Operations are synchronous and check the whole chain before charging it, so
+a rejection needs no rollback.
+
+`Budget`, `Permit` and the queue inline the common case: data work on an open budget without a rate. They compare
+against `fast_count_limit` and `fast_bytes_limit`. A closed or rate-limited node sets the former to -1 to force the slow
+path.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ UNLIMITED = 1 << 60
 
 @final
 class BudgetNode:
-    """One level of the tree of budgets."""
+    """The limits, usage and wait queues of one budget."""
 
     __slots__ = (
         "admitted", "bytes", "bytes_limit", "bytes_until", "chain", "children", "closed", "closed_slow", "coalesced",
@@ -72,7 +75,7 @@ class BudgetNode:
         self.idle: trio.lowlevel.ParkingLot | None = None
 
     def refuses(self, count: int, nbytes: int, control: bool) -> Dimension | None:
-        """What there is too little of at this level."""
+        """Return the limit that currently blocks this request at this node, if any."""
         if self.used + count > self.count_limit:
             return "count"
         if self.bytes + nbytes > self.bytes_limit:
@@ -87,7 +90,7 @@ class BudgetNode:
         return None
 
     def never_admits(self, count: int, nbytes: int, control: bool) -> Dimension | None:
-        """What there would be too little of at this level if all were free."""
+        """Return the limit that would block this request even if the node were empty, if any."""
         if count > (self.count_limit if control else self.data_count_limit):
             return "count"
         if nbytes > (self.bytes_limit if control else self.data_bytes_limit):
@@ -97,22 +100,22 @@ class BudgetNode:
         return None
 
     def close(self) -> None:
-        """Admit nothing more, here and below."""
+        """Reject new reservations on this node and its descendants."""
         self.closed = True
         self.count_until = -1
 
     def waiters(self, control: bool) -> deque[Waiter]:
-        """Those that wait for this level, in the order in which they came."""
+        """Return the control or data wait queue, in arrival order."""
         return self.control_waiters if control else self.data_waiters
 
 
 Chain: TypeAlias = "tuple[BudgetNode, ...]"
 Obstacle: TypeAlias = "tuple[BudgetNode, Dimension | Literal['closed']]"
-"""Where something was refused, and why."""
+"""The node that rejected a request, and the reason."""
 
 
 def obstacle(nodes: Chain, count: int, nbytes: int, control: bool) -> Obstacle | None:
-    """What is in the way of a reservation, nearest the root; None if nothing is. Changes nothing."""
+    """Return the obstacle nearest the root, or None if the request fits. Charges nothing."""
     for node in nodes:
         dimension = node.refuses(count, nbytes, control)
         if dimension is not None:
@@ -121,7 +124,7 @@ def obstacle(nodes: Chain, count: int, nbytes: int, control: bool) -> Obstacle |
 
 
 def closed_node(nodes: Chain) -> Obstacle | None:
-    """The closed node nearest the root, as what is in the way."""
+    """Return the closed node nearest the root as an obstacle, if any."""
     for node in nodes:
         if node.closed:
             return node, "closed"
@@ -129,7 +132,7 @@ def closed_node(nodes: Chain) -> Obstacle | None:
 
 
 def impossible(nodes: Chain, count: int, nbytes: int, control: bool) -> Obstacle | None:
-    """What would be in the way of a reservation if all were free."""
+    """Return an obstacle that would remain even if every permit were released, if any."""
     for node in nodes:
         dimension = node.never_admits(count, nbytes, control)
         if dimension is not None:
@@ -138,7 +141,7 @@ def impossible(nodes: Chain, count: int, nbytes: int, control: bool) -> Obstacle
 
 
 def commit(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
-    """Take what `obstacle` has found free."""
+    """Charge a request for which `find_obstacle` returned None."""
     for node in nodes:
         node.used += count
         node.bytes += nbytes
@@ -151,7 +154,7 @@ def commit(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
 
 
 def give_back(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
-    """Return what was taken, without letting others have it yet. Rate tokens do not come back."""
+    """Subtract a charge without waking waiters. Rate tokens are not returned."""
     for node in nodes:
         node.used -= count
         node.bytes -= nbytes
@@ -161,12 +164,12 @@ def give_back(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
 
 
 def take_again(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
-    """Undo `give_back`."""
+    """Undo `uncharge`."""
     give_back(nodes, -count, -nbytes, control)
 
 
 def free(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
-    """Return what was taken and let those have it that wait for it."""
+    """Subtract a charge and grant the capacity to waiters."""
     give_back(nodes, count, nbytes, control)
     tree = nodes[0].tree
     if tree.busy:
@@ -174,7 +177,7 @@ def free(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
 
 
 def note_refusal(asked: BudgetNode, found: Obstacle) -> None:
-    """Count a refusal where it was met and where it was asked."""
+    """Count a rejection on both the requested node and the node that rejected it."""
     node, why = found
     for level in (node,) if node is asked else (node, asked):
         level.rejected += 1
@@ -185,7 +188,7 @@ def note_refusal(asked: BudgetNode, found: Obstacle) -> None:
 def refusal(
     asked: BudgetNode, found: Obstacle, count: int, nbytes: int, control: bool, policy: str = "reject"
 ) -> BudgetRefusal:
-    """The error for a refusal."""
+    """Build the exception for an obstacle."""
     node, why = found
     if why == "closed":
         return BudgetClosed(asked.path, node.path)

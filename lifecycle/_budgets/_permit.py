@@ -1,4 +1,4 @@
-"""The permit: a share of a budget, held until it is released."""
+"""Permits: reservations against a budget."""
 
 from __future__ import annotations
 
@@ -18,12 +18,14 @@ if TYPE_CHECKING:
 
 @final
 class Permit:
-    """A share of a budget and of all budgets above it, held from `reserve` until `release`, once.
+    """A reservation against a budget and all its ancestors.
 
-    Use it as a context manager, or move it with the payload that it covers: into a queue by
-    `BudgetedQueue.try_push_budgeted`, to another budget of its tree by `rebind`. Releasing it again does nothing, nor
-    does leaving its block after it was moved. All methods are synchronous, no checkpoint, and belong to the thread that
-    runs Trio. One that is collected while it still holds something is released then, and counted as `leaked_count`.
+    Use it as a context manager, or transfer it with its payload: to a queue with `BudgetedQueue.try_push_budgeted`, or
+    to another budget in the tree with `rebind`. Releasing a permit that was already released or moved into a queue has
+    no effect.
+
+    Use it only in the Trio thread. A permit that is garbage collected while held is released and counted in
+    `leaked_count`.
     """
 
     __slots__ = ("bytes_", "chain_", "control_", "count_")
@@ -42,32 +44,32 @@ class Permit:
 
     @property
     def held(self) -> bool:
-        """Whether it holds its share still."""
+        """Whether the permit still holds its reservation."""
         return bool(self.chain_)
 
     @property
     def path(self) -> str:
-        """The path of the budget that it is a share of. Raises `PermitSpent` if it holds nothing."""
+        """The path of the charged budget. Raises `PermitSpent` if the permit is no longer held."""
         return self._holds()[-1].path
 
     @property
     def count(self) -> int:
-        """How many it counts for; 0 once it holds nothing."""
+        """The reserved units, or 0 if the permit is no longer held."""
         return self.count_ if self.chain_ else 0
 
     @property
     def bytes(self) -> int:
-        """How many bytes it covers; 0 once it holds nothing."""
+        """The reserved bytes, or 0 if the permit is no longer held."""
         return self.bytes_ if self.chain_ else 0
 
     @property
     def control(self) -> bool:
-        """Whether it may use what is reserved for control work."""
+        """Whether the permit may use the control reserve."""
         return self.control_
 
     @trio.lowlevel.enable_ki_protection
     def release(self) -> None:
-        """Give the share back. The second time it does nothing."""
+        """Release the reservation. Idempotent."""
         chain = self.chain_
         if chain:
             self.chain_ = ()
@@ -93,14 +95,16 @@ class Permit:
     def __del__(self) -> None:
         chain = self.chain_
         if chain:
-            # The collector may run in any thread, and between any two steps of another permit.
+            # Defer the release: garbage collection can run in any thread, even in the middle of another reservation.
             self.chain_ = ()
             chain[0].tree.lose((chain, self.count_, self.bytes_, self.control_))
 
     @trio.lowlevel.enable_ki_protection
     def promote(self) -> None:
-        """Make it control work: the share that data may use is free for others, the totals stay as they are. Does
-        nothing to one that is control work already. Raises `PermitSpent`."""
+        """Reclassify the permit as control work, which frees data capacity without changing the totals.
+
+        Idempotent. Raises `PermitSpent`.
+        """
         chain = self._holds()
         if self.control_:
             return
@@ -116,10 +120,10 @@ class Permit:
 
     @trio.lowlevel.enable_ki_protection
     def rebind(self, target: Budget) -> None:
-        """Move it to another budget of the same tree. What lies above both is neither released nor charged again.
+        """Move the permit to another budget in the same tree. Common ancestors are not charged again.
 
-        Raises `DifferentTree`, `BudgetExhausted`, `BudgetClosed` (the target or one above it is closed, and the permit
-        comes from outside) or `PermitSpent`; the permit stays where it was then.
+        Raises `DifferentTree`, `BudgetExhausted`, `PermitSpent`, or `BudgetClosed` if the move would enter a closed
+        key. On failure the permit is unchanged.
         """
         chain = self._holds()
         goal = target.chain_
@@ -138,11 +142,10 @@ class Permit:
 
     @trio.lowlevel.enable_ki_protection
     def resize(self, bytes: int) -> None:
-        """Cover so many bytes from now on, for a payload that has changed. Nothing is released in between, so that
-        others do not get ahead, and neither its count nor a rate is asked again: it was admitted before.
+        """Atomically change the reserved size to `bytes`, without using more count or rate tokens.
 
-        Raises `BudgetExhausted` or `BudgetClosed`, and holds what it held; `AmountInvalid` for bytes below 0,
-        `PermitSpent`.
+        Raises `BudgetExhausted`, `BudgetClosed`, `PermitSpent`, or `AmountInvalid` for a negative size. On failure the
+        permit is unchanged.
         """
         chain = self._holds()
         if bytes < 0:
@@ -159,9 +162,9 @@ class Permit:
         self.bytes_ = bytes
 
     def split(self, count: int, bytes: int = 0) -> Permit:
-        """Take a part of it into a permit of its own, which is then released on its own. The totals stay as they are.
+        """Move `count` units and `bytes` into a new, independent permit. The totals do not change.
 
-        `count` must leave at least 1 and `bytes` at least 0. Raises `PermitSpent` if there is not so much in it.
+        Raises `PermitSpent` unless both permits would have a count of at least 1 and a non-negative size.
         """
         chain = self._holds()
         if not 0 < count < self.count_ or not 0 <= bytes <= self.bytes_:
@@ -171,7 +174,7 @@ class Permit:
         return Permit(chain, count, bytes, self.control_)
 
     def take_(self) -> Chain:
-        """Take the share out of the permit, for something else to hold."""
+        """Transfer ownership of the charge to the caller, leaving the permit spent."""
         chain, self.chain_ = self.chain_, ()
         return chain
 
@@ -182,7 +185,7 @@ class Permit:
 
 
 def added_nodes(chain: Chain, goal: Chain) -> Chain:
-    """The nodes of `goal` that are not in `chain`."""
+    """Return the nodes of `goal` that are not in `chain`."""
     common = 0
     for one, other in zip(chain, goal, strict=False):
         if one is not other:

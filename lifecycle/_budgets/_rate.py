@@ -1,4 +1,4 @@
-"""Tokens that come back with time: how a rate is kept."""
+"""Token buckets for rate limits."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ if TYPE_CHECKING:
     from ._limits import Rate
 
 _ROUNDING = 1e-6
-"""A part of a token that the arithmetic of floats may have lost."""
+"""Tolerance for floating-point error, in tokens."""
 
 
 @final
 class Bucket:
-    """Up to `burst` tokens, full at first, refilled by `per_second`. Reads no clock."""
+    """A token bucket that starts with `burst` tokens and refills at `per_second`. The caller supplies the time."""
 
     __slots__ = ("burst", "per_second", "since", "tokens")
 
@@ -25,18 +25,18 @@ class Bucket:
         self.since: float | None = None
 
     def refill(self, now: float) -> None:
-        """Add what has come back since the last call. A clock that goes back adds nothing."""
+        """Add the tokens accrued since the last call, or none if the clock moved backward."""
         if self.since is None or now > self.since:
             if self.since is not None:
                 self.tokens = min(float(self.burst), self.tokens + (now - self.since) * self.per_second)
             self.since = now
 
     def lacks(self, count: int) -> bool:
-        """Whether there are fewer tokens than that, as of the last refill."""
+        """Return whether fewer than `count` tokens were available at the last refill."""
         return self.tokens + _ROUNDING < count
 
     def seconds_until(self, count: int) -> float:
-        """Seconds from the last refill until there are as many; `inf` if there never are."""
+        """Return the seconds from the last refill until `count` tokens are available, or `inf` for never."""
         if count > self.burst or self.per_second <= 0:
             return inf if self.lacks(count) else 0.0
         return max(0.0, (count - self.tokens) / self.per_second)
@@ -44,7 +44,7 @@ class Bucket:
 
 @final
 class Buckets:
-    """The tokens of a budget: all of them, and those that data work may use."""
+    """A budget's token buckets: one for all work and, with a control reserve, one for data work."""
 
     __slots__ = ("all", "data")
 
@@ -55,29 +55,29 @@ class Buckets:
         )
 
     def refuses(self, count: int, control: bool, now: float) -> bool:
-        """Whether there are not enough tokens now."""
+        """Refill the buckets and return whether the request lacks tokens."""
         self.all.refill(now)
         if self.data is not None:
             self.data.refill(now)
         return self.all.lacks(count) or (not control and self.data is not None and self.data.lacks(count))
 
     def take(self, count: int, control: bool) -> None:
-        """Use tokens that `refuses` has found."""
+        """Consume tokens. The caller must have checked that they are available."""
         self.all.tokens -= count
         if self.data is not None and not control:
             self.data.tokens -= count
 
     def promote(self, count: int) -> None:
-        """Give data tokens back: what used them has become control work."""
+        """Refund the data tokens of a permit that became control work."""
         if self.data is not None:
             self.data.tokens = min(float(self.data.burst), self.data.tokens + count)
 
     def never(self, count: int, control: bool) -> bool:
-        """Whether there are never that many tokens at once."""
+        """Return whether `count` exceeds the burst size."""
         return count > self.all.burst or (not control and self.data is not None and count > self.data.burst)
 
     def seconds_until(self, count: int, control: bool) -> float:
-        """Seconds from the last look until there are enough tokens."""
+        """Return the seconds from the last refill until the request has enough tokens."""
         seconds = self.all.seconds_until(count)
         if self.data is not None and not control:
             seconds = max(seconds, self.data.seconds_until(count))

@@ -1,4 +1,4 @@
-"""What a budget tells of itself."""
+"""Budget statistics."""
 
 from __future__ import annotations
 
@@ -9,16 +9,18 @@ from ._limits import BudgetLimits
 
 @attrs.frozen
 class BudgetSnapshot:
-    """A budget at one moment. The counters include what was done through the budgets below it, except for refusals,
-    which are counted where they were met and where they were asked."""
+    """A budget's usage and counters at one instant.
+
+    Usage includes descendants. A rejection is counted only on the requested budget and on the one that rejected it.
+    """
 
     path: str
     generation: int
-    """Of a key, which one of its name it is; 0 for a budget that is no key."""
+    """The key's generation, or 0 if the budget is not a key."""
     limits: BudgetLimits
     closed: bool
     current_count: int
-    """What is held now. When nothing is in progress, `admitted_count - released_count`."""
+    """Units currently reserved: `admitted_count - released_count`."""
     current_bytes: int
     control_count: int
     """The part of `current_count` that is control work."""
@@ -27,14 +29,14 @@ class BudgetSnapshot:
     released_count: int
     rejected_count: int
     throttled_count: int
-    """Of the rejections, those by rate."""
+    """Rejections caused by the rate limit."""
     dropped_count: int
-    """Items that queues on this budget have dropped as stale or cleared."""
+    """Queued items that were dropped as stale or cleared."""
     coalesced_count: int
-    """Items that queues on this budget have replaced by newer ones."""
+    """Queued items that were replaced by newer ones."""
     closed_slow_consumer_count: int
-    """Queues on this budget that closed themselves."""
+    """Queues closed by the `close_slow_consumer` policy."""
     leaked_count: int
-    """Permits that were collected and not released; their shares have been freed."""
+    """Units freed by garbage collection because their permit was never released."""
     waiting: int
-    """Tasks and mailboxes that wait for a share."""
+    """Tasks and mailboxes waiting for a permit."""

@@ -1,4 +1,4 @@
-"""What all budgets of one tree share: the clock, the keys, those that wait, and permits that were lost."""
+"""Waiter scheduling and leaked-permit recovery for a budget tree."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from ._waiters import Waiter
 
 Share: TypeAlias = "tuple[Chain, int, int, bool]"
-"""What a permit held: its chain, count, bytes, and whether it was control work."""
+"""The charge of a permit: chain, count, bytes and control flag."""
 
 
 @final
 class BudgetTree:
-    """The state that belongs to no single level."""
+    """State shared by all budgets in a tree."""
 
     __slots__ = (
         "_due", "_lost", "_serving", "_ticket", "_token", "_waiting", "busy", "clock", "generation", "idlers",
@@ -36,9 +36,9 @@ class BudgetTree:
         self.keys: int = 0
         self.generation: int = 0
         self.busy: bool = False
-        """Whether a release has to look for anything beyond the numbers."""
+        """Whether a release must take the slow path because there are waiters or leaked permits."""
         self.idlers: int = 0
-        """Tasks that wait for a level to be empty."""
+        """The number of tasks waiting for a node to become empty."""
         self._ticket: int = 0
         self._waiting: dict[Waiter, None] = {}
         self._due: list[tuple[BudgetNode, bool]] = []
@@ -49,7 +49,7 @@ class BudgetTree:
     # -- after a release
 
     def settle(self, nodes: Chain) -> None:
-        """Something has been released at these levels: let in those that wait for it, the longest first."""
+        """Grant capacity released at `nodes` to waiters: control work first, then in arrival order."""
         for node in nodes:
             if node.data_waiters:
                 self._due.append((node, False))
@@ -58,7 +58,7 @@ class BudgetTree:
             if node.idle is not None and node.used == 0:
                 node.idle.unpark_all()
         if self._serving:
-            return  # by what is being let in: the loop below goes on with it
+            return  # reentrant call from a grant; the outer loop handles it
         self._serving = True
         try:
             while self._due:
@@ -68,7 +68,6 @@ class BudgetTree:
             self.note_busy()
 
     def note_busy(self) -> None:
-        """Find out again whether releases have to look."""
         self.busy = bool(self._waiting or self.idlers or self._lost)
 
     def _serve(self) -> None:
@@ -90,7 +89,7 @@ class BudgetTree:
     # -- waiting
 
     def enter(self, waiter: Waiter) -> None:
-        """Take a share for the waiter, now or as soon as its turn comes."""
+        """Grant the request now, or queue it."""
         self._ticket += 1
         waiter.ticket = self._ticket
         if self._lost:
@@ -102,7 +101,7 @@ class BudgetTree:
             self._token = trio.lowlevel.current_trio_token()
 
     def retry(self, waiter: Waiter) -> None:
-        """Time has passed for one that waits for it."""
+        """Recheck a waiter whose timer fired."""
         error = expired(waiter)
         if error is not None:
             self.fail(waiter, error)
@@ -110,7 +109,7 @@ class BudgetTree:
             self.settle((waiter.line,))
 
     def withdraw(self, waiter: Waiter) -> None:
-        """The waiter gives up; those behind it may have been waiting for it only."""
+        """Remove a waiter, which may unblock those behind it."""
         if not waiter.done:
             line = self._leave(waiter)
             if line is not None:
@@ -118,7 +117,7 @@ class BudgetTree:
             self.note_busy()
 
     def fail(self, waiter: Waiter, error: BudgetRefusal) -> None:
-        """Let the waiter wait no longer."""
+        """Remove a waiter and deliver `error` to it."""
         line = self._leave(waiter)
         waiter.failed(error)
         if line is not None:
@@ -126,17 +125,17 @@ class BudgetTree:
         self.note_busy()
 
     def close(self, node: BudgetNode) -> None:
-        """A level has been closed: nobody waits for it any more."""
+        """Fail every waiter whose chain includes the closed `node`."""
         for waiter in [waiter for waiter in self._waiting if node in waiter.chain]:
             if not waiter.done:
                 self.fail(waiter, BudgetClosed(waiter.chain[-1].path, node.path))
 
     def waiting_for(self, node: BudgetNode) -> int:
-        """How many wait for a share of this level."""
+        """Count the waiters whose chain includes `node`."""
         return sum(node in waiter.chain for waiter in self._waiting)
 
     def _attempt(self, waiter: Waiter) -> bool:
-        """Whether the waiter has left the line that it stood in: for good, or for that of another level."""
+        """Try to grant a request. Return True if the waiter finished or moved to another node's queue."""
         if waiter.paused:
             return False
         error = expired(waiter)
@@ -194,10 +193,10 @@ class BudgetTree:
             line.waiters(waiter.control).remove(waiter)
         return line
 
-    # -- permits that nobody has released
+    # -- leaked permits
 
     def lose(self, share: Share) -> None:
-        """A permit was collected that held this. May be called from any thread, between any two steps."""
+        """Queue the charge of a garbage-collected permit for release. Thread-safe and reentrant."""
         self._lost.append(share)
         self.busy = True
         if self._token is not None:
@@ -207,7 +206,7 @@ class BudgetTree:
                 pass
 
     def collect(self) -> None:
-        """Release what was lost."""
+        """Release the charges of leaked permits."""
         while self._lost:
             chain, count, nbytes, control = self._lost.popleft()
             chain[-1].leaked += count
@@ -215,7 +214,7 @@ class BudgetTree:
 
 
 def _has_before(node: BudgetNode, waiter: Waiter) -> bool:
-    """Whether somebody stands in line at this level whose turn is before the waiter's."""
+    """Return whether another waiter at `node` must be served first."""
     line = node.waiters(waiter.control)
     if line and line[0].ticket < waiter.ticket:
         return True

@@ -1,9 +1,9 @@
-"""Those that wait for room in a budget: first come, first served, also across queues.
+"""FIFO waiters for budget capacity.
 
-A waiter stands in the line of the level that it lacks room at, in the order of tickets. Whatever frees something at a
-level looks at the lines there, the lowest ticket first, until their fronts find no room. A waiter passes nobody of its
-class (data or control) that stands in a line on its chain with a lower ticket: a large one is not starved by small
-ones. Room is taken, and what waits for it let in, in the step that freed it: no wake-up can be lost.
+A waiter joins the queue of the node that blocks it, ordered by a tree-wide ticket. A release serves the affected
+queues, lowest ticket first, until their heads no longer fit. No waiter overtakes an earlier one of its class (data or
+control) anywhere on its chain, so small requests cannot starve a large one. Capacity is granted within the call that
+frees it, so wakeups cannot be lost.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Waiter:
-    """What waits for a share. `granted`, `failed` and `blocked_until` are called synchronously and must not raise."""
+    """A pending reservation. `granted`, `failed` and `blocked_until` are called synchronously and must not raise."""
 
     __slots__ = ("bytes", "chain", "control", "count", "deadline", "done", "fails_on_rate", "line", "paused", "ticket")
 
@@ -38,27 +38,26 @@ class Waiter:
         self.fails_on_rate: bool = False
         self.ticket: int = -1
         self.line: BudgetNode | None = None
-        """The level whose line it stands in."""
+        """The node whose queue holds this waiter."""
         self.paused: bool = False
-        """Whether it keeps its place but cannot take anything now."""
+        """Whether the waiter keeps its position but cannot accept a grant now."""
         self.done: bool = False
 
     def granted(self) -> None:
-        """The share has been taken for it."""
+        """Handle success. The budget has already been charged."""
         raise NotImplementedError
 
     def failed(self, error: BudgetRefusal) -> None:
-        """It waits no longer, and has nothing."""
+        """Handle failure. Nothing was charged."""
         raise NotImplementedError
 
     def blocked_until(self, seconds: float) -> None:
-        """It is the first in a line, and time alone will make room for it: call `Tree.retry` in so many seconds (`inf`:
-        no need)."""
+        """Arrange to call `BudgetTree.retry` in `seconds`, when rate tokens are due. `inf` needs no timer."""
         raise NotImplementedError
 
 
 class TaskWaiter(Waiter):
-    """A task that waits."""
+    """A waiter that suspends a Trio task."""
 
     __slots__ = ("_scope", "_seconds", "_task", "error")
 
@@ -84,14 +83,14 @@ class TaskWaiter(Waiter):
             reschedule(task)
 
     async def wait(self) -> None:
-        """Wait for the end of it. A cancelled wait has taken nothing; one that was granted before returns normally."""
+        """Wait for the result. A cancelled wait reserves nothing; a grant that precedes the cancellation wins."""
         tree = self.chain[0].tree
         try:
             while not self.done:
                 with trio.CancelScope(deadline=self._until()) as self._scope:
                     self._task = current_task()
                     await wait_task_rescheduled(self._abort)
-                if not self.done:  # the time has come
+                if not self.done:  # the timer fired
                     self.paused = False
                     tree.retry(self)
         finally:
@@ -102,13 +101,13 @@ class TaskWaiter(Waiter):
             try:
                 raise self.error
             finally:
-                self.error = None  # the frame and the error would keep each other alive
+                self.error = None  # break the reference cycle through the traceback
 
     def _until(self) -> float:
         return self.deadline if self._seconds == inf else min(self.deadline, trio.current_time() + self._seconds)
 
     def _abort(self, _: object) -> Abort:
-        # By a cancellation or by the timer: which of them, the task knows when it runs. Its place is kept until then.
+        # The task cannot tell cancellation from its timer until it runs, so it keeps its position until then.
         self._task = None
         self.paused = True
         return Abort.SUCCEEDED
@@ -116,7 +115,7 @@ class TaskWaiter(Waiter):
 
 @final
 class Acquirer(TaskWaiter):
-    """A task that waits for a permit."""
+    """The waiter behind `Budget.acquire`."""
 
     __slots__ = ("permit",)
 
@@ -129,7 +128,7 @@ class Acquirer(TaskWaiter):
 
 @final
 class CallbackWaiter(Waiter):
-    """What waits without a task, such as a mailbox. Made by `Budget.wait_`."""
+    """A waiter that uses callbacks instead of a task, for mailboxes. Created by `Budget.wait_`."""
 
     __slots__ = ("_call_after", "_on_failed", "_on_granted", "_timed")
 
@@ -159,7 +158,7 @@ class CallbackWaiter(Waiter):
             self._call_after(seconds, self._retry)
 
     def withdraw(self) -> None:
-        """Wait no longer."""
+        """Cancel the wait."""
         self.chain[0].tree.withdraw(self)
 
     def _retry(self) -> None:
@@ -168,7 +167,7 @@ class CallbackWaiter(Waiter):
 
 
 def expired(waiter: Waiter) -> WaitExpired | None:
-    """The error for a waiter whose deadline has come. It is looked at before the room is: a tie is lost."""
+    """Return an error if the waiter's deadline has passed. Checked before capacity, so the deadline wins ties."""
     if waiter.deadline != inf and trio.current_time() >= waiter.deadline:
         return WaitExpired(waiter.chain[-1].path)
     return None

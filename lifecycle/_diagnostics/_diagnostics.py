@@ -1,4 +1,4 @@
-"""Diagnostics: what a component and all below it are doing, as numbers that name nothing."""
+"""Build a diagnostics snapshot of a component and its descendants."""
 
 from __future__ import annotations
 
@@ -35,29 +35,28 @@ if TYPE_CHECKING:
 
 @attrs.frozen(kw_only=True)
 class DiagnosticsOptions:
-    """What a snapshot shows beside its totals, which nothing bounds. Raises `DiagnosticsInvalid`."""
+    """Limits on the detail in a snapshot. Totals are always complete. Raises `DiagnosticsInvalid`."""
 
     names: bool = False
-    """Show names: of components, tasks, budgets, schedules, metadata resources and their files. Otherwise there are
-    only kinds, states and numbers."""
+    """Include the names of components, tasks, budgets, schedules, metadata resources and files."""
 
     long_running: float = 30.0
     """Seconds after which a task counts as long running; finite, at least 0."""
 
     scan_budget: int = 0
-    """Tasks and child groups, together, that are looked at singly. 0: the details are empty, and say so."""
+    """Maximum tasks plus child groups to scan for details. With 0, details are empty and marked as truncated."""
 
     max_details: int = 0
-    """Tasks that are shown singly: of those looked at, the longest running."""
+    """Maximum scanned tasks to list, longest running first."""
 
     max_blocking: int = 16
-    """Blocking calls that are shown singly, in all lanes together: the longest running."""
+    """Maximum blocking calls to list across all lanes. The longest running are chosen."""
     max_isolated: int = 16
-    """Isolated lanes that are shown singly; the shared lanes always are."""
+    """Maximum isolated lanes to list. Shared lanes are always listed."""
     max_budgets: int = 16
     max_schedules: int = 16
     max_resources: int = 32
-    """Metadata resources that are shown singly."""
+    """Maximum metadata resources to list."""
 
     def __attrs_post_init__(self) -> None:
         mistakes = tuple(self._mistakes())
@@ -65,7 +64,7 @@ class DiagnosticsOptions:
             raise DiagnosticsInvalid(mistakes)
 
     def _mistakes(self) -> Iterator[str]:
-        # The types are checked too: options often come from a request. Hence `object`.
+        # Check types too, because options often come from a request.
         values: dict[str, object] = {field.name: getattr(self, field.name) for field in attrs.fields(type(self))}
         for name, value in values.items():
             if name == "names":
@@ -80,13 +79,12 @@ class DiagnosticsOptions:
 
 @attrs.frozen
 class DiagnosticsSnapshot:
-    """What a component, its subtree and its process were doing at one instant. A section that is None was not measured,
-    which is not the same as zero."""
+    """The state of a component, its subtree and its process at one instant. Unmeasured sections are None."""
 
     at: float
-    """When, on Trio's clock."""
+    """The time of the snapshot, on Trio's clock."""
     redacted: bool
-    """Whether names are left out."""
+    """Whether names are omitted."""
     component: ComponentSection
     tasks: TasksSection
     details: DetailsSection
@@ -100,8 +98,10 @@ class DiagnosticsSnapshot:
     service: ServiceSection | None = None
 
     def to_json(self) -> str:
-        """The snapshot as a JSON text, with a `format` number. Absent sections are null. Without names in the snapshot
-        there are none in the text."""
+        """Serialize the snapshot to JSON with a `format` version.
+
+        Absent sections are null, and redaction is preserved.
+        """
         from ._json import snapshot_to_json
 
         return snapshot_to_json(self)
@@ -115,11 +115,11 @@ def diagnose(
     options: DiagnosticsOptions = DEFAULT_OPTIONS,
     sources: DiagnosticsSources | None = None,
 ) -> DiagnosticsSnapshot:
-    """Look at `context`, at everything below it, and at what `sources` holds of the process.
+    """Return a snapshot of `context`, its descendants and `sources`.
 
-    Without `sources`, at what every runtime has: memory, lanes, budgets and metadata targets. Sync, all in one step, so
-    that the numbers fit each other; takes time in proportion to the tasks, groups, budgets and schedules there are.
-    Call it in the runtime's own thread. It changes nothing.
+    `sources` defaults to the runtime's memory limit, lanes, budgets and metadata targets. Call this in the Trio thread.
+    It does not yield, so the counts are consistent, and its cost is linear in the number of tasks, groups, budgets and
+    schedules.
     """
     sources = DiagnosticsSources.of(context) if sources is None else sources
     group = context.group

@@ -1,4 +1,4 @@
-"""What can be wrong with what diagnostics are asked for."""
+"""Errors raised by diagnostics."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from lifecycle._errors import ContractViolation
 
 
 class DiagnosticsInvalid(ContractViolation):
-    """Options were refused. `mistakes` are sentences that each name a field."""
+    """Diagnostics options are invalid. `mistakes` has one message per invalid field."""
 
     def __init__(self, mistakes: tuple[str, ...]) -> None:
         super().__init__(mistakes)

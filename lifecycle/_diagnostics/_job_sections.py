@@ -1,4 +1,4 @@
-"""The sections on schedules and metadata writers."""
+"""Build the schedule and metadata sections of a snapshot."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NO_PATH = Path()
 def schedules_section(
     sources: tuple[SchedulesSource, ...], group: TaskGroup, options: DiagnosticsOptions
 ) -> SchedulesSection:
-    """The schedules of all `sources`, as seen from `group`."""
+    """Summarize the schedules in `sources`, with a scope relative to `group`."""
     found = [snapshot for source in sources for snapshot in source.snapshot()]
     shown = found[: options.max_schedules]
     if not options.names:
@@ -54,7 +54,7 @@ def schedules_section(
 
 
 def _scope(sources: tuple[SchedulesSource, ...], group: TaskGroup) -> Scope:
-    """The smallest scope that holds all these registries; an observer does not say where its registry is."""
+    """Return the smallest scope that contains all registries. Observers have no group and count as `process`."""
     groups: list[TaskGroup | None] = [getattr(source, "group", None) for source in sources]
     if all(each is group for each in groups):
         return "local"
@@ -78,7 +78,7 @@ def _merged(histograms: Iterable[Histogram]) -> Histogram:
 
 
 def metadata_section(sources: tuple[MetadataSource, ...], options: DiagnosticsOptions) -> MetadataSection:
-    """All `sources`, and their resources one by one as far as the options allow."""
+    """Summarize the writers in `sources` and list up to `max_resources` resources."""
     found = [source.snapshot() for source in sources]
     resources = [resource for each in found for resource in each.resources]
     shown = resources[: options.max_resources]

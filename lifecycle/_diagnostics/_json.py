@@ -1,4 +1,4 @@
-"""A diagnostics snapshot as JSON."""
+"""JSON serialization of diagnostics snapshots."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FORMAT = 1
 
 
 def snapshot_to_json(snapshot: DiagnosticsSnapshot) -> str:
-    """The snapshot as one JSON object: its fields under their names, absent sections as null."""
+    """Serialize a snapshot to a JSON object, with null for absent sections."""
     names_of_files = not snapshot.redacted
     fields = attrs.asdict(
         snapshot,

@@ -1,4 +1,4 @@
-"""Every metric there is, with every value that its labels can have. Nothing that happens at run time adds to this."""
+"""Runtime metric definitions. All label values are fixed here, which bounds cardinality."""
 
 from __future__ import annotations
 
@@ -71,4 +71,4 @@ _ALL = (
 METRICS: dict[str, Metric] = {metric.name: metric for metric in _ALL}
 
 MOST_SERIES = sum(metric.series for metric in _ALL)
-"""How many series there can be, whatever the process does; a histogram counts as one."""
+"""The maximum number of series, counting a histogram as one."""

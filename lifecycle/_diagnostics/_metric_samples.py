@@ -1,4 +1,4 @@
-"""A diagnostics snapshot as the samples of metrics: plain numbers under labels from closed sets."""
+"""Convert a diagnostics snapshot to metric samples."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def samples(snapshot: DiagnosticsSnapshot) -> Iterator[Sample]:
-    """The samples of all sections that are there; of an absent one there are none, which is not zero."""
+    """Yield the samples of each measured section."""
     yield from _tasks(snapshot.tasks)
     for state in COMPONENT_STATES:
         yield "tenure_runtime_component_state", (state,), state == snapshot.component.state
@@ -71,7 +71,7 @@ def _lanes(lanes: LanesSection) -> Iterator[Sample]:
             yield "tenure_blocking_calls", (*label, result), getattr(lane, result)
         yield "tenure_blocking_queue_seconds", label, lane.queue_waits
         yield "tenure_blocking_run_seconds", label, lane.run_times
-    # Other lanes come and go: what they hold is shown together, what they have counted is not.
+    # Isolated lanes can disappear, so export only their combined gauges and no counters.
     yield from _load(("isolated",), [lane for lane in (*lanes.entries, *lanes.isolated) if lane not in shared])
 
 

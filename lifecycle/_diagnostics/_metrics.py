@@ -1,4 +1,4 @@
-"""Metrics for Prometheus: diagnostics snapshots as a collector. Needs the extra `metrics`."""
+"""The Prometheus collector for the runtime. Requires the `metrics` extra."""
 
 from __future__ import annotations
 
@@ -19,15 +19,14 @@ if TYPE_CHECKING:
 
 @final
 class RuntimeMetrics(Collector):
-    """The numbers of diagnostics snapshots as metrics, whose label values come from closed sets: whatever names the
-    program uses, there are no more series.
+    """A Prometheus collector that exports diagnostics snapshots with fixed label values.
 
-    `source` takes the snapshots: `DiagnosticsSampler.sample`, or a function that calls `diagnose`. Make it in the
-    runtime's own thread; to be read in any: a registry of another thread waits for the runtime to take the snapshot,
-    and gets nothing once that is over. Counters never go down, though what they add up may come and go.
+    `source` returns a snapshot: pass `DiagnosticsSampler.sample` or a function that calls `diagnose`. Create the
+    collector in the Trio thread. Other threads can collect from it; they block until the snapshot is taken, and get no
+    metrics after Trio exits. Counters never decrease, even when their sources are removed.
 
-    Registers itself nowhere: `page` is its own, `registry.register(metrics)` gives it to a registry. Raises
-    `MetricsUnavailable` where prometheus-client is not installed.
+    Serve `page` or call `registry.register(metrics)`; registration is not automatic. Raises `MetricsUnavailable` if
+    prometheus-client is not installed.
     """
 
     def __init__(self, source: Callable[[], DiagnosticsSnapshot]) -> None:

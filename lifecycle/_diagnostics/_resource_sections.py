@@ -1,4 +1,4 @@
-"""The sections on what all components of a process share."""
+"""Build the snapshot sections for process-wide resources."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ _REASONS: dict[str, ShutdownReason] = {reason: reason for reason in SHUTDOWN_REA
 
 
 def reason_of(text: str | None) -> ShutdownReason | None:
-    """A reason from the closed set, `other` for what is not in it."""
+    """Map a shutdown reason to a built-in one, or to `other`."""
     return None if text is None else _REASONS.get(text, "other")
 
 
 def shutdown_section(context: ServiceContext, now: float) -> ShutdownSection:
-    """The shutdown that holds for a component."""
+    """Describe the shutdown that applies to a component."""
     nearest, of_runtime = context.deadline, context.runtime.deadline
     holds = nearest if nearest.frozen else of_runtime
     return ShutdownSection(
@@ -55,12 +55,10 @@ def shutdown_section(context: ServiceContext, now: float) -> ShutdownSection:
 
 
 def memory_section(limit: MemoryLimit) -> MemorySection:
-    """The limit and who set it."""
     return MemorySection("process", limit.bytes, limit.source)
 
 
 def service_section(service: ServiceLifecycle) -> ServiceSection:
-    """Where the service is."""
     entered = service.entered
     return ServiceSection(
         scope="process",
@@ -73,7 +71,7 @@ def service_section(service: ServiceLifecycle) -> ServiceSection:
 
 
 def lanes_section(source: LanesSource, options: DiagnosticsOptions) -> LanesSection:
-    """All lanes, and single calls in them as far as the options allow."""
+    """Summarize all lanes and list calls up to the limits in `options`."""
     found = source.snapshot()
     every = (*found.lanes, *found.isolated)
     shown = _with_calls(every[: len(found.lanes) + options.max_isolated], options.max_blocking)
@@ -99,20 +97,20 @@ def lanes_section(source: LanesSource, options: DiagnosticsOptions) -> LanesSect
 
 
 def _with_calls(lanes: tuple[LaneSnapshot, ...], most: int) -> list[LaneSnapshot]:
-    """The same with at most so many calls in all lanes together: the longest running ones."""
+    """Return `lanes` with only the `maximum` longest-running calls overall."""
     calls = [call for lane in lanes for call in lane.tasks]
     kept = {id(call) for call in heapq.nlargest(most, calls, key=lambda call: call.elapsed)}
     return [attrs.evolve(lane, tasks=tuple(call for call in lane.tasks if id(call) in kept)) for lane in lanes]
 
 
 def _nameless(lane: LaneSnapshot) -> LaneSnapshot:
-    """The same without names; those of the shared lanes are no secret."""
+    """Redact call names and user-defined lane names."""
     tasks = tuple(attrs.evolve(call, name=f"call-{call.id}") for call in lane.tasks)
     return attrs.evolve(lane, lane=lane.lane if lane.lane in LANES else "other", tasks=tasks)
 
 
 def budgets_section(root: Budget, options: DiagnosticsOptions) -> BudgetsSection:
-    """The tree below `root`, and its first nodes one by one as far as the options allow."""
+    """Summarize the tree under `root` and list up to `max_budgets` nodes."""
     budgets = sum(1 for _ in root.walk())
     shown = [budget.snapshot() for budget in islice(root.walk(), options.max_budgets)]
     total = root.snapshot()
@@ -123,7 +121,7 @@ def budgets_section(root: Budget, options: DiagnosticsOptions) -> BudgetsSection
 
 
 def _numbered(snapshots: list[BudgetSnapshot]) -> list[BudgetSnapshot]:
-    """The same with paths of numbers, which show how they stand to one another: those above come first."""
+    """Replace path segments with numbers, preserving the hierarchy. Parents must come first."""
     labels: dict[str, str] = {}
     for number, each in enumerate(snapshots):
         above = labels.get(each.path.rpartition("/")[0])

@@ -1,4 +1,4 @@
-"""Diagnostics for those who ask often, or from outside."""
+"""Cached diagnostics snapshots for frequent or external callers."""
 
 from __future__ import annotations
 
@@ -19,11 +19,10 @@ if TYPE_CHECKING:
 
 @final
 class DiagnosticsSampler:
-    """Takes snapshots, at most one each `max_age` seconds: whoever asks more often gets the last one again.
+    """A cache that takes at most one snapshot every `max_age` seconds, however often it is read.
 
-    So a client that asks all the time costs no more than one that asks now and then. While `run` runs, nobody who asks
-    waits for a snapshot at all. Raises `DiagnosticsInvalid` for a `max_age` below 0. Use it in the runtime's own
-    thread.
+    Use `run` to refresh it in the background, so readers never wait. Use it only in the Trio thread. Raises
+    `DiagnosticsInvalid` if `max_age` is negative.
     """
 
     __slots__ = ("_context", "_last", "_max_age", "_options", "_runs", "_sources")
@@ -46,15 +45,17 @@ class DiagnosticsSampler:
         self._runs = False
 
     def sample(self) -> DiagnosticsSnapshot:
-        """A snapshot that is less than `max_age` seconds old; its `at` says when it was taken. Sync."""
+        """Return the cached snapshot. Unless `run` is active, refresh it first if it is `max_age` seconds old."""
         last = self._last
         if last is None or (not self._runs and trio.current_time() - last.at >= self._max_age):
             return self._take()
         return last
 
     async def run(self, every: float = 5.0) -> None:
-        """Take a snapshot each `every` seconds, until cancelled: `sample` gives the last one, and costs nothing. For
-        scrapes of programs with many tasks. Raises `DiagnosticsInvalid`."""
+        """Refresh the snapshot at intervals of `every` seconds until cancelled.
+
+        This keeps scrapes fast in programs with many tasks. Raises `DiagnosticsInvalid` for an invalid interval.
+        """
         if not 0 < every < inf:
             raise DiagnosticsInvalid(("every must be a number of seconds, above 0",))
         self._runs = True
@@ -70,8 +71,8 @@ class DiagnosticsSampler:
         return last
 
     def page(self) -> tuple[int, str, bytes]:
-        """The sample as an HTTP answer: status, content type, JSON. For `pages` of `transport.HttpSurface`.
+        """Return the HTTP status, content type and JSON snapshot, for `pages` of `transport.HttpSurface`.
 
-        A sampler whose options show names should be on no page that everybody can reach.
+        Do not expose the page publicly if the options include names.
         """
         return 200, "application/json", self.sample().to_json().encode()

@@ -1,4 +1,4 @@
-"""What a diagnostics snapshot is made of. Every section says what it covers; one that was not measured is None."""
+"""The sections of a diagnostics snapshot."""
 
 from __future__ import annotations
 
@@ -18,57 +18,57 @@ from lifecycle._service._state import ServiceState
 from lifecycle._tasks._task import TaskKind
 
 Scope = Literal["local", "subtree", "process"]
-"""This component alone; this component and all below it; all of the process that the runtime knows of."""
+"""The extent of a section: one component, the component and its descendants, or the whole runtime."""
 
 ComponentState = Literal["open", "poisoned", "closing", "closed", "completed"]
-"""The gate of a component: open; closed by a failure; being closed; closed and told to stop; nothing runs any more."""
+"""The state of a component: accepting tasks, closed by a failure, closing, asked to stop, or finished."""
 
 ShutdownReason = Literal[
     "finished", "failed", "cancelled", "signal", "internal", "requested", "pre_stop", "stopped", "shutdown", "other"
 ]
-"""Why a shutdown was requested. A reason of the program's own is *other*, since it might name something."""
+"""The reason for a shutdown. Custom reasons appear as `other`, because they could contain names."""
 
 
 @attrs.frozen
 class ComponentSection:
-    """The component that the snapshot was asked of."""
+    """The component on which the snapshot was taken."""
 
     scope: Scope
     state: ComponentState
     stop_requested: bool
     components: int
-    """Child components that are not over."""
+    """Active child components."""
     depth: int
     """Levels below the root."""
     path: str | None
-    """None in a snapshot without names."""
+    """The path, or None if names are redacted."""
 
 
 @attrs.frozen
 class KindCounts:
-    """The tasks of one kind."""
+    """Counts of the active tasks of one kind."""
 
     active: int
     long_running: int
-    """Of these, those that have run for at least `DiagnosticsOptions.long_running` seconds."""
+    """Tasks that have run for at least `DiagnosticsOptions.long_running` seconds."""
     max_elapsed: float | None
-    """Seconds that the oldest has run; None if of none it is known when it began."""
+    """The age of the oldest task in seconds, or None if no start time is known."""
 
 
 @attrs.frozen
 class TasksSection:
-    """All tasks that have not ended; nothing bounds these counts."""
+    """Task counts for a subtree. Scan limits do not apply to them."""
 
     scope: Scope
     total: int
     local: int
-    """Of these, those of the component itself. From the same walk as the total, so never more than that."""
+    """The part of `total` that belongs to the component itself."""
     groups: int
     """Task groups, the component's own included."""
     kinds: Mapping[TaskKind, KindCounts]
-    """By kind, each kind there is."""
+    """Counts for every task kind."""
     ended: Outcomes
-    """How the tasks ended that have, those of components that are over included."""
+    """Outcomes of finished tasks, including those of finished components."""
 
     @property
     def long_running(self) -> int:
@@ -78,27 +78,27 @@ class TasksSection:
 
 @attrs.frozen
 class TaskDetail:
-    """One task that has not ended."""
+    """An active task."""
 
     kind: TaskKind
     scope: Scope
     """`local` for a task of the component itself, else `subtree`."""
     elapsed: float | None
-    """Seconds since it was accepted; None where that is not known."""
+    """Seconds since the task was spawned, or None if unknown."""
     path: str | None
-    """None in a snapshot without names."""
+    """The path, or None if names are redacted."""
 
 
 @attrs.frozen
 class DetailsSection:
-    """Single tasks, the longest running ones of those that were looked at."""
+    """The longest-running tasks among those scanned."""
 
     scope: Scope
     entries: tuple[TaskDetail, ...]
     details_scanned: int
-    """Tasks looked at."""
+    """The number of tasks scanned."""
     group_entries_scanned: int
-    """Child groups looked at. Together at most `DiagnosticsOptions.scan_budget`."""
+    """The number of child groups scanned. Tasks and groups share `DiagnosticsOptions.scan_budget`."""
     truncated: bool
     """Whether there may be more tasks than `entries`."""
 
@@ -109,20 +109,20 @@ class LanesSection:
 
     scope: Scope
     capacity: int
-    """Calls that may run at a time in the shared lanes together."""
+    """Maximum concurrent calls across the shared lanes."""
     running: int
-    """Slots of the shared lanes that are held."""
+    """Slots in use across the shared lanes."""
     headroom: int
     dedicated_threads: int
     queued: int
-    """Calls that wait for a slot; this and the next also count isolated lanes."""
+    """Calls waiting for a slot, including those in isolated lanes."""
     timed_out_still_running: int
-    """Calls that run and that nobody waits for any more."""
+    """Calls still running after their caller stopped waiting, including those in isolated lanes."""
     entries: tuple[LaneSnapshot, ...]
-    """The shared lanes. Which is which is said by its `lane`, and not by its place."""
+    """The shared lanes. Identify them by `lane`, not by position."""
     isolated: tuple[LaneSnapshot, ...]
     truncated: bool
-    """Whether there are more isolated lanes, or more calls in them or in the shared ones, than are shown."""
+    """Whether any isolated lanes or calls were omitted."""
 
 
 @attrs.frozen
@@ -131,28 +131,28 @@ class BudgetsSection:
 
     scope: Scope
     total: BudgetSnapshot
-    """The root, whose counts hold all below it."""
+    """The root budget, whose usage includes all descendants."""
     budgets: int
     """Budgets and keys in the tree, the root included."""
     entries: tuple[BudgetSnapshot, ...]
-    """The first of them. Without names each path has numbers in place of names."""
+    """The first `max_budgets` budgets. Redacted paths use numbers for names."""
     truncated: bool
 
 
 @attrs.frozen
 class SchedulesSection:
-    """The schedules of the registries that the snapshot was given."""
+    """Statistics for the registries in `DiagnosticsSources.schedules`."""
 
     scope: Scope
-    """The smallest that holds all these registries."""
+    """The smallest scope that contains all the registries."""
     schedules: int
     running: int
-    """Schedules that start runs."""
+    """Schedules in the `running` state."""
     paused: int
     active: int
-    """Runs in hand."""
+    """The number of runs in progress."""
     pending: int
-    """Runs for missed ticks that wait for a slot."""
+    """The number of catch-up runs waiting for a slot."""
     runs: int
     """Runs that completed."""
     failed: int
@@ -170,7 +170,7 @@ class SchedulesSection:
 
 @attrs.frozen
 class MetadataSection:
-    """The metadata writers that the snapshot was given."""
+    """Statistics for the writers in `DiagnosticsSources.metadata`."""
 
     scope: Scope
     writers: int
@@ -184,7 +184,7 @@ class MetadataSection:
     failed: int
     resources: int
     fenced: int
-    """Resources of which it is unknown what their file holds."""
+    """Resources fenced by a write with an unknown outcome."""
     entries: tuple[MetadataResource, ...]
     truncated: bool
 
@@ -203,20 +203,20 @@ class MemorySection:
 
     scope: Scope
     limit: int
-    """Bytes."""
+    """The limit in bytes."""
     source: MemorySource
 
 
 @attrs.frozen
 class ShutdownSection:
-    """The shutdown that holds for the component."""
+    """The status of the shutdown that applies to the component."""
 
     scope: Scope
-    """`subtree` for one of this component or of one above it, `process` for that of the runtime."""
+    """`subtree` if this component or an ancestor is shutting down on its own; otherwise `process`."""
     requested: bool
     reason: ShutdownReason | None
     remaining: float | None
-    """Seconds until the end of everything; 0 from then on, None if nothing was requested."""
+    """Seconds until the shutdown deadline, at least 0. None if no shutdown was requested."""
     runtime_ready: bool
     """Whether no shutdown of the runtime was requested and no task has failed."""
 
@@ -230,6 +230,6 @@ class ServiceSection:
     ready: bool
     live: bool
     degraded: int
-    """Dependencies that do not serve."""
+    """The number of degraded dependencies."""
     entered: Mapping[ServiceState, int]
-    """How often each state has been entered, those never entered as 0."""
+    """The number of transitions into each state, including zeros."""

@@ -1,4 +1,4 @@
-"""What diagnostics look at beside the tree of tasks."""
+"""Inputs to a diagnostics snapshot other than the task tree."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class LanesSource(Protocol):
     """The lanes of a runtime."""
 
     def snapshot(self) -> LanesSnapshot:
-        """The lanes as they stand. Sync."""
+        """Return the current state of all lanes."""
         ...
 
 
@@ -30,7 +30,7 @@ class SchedulesSource(Protocol):
     """A registry of schedules, or an observer of one."""
 
     def snapshot(self) -> tuple[ScheduleSnapshot, ...]:
-        """The schedules as they stand. Sync."""
+        """Return the current state of each schedule."""
         ...
 
 
@@ -38,14 +38,13 @@ class MetadataSource(Protocol):
     """A metadata writer."""
 
     def snapshot(self) -> MetadataSnapshot:
-        """What it holds now. Sync."""
+        """Return the writer's current state."""
         ...
 
 
 @attrs.frozen(kw_only=True)
 class DiagnosticsSources:
-    """The objects whose numbers are in a snapshot. None: that section is absent. An empty tuple: it is there, with
-    zeros."""
+    """The objects to include in a snapshot. None omits a section; an empty tuple includes it with zero counts."""
 
     memory: MemoryLimit | None = None
     lanes: LanesSource | None = None
@@ -64,7 +63,7 @@ class DiagnosticsSources:
         metadata: tuple[MetadataSource, ...] | None = None,
         service: ServiceLifecycle | None = None,
     ) -> DiagnosticsSources:
-        """What the runtime of `context` has, and what is given."""
+        """Combine the resources of the runtime of `context` with the given sources."""
         resources = context.resources
         return DiagnosticsSources(
             memory=resources.memory,

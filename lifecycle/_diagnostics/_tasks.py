@@ -1,4 +1,4 @@
-"""The tasks of a subtree: counted all, and looked at singly as far as a budget goes. Iterative: trees may be deep."""
+"""Count and list the tasks of a subtree. Traversal is iterative because trees can be deep."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ _KINDS = frozenset(TASK_KINDS)
 
 
 def kind_of(record: TaskRecord) -> TaskKind:
-    """The kind of a task; `other` for a label that is none of the kinds, which might name something."""
+    """Return the task's kind. Custom kinds become `other`, because they could contain names."""
     kind = record.kind
     return kind if kind in _KINDS else "other"
 
 
 def count_tasks(group: TaskGroup, now: float, long_running: float) -> TasksSection:
-    """Count the tasks of `group` and of all groups below it, and how those that have ended did so."""
+    """Count the active and finished tasks of `group` and its descendants."""
     active = dict.fromkeys(TASK_KINDS, 0)
     overdue = dict.fromkeys(TASK_KINDS, 0)
     oldest = dict.fromkeys(TASK_KINDS, inf)
@@ -64,7 +64,7 @@ def count_tasks(group: TaskGroup, now: float, long_running: float) -> TasksSecti
 
 
 def look_at_tasks(group: TaskGroup, now: float, options: DiagnosticsOptions) -> DetailsSection:
-    """Look at single tasks, at most `scan_budget` tasks and child groups together, and keep the longest running."""
+    """Scan up to `scan_budget` tasks and groups, and list the longest-running tasks."""
     scan = _Scan(group, options.scan_budget)
     tasks = list(scan)
     kept = heapq.nsmallest(options.max_details, tasks, key=lambda record: _since(record, now))
@@ -91,12 +91,12 @@ def _detail(record: TaskRecord, group: TaskGroup, now: float, names: bool) -> Ta
 
 
 class _Scan:
-    """The tasks of a subtree, a group's before those of the groups below it, until the budget is spent."""
+    """A preorder iterator over a subtree's tasks that stops when the scan budget is used up."""
 
     def __init__(self, group: TaskGroup, budget: int) -> None:
         self.left = budget
         self.groups = 0
-        self.stopped = budget == 0  # then nobody knows what there is
+        self.stopped = budget == 0  # nothing is scanned, so report truncation
         self._group = group
 
     def __iter__(self) -> Iterator[TaskRecord]:

@@ -1,9 +1,9 @@
-"""The envelope of a small durable file: a line with format, generation, length and checksum, then the content.
+"""The envelope format: a header line followed by the unmodified content.
 
-    tenure 1 42 17 3f0c…\n
-    the content, as it is
+    tenure <format> <generation> <length> <checksum>
+    <content>
 
-It finds damage, not forgery: the checksum is XXH3, 128 bits.
+The 128-bit XXH3 checksum detects corruption, not tampering.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ._layer import FileData, FileLayer
 
 ENVELOPE_FORMAT: Final = 1
-"""The format of the envelopes that `seal_envelope` makes, and the newest that `read_envelope` reads."""
+"""The format version that `seal_envelope` writes, and the newest that `read_envelope` accepts."""
 
 # "tenure ", then at most 20 digits each for format, generation and length, 32 for the checksum, and the separators.
 _LONGEST_HEAD: Final = 104
@@ -31,14 +31,14 @@ _NUMBERS: Final = 2**64
 
 
 class Envelope(NamedTuple):
-    """What a sealed file holds, checked."""
+    """The verified generation and content of a file."""
 
     generation: int
     data: bytes
 
 
 def seal_envelope(generation: int, data: FileData) -> bytes:
-    """The bytes of a file that holds `data` as generation `generation`, 0 to 2**64 - 1, for `read_envelope`."""
+    """Return `data` with a checksummed header. Raises `ValueError` unless `generation` is from 0 to 2**64 - 1."""
     if not 0 <= generation < _NUMBERS:
         raise ValueError(f"generation must be from 0 to 2**64 - 1 (got {generation!r})")
     numbers = b"%d %d" % (generation, memoryview(data).nbytes)
@@ -47,14 +47,13 @@ def seal_envelope(generation: int, data: FileData) -> bytes:
 
 
 def read_envelope(layer: FileLayer, target: Path, *, settle: bool = False) -> Envelope:
-    """What the file `target` holds: generation and content, both checked. Links are followed.
+    """Read and verify the file `target`, following symbolic links.
 
-    What is read need not be on the disk yet, when it was written by somebody who died or failed before the last step.
-    With `settle` the file and its directory are synced first, so that a power cut does not take back what this returns:
-    for an owner's start, and after a write whose outcome is unknown.
+    Data left by a crashed or failed writer may not be durable yet. With `settle`, the file and its directory are
+    fsynced first, so the result survives power loss. Use it at startup and after a write with an unknown outcome.
 
-    Blocking; takes as much memory as the file has bytes. Raises `EnvelopeMissing`, `EnvelopeCorrupt`,
-    `EnvelopeUnreadable`, and `FormatTooNew` for a file of a later version. Changes nothing.
+    Blocks, and reads the whole file into memory. Raises `EnvelopeMissing`, `EnvelopeCorrupt`, `EnvelopeUnreadable` or
+    `FormatTooNew`.
     """
     try:
         return open_envelope(target, _read(layer, target, settle))
@@ -65,7 +64,7 @@ def read_envelope(layer: FileLayer, target: Path, *, settle: bool = False) -> En
 
 
 def open_envelope(target: Path, sealed: bytes) -> Envelope:
-    """The same for bytes that were read already; `target` is for the errors alone."""
+    """Parse and verify an envelope in memory. `target` is used only in error messages."""
     magic = _MAGIC.match(sealed)
     if magic is None:
         raise EnvelopeCorrupt(target, "the header is missing" if sealed else "it is empty")

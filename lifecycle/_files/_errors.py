@@ -1,4 +1,4 @@
-"""The errors of durable files. They name files and steps, never what a file holds."""
+"""Errors raised by durable file operations. Messages never include file contents."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ PersistStep = Literal[
     "replace_target",
     "sync_parent",
 ]
-"""The steps of `persist`, in order. Up to the end of *replace_target* the target is as it was."""
+"""The steps of `persist`, in order. The target is unchanged until `replace_target` completes."""
 
 Committed = Literal["no", "unknown"]
 """Whether a write that failed may have changed its target."""
 
 
 class PersistFailed(OperationalError):
-    """A file was not replaced, or it is not known whether it was. The OSError is the `__cause__`.
+    """Replacing `target` failed at `step`. The underlying `OSError` is the `__cause__`.
 
-    `target` is the file as it was asked for and `step` where it ended. `committed` is *no*: the target is as it was,
-    for good; or *unknown*: it holds the old content or the new, whole, and a power cut may still change which.
+    If `committed` is "no", the target is unchanged. If it is "unknown", the target has either the complete old or the
+    complete new content, and a power loss may still change which.
     """
 
     def __init__(self, target: Path, step: PersistStep, committed: Committed) -> None:
@@ -38,7 +38,7 @@ class PersistFailed(OperationalError):
 
     @property
     def disk_full(self) -> bool:
-        """Whether there was no room: the disk is full, or the quota is used up."""
+        """Whether the cause was a full disk or an exceeded quota."""
         cause = self.__cause__
         return isinstance(cause, OSError) and cause.errno in (errno.ENOSPC, errno.EDQUOT)
 
@@ -57,7 +57,7 @@ class PersistFailed(OperationalError):
 
 
 class EnvelopeMissing(OperationalError):
-    """There is no file at `target`. Raised from the FileNotFoundError."""
+    """The file `target` does not exist. The `FileNotFoundError` is the `__cause__`."""
 
     def __init__(self, target: Path) -> None:
         super().__init__(target)
@@ -68,7 +68,7 @@ class EnvelopeMissing(OperationalError):
 
 
 class EnvelopeUnreadable(OperationalError):
-    """The file at `target` could not be read, which says nothing about its content. Raised from the OSError."""
+    """The file `target` could not be read; its content may be intact. The `OSError` is the `__cause__`."""
 
     def __init__(self, target: Path) -> None:
         super().__init__(target)
@@ -81,7 +81,7 @@ class EnvelopeUnreadable(OperationalError):
 
 
 class EnvelopeCorrupt(OperationalError):
-    """The file at `target` is not one that was sealed, or not any more. `problem` says what is wrong with it."""
+    """The file `target` is corrupt or is not an envelope. `problem` gives the details."""
 
     def __init__(self, target: Path, problem: str) -> None:
         super().__init__(target, problem)
@@ -96,7 +96,7 @@ class EnvelopeCorrupt(OperationalError):
 
 
 class DirectoryInUse(OperationalError):
-    """Another owner has the directory. `holder` is what it says of itself, a process id, or None."""
+    """Another owner has locked `directory`. `holder` is the process ID in the lock file, or None."""
 
     def __init__(self, directory: Path, holder: int | None) -> None:
         super().__init__(directory, holder)

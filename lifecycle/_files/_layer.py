@@ -1,7 +1,7 @@
-"""The file layer: the few operations that everything durable is made of, and the real ones, on this machine's files.
+"""The file system interface and its local implementation.
 
-All that must outlive a power cut goes through a `FileLayer`, so that tests can put a disk that is full, a disk that
-fails or a disk that loses its power under it (`FailingFiles` and `PowerCut` in `actors.testing`).
+All durable I/O uses a `FileLayer`, so tests can simulate full disks, I/O errors and power loss with `FailingFiles` and
+`PowerCut` from `actors.testing`.
 """
 
 from __future__ import annotations
@@ -20,97 +20,97 @@ if TYPE_CHECKING:
     from typing import Self
 
 FileData: TypeAlias = bytes | bytearray | memoryview
-"""What can be written: bytes, or a view of them."""
+"""A bytes-like object that can be written to a file."""
 
 FileKind = Literal["file", "directory", "link", "other"]
-"""What a `FileStatus` is of. A *link* is a symbolic one."""
+"""The type of a directory entry. `link` means a symbolic link."""
 
-# macOS: fsync leaves the data in the cache of the drive, this call does not.
+# On macOS, fsync does not flush the drive's cache; F_FULLFSYNC does.
 _FULL_SYNC: Final[int | None] = getattr(fcntl, "F_FULLFSYNC", None)
 _ZERO_CHUNK: Final = 1 << 20
-# Without O_NONBLOCK the opening of a pipe would wait for its other end.
+# Without O_NONBLOCK, opening a FIFO would block until its other end is opened.
 _READ, _WRITE = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK, os.O_RDWR | os.O_CLOEXEC | os.O_NONBLOCK
 
 
 @attrs.frozen
 class FileStatus:
-    """What a path, or an open file, is at the moment."""
+    """File attributes, as returned by `stat`."""
 
     kind: FileKind
     size: int
-    """Bytes; only of a file."""
+    """The size in bytes, for regular files only."""
     mode: int
     """Permission bits, 0 to 0o7777."""
     user: int
     group: int
     identity: tuple[int, int]
-    """The same for two paths or open files if and only if they are the same file."""
+    """A value that is equal only for the same file, such as the device and inode numbers."""
 
 
 class OpenFile(Protocol):
-    """A file that is open. A context manager that closes it. Every method blocks; any may raise OSError.
+    """An open file, usable as a context manager. Every method blocks and may raise `OSError`.
 
-    Offsets and sizes are bytes. Nothing that is written outlives a power cut before `sync` has returned, and then only
-    if the directory that names the file has been synced too.
+    Offsets and sizes are in bytes. Writes are durable only after `sync` returns and the file's directory has been
+    synced.
     """
 
     @property
     def path(self) -> Path:
-        """Where it was opened; not where it was renamed to."""
+        """The path at the time of opening. Renames do not update it."""
         ...
 
     def read(self, size: int, offset: int) -> bytes:
-        """The bytes from `offset`: fewer than `size` only at the end of the file."""
+        """Read `size` bytes at `offset`. Returns fewer only at the end of the file."""
         ...
 
     def write(self, data: FileData, offset: int) -> None:
-        """Write all of `data` at `offset`; the file grows as needed. When it raises, some of it may be written."""
+        """Write all of `data` at `offset`, extending the file if needed. A failed write may be partial."""
         ...
 
     def append(self, data: FileData) -> int:
-        """Write all of `data` at the end, and return where that was. One owner at a time: it is no atomic append."""
+        """Append all of `data` and return its offset. Not atomic, so the file must have a single writer."""
         ...
 
     def truncate(self, size: int) -> None:
-        """Cut the file to `size`, or extend it by zeros that take no room on the disk yet."""
+        """Set the file's size. An extension reads as zeros and allocates no disk space."""
         ...
 
     def preallocate(self, size: int) -> None:
-        """Take the room for `size` bytes: the file is as long as that from now on, new bytes are zeros. Never shrinks.
+        """Allocate disk space for `size` bytes, extending the file with zeros. Never shrinks the file.
 
-        Later writes inside it need no room. Raises OSError (ENOSPC) if the disk has not got that much.
+        Later writes in that range need no more space. Raises `OSError` (ENOSPC) if the disk is full.
         """
         ...
 
     def sync(self, *, data_only: bool = False) -> None:
-        """Return when content, size and mode are on the disk; with `data_only`, perhaps not the mode.
+        """Flush content, size and mode to disk (fsync). With `data_only`, the mode may be skipped.
 
-        After it has raised, nobody knows what of the file is on the disk, and a second call that returns proves
-        nothing: write the content to another file.
+        After a failure the on-disk state is unknown, and a retry can falsely succeed. Write the content to a new file
+        instead.
         """
         ...
 
     def status(self) -> FileStatus:
-        """What the file is now."""
+        """Return the file's current attributes."""
         ...
 
     def set_mode(self, mode: int) -> None:
-        """Give it exactly these permission bits."""
+        """Set the permission bits, ignoring the umask."""
         ...
 
     def set_owner(self, user: int, group: int) -> None:
-        """Give it to somebody; may take permission bits away, so do it before `set_mode`. Raises PermissionError."""
+        """Change the owner. This can clear permission bits, so call it before `set_mode`. Raises `PermissionError`."""
         ...
 
     def lock(self) -> bool:
-        """Try to take the file's advisory lock and say whether that worked; it is kept until `close`.
+        """Try to take an exclusive advisory lock, held until `close`. Return whether it was acquired.
 
-        It keeps out everyone else who asks for it: other processes and other `OpenFile`s of this one.
+        The lock excludes other processes and other `OpenFile` objects in this process.
         """
         ...
 
     def close(self) -> None:
-        """Give it back. Harmless when done already; does not sync. What closing itself may raise is not reported."""
+        """Close the file without syncing it, ignoring I/O errors. Idempotent."""
         ...
 
     def __enter__(self) -> Self: ...
@@ -121,38 +121,41 @@ class OpenFile(Protocol):
 
 
 class FileLayer(Protocol):
-    """The operations on files that durable things are made of.
+    """The file system operations needed for durable storage.
 
-    Every method is an ordinary blocking call: run it in a lane or another thread, never in Trio's own. Each may raise
-    OSError. Calls for different files may run in several threads at once. Changes of names (`create`, `rename`,
-    `remove`, `make_directory`) outlive a power cut only once `sync_directory` of the directory has returned.
+    Every method blocks and may raise `OSError`; call it in a lane or worker thread. Calls on different files may run
+    concurrently. `create`, `rename`, `remove` and `make_directory` are durable only after `sync_directory` of the
+    parent returns.
     """
 
     def create(self, path: Path, mode: int = 0o666) -> OpenFile:
-        """A new, empty file, open for reading and writing; `mode` is subject to the umask.
+        """Create an empty file and open it for reading and writing. The umask applies to `mode`.
 
-        Raises FileExistsError if there is anything of that name, even a link to nowhere.
+        Raises `FileExistsError` if the name exists, even as a dangling symbolic link.
         """
         ...
 
     def open(self, path: Path, *, write: bool = False) -> OpenFile:
-        """A regular file that is there; links are followed. Raises FileNotFoundError, OSError (EINVAL) for a pipe."""
+        """Open a regular file, following symbolic links.
+
+        Raises `FileNotFoundError`, or `OSError` (EINVAL) for a FIFO.
+        """
         ...
 
     def status(self, path: Path) -> FileStatus | None:
-        """What is there, None for nothing. Links are not followed."""
+        """Return the attributes of `path`, or None if it does not exist. Does not follow symbolic links."""
         ...
 
     def names(self, directory: Path) -> tuple[str, ...]:
-        """The names of all that is in it, sorted."""
+        """Return the sorted names of the entries in `directory`."""
         ...
 
     def resolve(self, path: Path) -> Path:
-        """The absolute path without links. What is not there yet stays as it is; so does a link in a circle."""
+        """Return the absolute path with symbolic links resolved. Missing components and link loops are left as is."""
         ...
 
     def rename(self, source: Path, target: Path) -> None:
-        """Rename, in one step: whoever looks finds the old target or the new one. Links are not followed."""
+        """Atomically rename `source`, replacing `target`. Does not follow symbolic links."""
         ...
 
     def remove(self, path: Path) -> None:
@@ -160,7 +163,7 @@ class FileLayer(Protocol):
         ...
 
     def make_directory(self, path: Path) -> None:
-        """Make one directory. Raises FileExistsError, and FileNotFoundError without the one above it."""
+        """Create a directory. Raises `FileExistsError`, or `FileNotFoundError` if the parent is missing."""
         ...
 
     def remove_directory(self, path: Path) -> None:
@@ -168,13 +171,13 @@ class FileLayer(Protocol):
         ...
 
     def sync_directory(self, path: Path) -> None:
-        """Return when the names in it are on the disk. What the files hold is their own `sync`."""
+        """Flush the directory's entries to disk (fsync). This does not sync file contents."""
         ...
 
 
 @final
 class LocalFiles:
-    """The `FileLayer` of this machine. Keeps nothing between calls: one may serve all, or each have its own."""
+    """The `FileLayer` for the local file system. It is stateless, so instances can be shared."""
 
     def __repr__(self) -> str:
         return "LocalFiles()"
@@ -313,7 +316,7 @@ class _LocalFile:
         try:
             os.close(descriptor)
         except OSError as error:
-            # The descriptor is gone all the same, and what was to be durable has been synced before.
+            # The descriptor is closed regardless, and durable data was already synced.
             if error.errno == errno.EBADF:
                 raise
 

@@ -1,4 +1,4 @@
-"""The one way in which a whole file is replaced: temporary file, sync, rename, sync of the directory."""
+"""Atomic file replacement: write a temporary file, fsync it, rename it, and fsync the directory."""
 
 from __future__ import annotations
 
@@ -14,23 +14,23 @@ if TYPE_CHECKING:
 
     from ._layer import FileData, FileLayer, FileStatus, OpenFile
 
-# Two sweeps that meet the same file in the moment between its creation and its lock are rare; so many are not there.
+# A sweep can remove a new temporary file before it is locked. That race is rare, so a few retries suffice.
 _ATTEMPTS: Final = 8
 TEMPORARY_SUFFIX: Final = ".tenure-tmp"
 
 
 def persist(layer: FileLayer, target: Path, data: FileData, *, mode: int | None = None) -> None:
-    """Make `data` the whole content of the file `target`; when this returns, a power cut does not undo it.
+    """Atomically and durably replace the content of `target` with `data`.
 
-    At every moment the target is the old file or the new one, whole. Missing directories are made, and are durable too.
-    A target that exists keeps its permission bits, and its owner where the process may give files away; a new one gets
-    `mode`, or what the umask leaves of 0o666. Other attributes (ACLs, other hard links) stay with the old file. If the
-    target is a link, the file that it leads to is replaced and the link stays, also when there is no such file yet; a
-    circle of links and what is no regular file are refused.
+    Missing directories are created and synced. An existing target keeps its permission bits and, if the process may
+    chown, its owner. A new one gets `mode`, by default 0o666 minus the umask. ACLs and other hard links stay with the
+    old file. A symbolic link, even a dangling one, is followed and left in place. Link loops and non-regular files are
+    rejected.
 
-    Blocking: run it in a lane. Calls for one target must follow one another; the last one wins. Raises `PersistFailed`,
-    which says whether the target may have changed; the temporary file is removed then, if that can be done. A process
-    that dies leaves it, for `sweep_temporaries`.
+    Blocks; run it in a lane, and serialize calls for the same target.
+
+    Raises `PersistFailed`, which reports whether the target may have changed. The temporary file is removed if
+    possible. After a crash, `sweep_temporaries` removes it.
     """
     write = _Write(target)
     try:
@@ -40,7 +40,7 @@ def persist(layer: FileLayer, target: Path, data: FileData, *, mode: int | None 
 
 
 class _Write:
-    """One replacement. Knows at each moment what a failure would mean."""
+    """One replacement, tracking the step and commit status to report on failure."""
 
     def __init__(self, target: Path) -> None:
         self.target = target
@@ -55,10 +55,10 @@ class _Write:
         self.step = "create_parent"
         ensure_directory(layer, target.parent)
         self.step = "create_temporary"
-        # Until it is to be like its target, nobody else may read it.
+        # Keep the file private until it has its final owner and mode.
         private = old is not None or mode is not None
         temporary = create_temporary(layer, target, 0o600 if private else 0o666)
-        # It is open, and with that locked, until it is the target: no sweep takes it for stale.
+        # Hold the lock through the rename, so that a sweep does not remove the file.
         with temporary:
             try:
                 self._fill(temporary, data, old, mode)
@@ -80,19 +80,19 @@ class _Write:
     def _undo(self, layer: FileLayer, temporary: OpenFile) -> None:
         try:
             if self.step == "replace_target" and layer.status(temporary.path) is None:
-                # A rename that reports a failure has still been done: network file systems do that.
+                # On network file systems, a rename can report failure after succeeding.
                 self.committed = "unknown"
                 return
             layer.remove(temporary.path)
         except OSError:
-            # The first error is the one that matters; the next sweep removes the file. A rename is done or not done:
-            # if that cannot be seen, it is not known.
+            # Keep the original error; the next sweep removes the file. If the temporary file cannot be seen, the rename
+            # may have happened.
             if self.step == "replace_target" and not _is_there(layer, temporary):
                 self.committed = "unknown"
 
 
 def create_temporary(layer: FileLayer, target: Path, mode: int) -> OpenFile:
-    """A new, locked file beside `target` under a name that tells `sweep_temporaries` what it is."""
+    """Create and lock a temporary file next to `target`, with a name that `sweep_temporaries` recognizes."""
     for _ in range(_ATTEMPTS):
         name = f".{target.name[:40]}.{os.getpid()}-{secrets.token_hex(8)}{TEMPORARY_SUFFIX}"
         file = layer.create(target.parent / name, mode)
@@ -110,18 +110,18 @@ def _discard(layer: FileLayer, file: OpenFile) -> None:
     try:
         layer.remove(file.path)
     except OSError:
-        # The error that led here is the one that matters; the next sweep removes the file.
+        # Keep the original error; the next sweep removes the file.
         pass
     file.close()
 
 
 def _claim(layer: FileLayer, file: OpenFile) -> bool:
-    """Lock a file that was just created; False if a sweep was there first, which will have removed it."""
+    """Lock a new temporary file. Return False if a sweep got to it first."""
     try:
         if not file.lock():
             return False
     except OSError:
-        # No locks on this file system: then a sweep cannot take them either, and leaves every file alone.
+        # The file system has no locks, so sweeps cannot lock or remove the file either.
         return True
     found = layer.status(file.path)
     return found is not None and found.identity == file.status().identity
@@ -134,7 +134,7 @@ def _dress(file: OpenFile, old: FileStatus | None, mode: int | None) -> None:
             try:
                 file.set_owner(old.user, old.group)
             except PermissionError:
-                # Only root can; the file is ours then, with the bits that it had.
+                # Without privileges, keep the current owner and copy only the mode.
                 pass
         file.set_mode(old.mode)
     elif mode is not None:
@@ -154,10 +154,10 @@ def _not_a_file(target: Path, found: FileStatus) -> OSError:
 
 
 def ensure_directory(layer: FileLayer, directory: Path) -> None:
-    """Make `directory` and what is missing above it, so that they are there after a power cut.
+    """Durably create `directory` and any missing parents. Blocks.
 
-    Nothing is synced if it is there already: an owner does that once, on start, by `sweep_temporaries`. Raises OSError;
-    a directory that could not be made durable is removed again, as far as that can be done. Blocking.
+    An existing directory is not synced; `sweep_temporaries` does that at startup. Raises `OSError`. A new directory
+    that could not be synced is removed if possible.
     """
     missing: list[Path] = []
     place = directory
@@ -165,7 +165,7 @@ def ensure_directory(layer: FileLayer, directory: Path) -> None:
         missing.append(place)
         place = place.parent
     if missing and place.parent != place:
-        # Whoever made it may have died before it was durable.
+        # The process that created this ancestor may have crashed before syncing it.
         layer.sync_directory(place.parent)
     for path in reversed(missing):
         _make_directory(layer, path)
@@ -175,7 +175,7 @@ def _make_directory(layer: FileLayer, path: Path) -> None:
     try:
         layer.make_directory(path)
     except FileExistsError:
-        # Somebody else makes it at the same time, and may not have synced it yet.
+        # A concurrent creator may not have synced it yet.
         layer.sync_directory(path.parent)
         return
     try:

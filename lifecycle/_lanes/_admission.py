@@ -1,12 +1,11 @@
-"""Who may start: the admission policy of a set of lanes, without threads, clock or waiting.
+"""The sans-I/O admission policy for lanes that share one capacity.
 
-One capacity is shared by all lanes, and each lane has a ceiling and a reservation. Idle capacity is lent to any lane.
-A lane's reservation is protected while it has calls waiting: a slot that becomes free goes to a waiting lane below its
-reservation, and only without one to whoever came first. Slots on loan are never taken back.
+Each lane has a concurrency limit and a reservation, and can borrow idle capacity. A freed slot goes to a waiting lane
+below its reservation, otherwise to the earliest waiter. Running calls are never preempted.
 
-Since each free slot is handed on in the step that frees it, two things hold between steps: nobody waits who could
-start, and no slot is free while a lane waits below its reservation. So a newcomer that finds a free slot, its lane
-below the ceiling and nobody of its lane waiting takes nothing from anybody, and a waiter that goes away lets nobody in.
+Slots are reassigned in the call that frees them, which gives two invariants: no queued ticket could start, and no slot
+is free while a lane waits below its reservation. So a new ticket can take a free slot without checking other lanes, and
+removing a queued ticket never lets another start.
 """
 
 from __future__ import annotations
@@ -18,23 +17,23 @@ from typing import Literal, final
 import attrs
 
 Place = Literal["outside", "overflow", "queued", "holding"]
-"""Where a ticket is: nowhere, waiting for room in the queue, waiting for a slot, or holding one."""
+"""The state of a ticket: not admitted, waiting for queue space, waiting for a slot, or holding a slot."""
 
 
 @attrs.frozen
 class LaneRule:
-    """What the policy has to know of one lane."""
+    """The admission limits of one lane."""
 
     limit: int
-    """Its ceiling: slots that it holds at most."""
+    """Maximum slots held."""
     depth: int
-    """Tickets in its queue, at most."""
+    """Maximum queued tickets."""
     reserved: int
     """Slots not lent to others while it has tickets waiting."""
 
 
 class LaneTicket:
-    """One call's place in the admission of lane number `lane`. Made for one `offer`."""
+    """The admission state of one call in lane number `lane`. Valid for one `offer`."""
 
     __slots__ = ("arrival", "lane", "place", "since")
 
@@ -47,7 +46,7 @@ class LaneTicket:
 
 @final
 class LaneShare:
-    """What one lane holds and who waits for it."""
+    """The slot usage and wait queues of one lane."""
 
     __slots__ = ("depth", "limit", "overflow", "queue", "reserved", "running")
 
@@ -66,11 +65,11 @@ class LaneShare:
 
     @property
     def waiting(self) -> int:
-        """Tickets in the queue, and those that wait for room in it."""
+        """The number of queued and overflow tickets."""
         return len(self.queue) + len(self.overflow)
 
     def oldest_wait(self, now: float) -> float:
-        """Seconds for which the first in the queue has waited; 0.0 if nobody waits."""
+        """Return the seconds that the oldest ticket has been queued, or 0.0 if the queue is empty."""
         for ticket in self.queue:
             return max(0.0, now - ticket.since)
         return 0.0
@@ -78,7 +77,7 @@ class LaneShare:
 
 @final
 class LaneAdmission:
-    """The policy. Every step is complete: it returns with every slot held or not wanted."""
+    """The slot allocator. After each method call, every slot is either held or unusable by any waiter."""
 
     __slots__ = ("_arrivals", "capacity", "running", "shares")
 
@@ -89,10 +88,10 @@ class LaneAdmission:
         self._arrivals = 0
 
     def offer(self, ticket: LaneTicket, now: float, *, overflow: bool = False) -> Place:
-        """Take in a ticket, and say where it is then. `outside` is a refusal: the queue is full.
+        """Admit a ticket and return its state. `outside` means that the queue is full.
 
-        With `overflow` it is never refused; it waits for room in the queue, ahead of all who come later. Whoever allows
-        that has to bound it.
+        With `overflow`, the ticket instead waits for queue space ahead of later arrivals. The caller must bound such
+        tickets.
         """
         share = self.shares[ticket.lane]
         ticket.since = now
@@ -111,7 +110,7 @@ class LaneAdmission:
         return ticket.place
 
     def leave(self, ticket: LaneTicket) -> LaneTicket | None:
-        """Take out a ticket, wherever it is. Returns the one that its slot went to, which holds it now, if any."""
+        """Remove a ticket in any state. Return the ticket that received its slot, if any."""
         share = self.shares[ticket.lane]
         place = ticket.place
         ticket.place = "outside"
@@ -127,7 +126,7 @@ class LaneAdmission:
         return None
 
     def _hand_on(self) -> LaneTicket | None:
-        """Give the slot that has become free to one waiter: of a lane below its reservation, then by arrival."""
+        """Grant a freed slot, preferring lanes below their reservation and then the earliest arrival."""
         best: LaneTicket | None = None
         best_rank = (True, 0)
         for share in self.shares:
@@ -147,7 +146,7 @@ class LaneAdmission:
 
     @staticmethod
     def _refill(share: LaneShare) -> None:
-        """Let the first of those without a place in the queue have the one that has become free."""
+        """Move the oldest overflow ticket into the queue."""
         if share.overflow:
             ticket, _ = share.overflow.popitem(last=False)
             share.queue[ticket] = None

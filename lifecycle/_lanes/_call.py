@@ -1,4 +1,4 @@
-"""One call in a lane: its record, and what its thread runs."""
+"""The state of a lane call, shared between the Trio thread and its worker thread."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def _blocked_caller() -> Call[object] | None:
 
 
 class CallPlan:
-    """How one call is to be made. Constructing one checks the times, which are in seconds."""
+    """The validated options of one call. Times are in seconds."""
 
     __slots__ = ("caller", "deadline", "kind", "name", "queue_timeout", "task_timeout")
 
@@ -75,20 +75,20 @@ class CallPlan:
             raise LaneMisused(board.name, "timeouts must be greater than 0 seconds, and the deadline must not be NaN")
 
     def moved(self, now: float) -> CallPlan:
-        """The same with as much time left as there was at `now`, on the clock of the program that runs here."""
+        """Return a copy whose deadline is converted from the clock that gave `now` to the current Trio clock."""
         other = copy(self)
         other.deadline = trio.current_time() + (self.deadline - now)
         return other
 
     def until(self, deadline: float) -> CallPlan:
-        """The same, ended by `deadline` too."""
+        """Return a copy whose deadline is no later than `deadline`."""
         other = copy(self)
         other.deadline = min(self.deadline, deadline)
         return other
 
 
 def make_call(pool: LanePool, board: LaneCounters, plan: CallPlan, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> Call[T]:
-    """The record of a call that is made now. Raises `LongRunningRefused`."""
+    """Create a call record. Raises `LongRunningRefused`."""
     if plan.kind == "long_running":
         board.rejected += 1
         raise LongRunningRefused(board.name, plan.name)
@@ -97,10 +97,10 @@ def make_call(pool: LanePool, board: LaneCounters, plan: CallPlan, fn: Callable[
 
 @final
 class Call(LaneTicket, Generic[T]):
-    """From the offer until the closure has really returned, whoever still waits for it.
+    """A blocking call, tracked from admission until its function returns, even if the caller stops waiting.
 
-    The thread tells Trio's loop of the return in one step, which gives back slot and record and then wakes the caller,
-    if there is one still. So what a lane has to do after a time-out needs no task of its own.
+    The worker schedules one Trio callback that releases the slot and record and wakes the caller, if any. Cleanup after
+    a timeout therefore needs no task.
     """
 
     __slots__ = (
@@ -150,26 +150,26 @@ class Call(LaneTicket, Generic[T]):
         self.kind: LaneKind = kind
         self.called_at: float = now
         self.stamp: float = time.monotonic()
-        """The same in real time, for a look at the record when the program and its clock have ended."""
+        """The call time on the monotonic clock, for use after Trio exits."""
         self.started_at: float = 0.0
         self.state: BlockingState = "queued"
         self.started: bool = False
-        """Whether the closure was given to a thread."""
+        """Whether the function was dispatched to a worker."""
         self.returned: bool = False
-        """Set by the thread itself, so that it is true even when there is no program left to tell."""
+        """Whether the function has returned. Set by the worker, so it stays accurate after Trio exits."""
         self.over: bool = False
-        """Whether slot and record have been given back."""
+        """Whether the slot and record have been released."""
         self.leased: bool = False
-        """Whether a drain lease stands behind it, which the stop of its scope does not touch."""
+        """Whether the call uses a drain lease and so survives the stop of its scope."""
         self.refused: bool = False
         """Whether its scope closed while it waited for a slot."""
         self.task: trio.lowlevel.Task | None = None
-        """The task that waits, for a slot or for the closure."""
+        """The task waiting for a slot or for the result."""
         self.thread: int = 0
         self.token: trio.lowlevel.TrioToken
         self.result: Outcome[T] | None = None
         self.detail: tuple[str, ...] = ()
-        """Where the work is, if it is in no thread."""
+        """Report lines that replace the stack for a call in another process."""
         self.nested: Call[object] | None = None
         """The latest lane call that this closure has made, for deadlock detection."""
         self.late_failure: bool = False
@@ -177,10 +177,10 @@ class Call(LaneTicket, Generic[T]):
         self._context = copy_context()
         self._work: tuple[Callable[..., T], tuple[object, ...]] | None = (fn, args)
 
-    # -- the thread's side
+    # -- worker thread
 
     def work(self) -> T:
-        """Run the closure; what it was given is gone when this returns."""
+        """Run the function and drop the references to its arguments."""
         self.thread = threading.get_ident()
         assert self._work is not None, "a call runs only once"
         fn, args = self._work
@@ -191,7 +191,7 @@ class Call(LaneTicket, Generic[T]):
         except BaseException as exc:  # noqa: ASYNC103 (no Cancelled comes up in a thread)
             if self.state != "timed_out_still_running":
                 raise
-            # Its frames hold what the closure was given, and nobody is there to take it.
+            # No caller will receive the exception, and its traceback would keep the arguments alive.
             self._log_late_failure(exc)
             return None  # type: ignore[return-value]  # noqa: ASYNC104 (to nobody)
         finally:
@@ -209,18 +209,20 @@ class Call(LaneTicket, Generic[T]):
         _log.warning(text, self.board.name, self.name, exc_info=error)
 
     def deliver(self, result: Outcome[T]) -> None:
-        """The closure has returned: tell the loop, if there is one still."""
+        """Pass the result to the Trio thread, if Trio is still running."""
         self.result = result
         try:
             self.token.run_sync_soon(self._returned)
         except trio.RunFinishedError:
-            self.result = None  # `returned` is set, and nobody waits for the slot
+            self.result = None  # `returned` is set, and no task can be waiting
 
-    # -- Trio's side
+    # -- Trio thread
 
     async def in_thread(self) -> T:
-        """Run the closure in a thread. The slot is held since before. A checkpoint; cancelling ends only the wait, and
-        before it has begun the call too."""
+        """Run the function in a thread. The call must hold a slot.
+
+        This is a checkpoint. Cancellation before dispatch prevents the call; later it only abandons the wait.
+        """
         await trio.lowlevel.checkpoint_if_cancelled()
         self.token = trio.lowlevel.current_trio_token()
         self.task = trio.lowlevel.current_task()
@@ -234,7 +236,7 @@ class Call(LaneTicket, Generic[T]):
         return cast("T", await trio.lowlevel.wait_task_rescheduled(self._abort))
 
     def _returned(self) -> None:
-        # What nobody waits for is gone first, then the slot goes on, then the record goes.
+        # Drop an abandoned result before releasing the slot, so that slots also bound memory.
         task, self.task = self.task, None
         result, self.result = self.result, None
         if task is None:
@@ -253,36 +255,36 @@ class Call(LaneTicket, Generic[T]):
         return trio.lowlevel.Abort.SUCCEEDED
 
     def drop(self) -> None:
-        """Forget the closure and what it was given: it will not run."""
+        """Drop the references to the function and its arguments."""
         self._work = None
         self.nested = None
 
-    # -- for people
+    # -- diagnostics
 
     def warn(self, took: float) -> None:
-        """It has returned, and took longer than its lane finds normal."""
+        """Log that the call exceeded `warn_after`."""
         limit = self.board.policy.warn_after
         _log.warning("lane %s: %s took %.3f s, more than %.3g s", self.board.name, self.name, took, limit)
 
     def elapsed(self, now: float | None) -> float:
-        """Seconds since the call, on the clock that gave `now`; in real time without one."""
+        """Return the seconds from the call to `now`, or in real time if `now` is None."""
         return max(0.0, time.monotonic() - self.stamp if now is None else now - self.called_at)
 
     def thread_lines(self) -> tuple[str, ...]:
-        """Where its thread stands, for the stack of a task that waits for it."""
+        """Return the worker's stack, to append to that of the waiting task."""
         frames = thread_frames(self.thread) if self.thread and not self.returned else ()
         return () if self.returned else (f"in thread {self.thread_name!r}", *frames)
 
     @property
     def thread_name(self) -> str:
-        """What its thread is called meanwhile."""
+        """The name of the worker thread during this call."""
         return f"{self.board.name}:{self.name}"
 
     def record(self, now: float | None, frames: dict[int, FrameType]) -> BlockingTask:
-        """What the report says of it; `frames` are those of all threads."""
+        """Describe the call for the shutdown report. `frames` maps thread IDs to their current frames."""
         stack = self.detail
         if self.thread:
             stack = thread_frames(self.thread, frames)
             if self.returned:
-                stack = ()  # the thread may have other work by now
+                stack = ()  # the thread may already be running another call
         return BlockingTask(self.name, self.board.name, self.state, self.elapsed(now), stack)

@@ -1,4 +1,4 @@
-"""Calls made outside the Trio program that a lane belongs to: carried out there, by a task of the lane's scope."""
+"""Forward lane calls from other threads to the Trio event loop that owns the lane."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 @final
 class CrossThreadCall(Generic[T]):
-    """One call. `start` makes it in the owner's loop; with `after_close` also when its scope takes no more tasks."""
+    """A call that runs `start` as a task of `scope`. With `after_close`, a draining scope also accepts it."""
 
     __slots__ = ("_after_close", "_call", "_deliver", "_done", "_error", "_gone", "_lane", "_scope", "_start", "_task")
 
@@ -42,10 +42,10 @@ class CrossThreadCall(Generic[T]):
         self._gone = False
         self._task: WatchedTask[None] | None = None
 
-    # -- the caller's side
+    # -- calling thread
 
     def wait_in_thread(self, owner: trio.lowlevel.TrioToken | None) -> T:
-        """Block this thread until the call has ended. An interrupt of the wait cancels the call as far as it can be."""
+        """Block until the call finishes. An interrupt cancels the call if it has not started."""
         done = threading.Event()
         self._deliver = done.set
         self._submit(owner)
@@ -57,7 +57,7 @@ class CrossThreadCall(Generic[T]):
         return self._result()
 
     async def wait_in_trio(self, owner: trio.lowlevel.TrioToken | None) -> T:
-        """Wait in a Trio program that is not the owner. Cancelling cancels the call as far as it can be."""
+        """Wait for the call from another Trio run, forwarding cancellation to it."""
         task = trio.lowlevel.current_task()
         here = trio.lowlevel.current_trio_token()
         waiting = True
@@ -105,7 +105,7 @@ class CrossThreadCall(Generic[T]):
             raise self._error
         return self._done[0]
 
-    # -- the owner's side. Trio calls these in its loop, also for what comes in last as it ends.
+    # -- owning event loop (Trio runs these callbacks even while it is exiting)
 
     def _launch(self) -> None:
         if self._gone:
@@ -114,7 +114,7 @@ class CrossThreadCall(Generic[T]):
         task: WatchedTask[None] = WatchedTask(self._call, self._scope, "blocking", self._settled)
         try:
             if not self._after_close or not self._scope.task_count:
-                self._scope.check_open()  # a closed scope in which nothing runs has nobody left to own the call
+                self._scope.check_open()  # a closed, empty scope cannot own the call
             self._task = task
             self._scope.adopt(task, task.run, task.scoped, (self._run, ()))
         except (GroupClosed, GroupPoisoned):
@@ -125,10 +125,10 @@ class CrossThreadCall(Generic[T]):
         assert start is not None, "a call starts once"
         try:
             call = start()
-            del start  # it holds what the closure is given
+            del start  # it references the arguments
             self._done = (await call,)
         except Exception as exc:
-            # It is for the caller, and no failure of the scope's own.
+            # Deliver the error to the caller instead of poisoning the scope.
             self._error = exc
 
     def _settled(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:

@@ -1,4 +1,4 @@
-"""Drain leases: a fixed number of last calls for a scope that has closed."""
+"""Drain leases, which allow a fixed number of lane calls during shutdown."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ Ts = TypeVarTuple("Ts")
 
 @final
 class DrainLease:
-    """The right to a number of calls in a lane that the stop of the scope does not refuse. Made by `Lane.drain_lease`.
+    """An allowance of lane calls that are accepted even after the scope stops. Created by `Lane.drain_lease`.
 
-    It may be used by several tasks at once, which share the allowance. Calls made before the stop count too.
+    Concurrent tasks can share a lease. Calls made before the stop also use the allowance.
     """
 
     __slots__ = ("_allowance", "_board", "_deadline", "_left", "_pool", "_scope")
@@ -54,16 +54,16 @@ class DrainLease:
 
     @property
     def deadline(self) -> float:
-        """When it ends, on Trio's clock: at the time that was given, or at the shutdown's end if that is earlier."""
+        """The expiry time on Trio's clock: the earlier of the lease's deadline and the shutdown deadline."""
         return min(self._deadline, self._scope.deadline.end)
 
     @property
     def left(self) -> int:
-        """Calls that may still be made."""
+        """The number of calls remaining."""
         return self._left
 
     def tighten(self, deadline: float) -> bool:
-        """Move the deadline earlier, for calls made from now on; True if it moved. It never moves later."""
+        """Move the deadline earlier for future calls, and return whether it moved. A later time is ignored."""
         if not deadline < self._deadline:
             return False
         self._deadline = deadline
@@ -80,10 +80,10 @@ class DrainLease:
         name: str | None = None,
         kind: LaneKind = "short_io",
     ) -> T:
-        """`Lane.run`, also when the scope has closed, and waiting for room where that raises `LaneFull`.
+        """Run `fn(*args)` like `Lane.run`, even if the scope has stopped. Waits instead of raising `LaneFull`.
 
-        A given `deadline` may only be earlier than the lease's. Raises `LeaseExhausted` and `LeaseExpired`. A call
-        whose closure did not start, for whatever reason, uses nothing of the allowance. A checkpoint.
+        `deadline` cannot extend the lease's deadline. A call that never starts does not use the allowance. Raises
+        `LeaseExhausted` or `LeaseExpired`. This is a checkpoint.
         """
         plan = CallPlan(self._board, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
         pool = self._pool
@@ -115,7 +115,7 @@ class DrainLease:
                 self._left += 1
 
     async def _perform(self, call: Call[T], plan: CallPlan) -> T:
-        """The call, ended by the shutdown's end too, wherever that moves meanwhile."""
+        """Run the call under the shutdown deadline, which may move earlier meanwhile."""
         with self._scope.tree.until_end(self._scope) as scope:
             return await self._pool.perform(call, None, plan)
         assert scope.cancelled_caught

@@ -1,4 +1,4 @@
-"""A lane for a component that has something to write when it ends: its last calls come after the stop of its scope."""
+"""A lane wrapper for components that must flush data during shutdown."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Ts = TypeVarTuple("Ts")
 
 @final
 class DrainingLane:
-    """Runs calls in a lane of a context (`context.lanes`), at most `last_calls` of them after its stop."""
+    """A lane of `context` that switches to a drain lease of `last_calls` calls when the component stops."""
 
     __slots__ = ("_group", "_lane", "_lease")
 
@@ -34,5 +34,5 @@ class DrainingLane:
             try:
                 return await self._lane.run(fn, *args)
             except LaneClosed:
-                pass  # the stop came while it waited for its slot: it has not begun
+                pass  # stopped while queued, so it is safe to retry
         return await self._lease.run(fn, *args)

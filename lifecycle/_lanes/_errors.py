@@ -1,4 +1,4 @@
-"""What blocking lanes refuse, and why."""
+"""Errors raised by lanes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from lifecycle._errors import ContractViolation, OperationalError
 
 
 class LaneSettingsInvalid(ContractViolation):
-    """Lanes were described in a way that cannot work. `mistakes` has one sentence for each rule that was broken."""
+    """Lane settings are invalid. `mistakes` lists every problem."""
 
     def __init__(self, mistakes: tuple[str, ...]) -> None:
         super().__init__(mistakes)
@@ -17,7 +17,7 @@ class LaneSettingsInvalid(ContractViolation):
 
 
 class LaneMisused(ContractViolation):
-    """A lane was used in a way that can never work. `lane` is its name, `problem` says what and what to do."""
+    """The lane named `lane` was used incorrectly. `problem` gives the details."""
 
     def __init__(self, lane: str, problem: str) -> None:
         super().__init__(lane, problem)
@@ -29,7 +29,7 @@ class LaneMisused(ContractViolation):
 
 
 class LaneManaged(ContractViolation):
-    """A lane that a whole runtime shares was to be closed through one scope's handle. `lane` is its name."""
+    """`stop_admission` was called on `lane`, which the whole runtime shares."""
 
     def __init__(self, lane: str) -> None:
         super().__init__(lane)
@@ -43,7 +43,7 @@ class LaneManaged(ContractViolation):
 
 
 class LongRunningRefused(ContractViolation):
-    """A call that says of itself that it runs long was given to a lane. Nothing of it ran."""
+    """A lane rejected a call with `kind="long_running"`. The function did not run."""
 
     def __init__(self, lane: str, call: str) -> None:
         super().__init__(lane, call)
@@ -58,7 +58,7 @@ class LongRunningRefused(ContractViolation):
 
 
 class LaneRefusal(OperationalError):
-    """Root of what a lane answers when it does not give a result. `lane` is its name, `call` the name of the call."""
+    """Base class for lane calls that produce no result. `lane` and `call` are their names."""
 
     def __init__(self, lane: str, call: str, *more: object) -> None:
         super().__init__(lane, call, *more)
@@ -67,7 +67,7 @@ class LaneRefusal(OperationalError):
 
 
 class LaneFull(LaneRefusal):
-    """The queue of a lane had no room, `depth` is its limit. The closure never runs."""
+    """The lane's queue is at its limit, `depth`. The function did not run."""
 
     def __init__(self, lane: str, call: str, depth: int) -> None:
         super().__init__(lane, call, depth)
@@ -78,7 +78,7 @@ class LaneFull(LaneRefusal):
 
 
 class LaneClosed(LaneRefusal):
-    """The scope that the call was made in has closed, `scope` is its path. The closure never runs."""
+    """The task group at path `scope` has stopped. The function did not run."""
 
     def __init__(self, lane: str, call: str, scope: str) -> None:
         super().__init__(lane, call, scope)
@@ -92,8 +92,10 @@ class LaneClosed(LaneRefusal):
 
 
 class LaneCallCancelled(LaneRefusal):
-    """A call from another thread or program was in hand when its scope, `scope`, was cancelled. Its outcome is unknown:
-    the closure may not have started, and runs on if it has."""
+    """Task group `scope` was cancelled while a call from another thread was in flight.
+
+    The outcome is unknown: the function may not have started, or may still be running.
+    """
 
     def __init__(self, lane: str, call: str, scope: str) -> None:
         super().__init__(lane, call, scope)
@@ -107,15 +109,18 @@ class LaneCallCancelled(LaneRefusal):
 
 
 class LanesGone(LaneRefusal):
-    """The Trio program that the lane belongs to has ended, or has not begun. The closure never runs."""
+    """The Trio event loop that owns the lane is not running. The function did not run."""
 
     def __str__(self) -> str:
         return f"Lane {self.lane!r} did not run {self.call!r}: the Trio event loop that owns it is not running"
 
 
 class LaneTimedOut(LaneRefusal):
-    """Root of the two time-outs, whose meaning differs. `waited` are the seconds since the call was made;
-    `by_deadline` tells whether an absolute deadline ended it, and no time-out of the lane or the call."""
+    """Base class for lane timeouts.
+
+    `waited` is the seconds since the call. `by_deadline` is true if an absolute deadline expired rather than a relative
+    timeout.
+    """
 
     def __init__(self, lane: str, call: str, waited: float, by_deadline: bool, *more: object) -> None:
         super().__init__(lane, call, waited, by_deadline, *more)
@@ -128,7 +133,7 @@ class LaneTimedOut(LaneRefusal):
 
 
 class LaneQueueTimedOut(LaneTimedOut):
-    """A call got no slot in time, or its deadline had come before it could start. The closure never runs."""
+    """A call timed out before it could start. The function did not run."""
 
     def __str__(self) -> str:
         return (
@@ -138,8 +143,10 @@ class LaneQueueTimedOut(LaneTimedOut):
 
 
 class LaneTaskTimedOut(LaneTimedOut):
-    """A closure that had started did not return in time. Its outcome is unknown; `still_running` tells whether it was
-    running still when this was raised: then it holds its slot until it has returned."""
+    """A call timed out after it started, so its outcome is unknown.
+
+    If `still_running` is true, the function had not returned and holds its slot until it does.
+    """
 
     def __init__(self, lane: str, call: str, waited: float, by_deadline: bool, still_running: bool = True) -> None:
         super().__init__(lane, call, waited, by_deadline, still_running)
@@ -153,7 +160,7 @@ class LaneTaskTimedOut(LaneTimedOut):
 
 
 class LeaseExhausted(LaneRefusal):
-    """A drain lease has been used up, `allowance` is how many calls it was for. The closure never runs."""
+    """A drain lease has used all `allowance` calls. The function did not run."""
 
     def __init__(self, lane: str, call: str, allowance: int) -> None:
         super().__init__(lane, call, allowance)
@@ -167,14 +174,14 @@ class LeaseExhausted(LaneRefusal):
 
 
 class LeaseExpired(LaneRefusal):
-    """A drain lease was taken or used when its deadline had come. The closure never runs."""
+    """A drain lease was created or used after its deadline. The function did not run."""
 
     def __str__(self) -> str:
         return f"Lane {self.lane!r} did not run {self.call!r}: the drain lease is past its deadline"
 
 
 class WorkNotPortable(ContractViolation):
-    """A function or its arguments cannot be sent to another process. `lane` is the process lane, `problem` says why."""
+    """A function or its arguments cannot be serialized for process lane `lane`. `problem` gives the details."""
 
     def __init__(self, lane: str, problem: str) -> None:
         super().__init__(lane, problem)
@@ -189,8 +196,10 @@ class WorkNotPortable(ContractViolation):
 
 
 class WorkerDied(LaneRefusal):
-    """The process of a call ended before it answered: the outcome is unknown. `status` is its exit status, negative for
-    the number of a signal."""
+    """A worker process exited before replying, so the outcome is unknown.
+
+    `status` is its exit status or negated signal number.
+    """
 
     def __init__(self, lane: str, call: str, status: int | None) -> None:
         super().__init__(lane, call, status)
@@ -204,7 +213,7 @@ class WorkerDied(LaneRefusal):
 
 
 class AnswerTooLarge(LaneRefusal):
-    """A call was done, and its result was not taken since it has more bytes than `limit`. The process was ended."""
+    """A call completed, but its result exceeded `limit` bytes. The result was discarded and the worker killed."""
 
     def __init__(self, lane: str, call: str, size: int, limit: int) -> None:
         super().__init__(lane, call, size, limit)
@@ -219,8 +228,10 @@ class AnswerTooLarge(LaneRefusal):
 
 
 class WorkFailed(LaneRefusal):
-    """A function in another process failed in a way that cannot be sent: `kind` is the type of what it raised, `text`
-    the traceback there."""
+    """A worker process raised an exception that cannot be transferred.
+
+    `kind` is its type name and `text` its traceback.
+    """
 
     def __init__(self, lane: str, call: str, kind: str, text: str) -> None:
         super().__init__(lane, call, kind, text)
@@ -235,7 +246,7 @@ class WorkFailed(LaneRefusal):
 
 
 class DedicatedThreadsExhausted(OperationalError):
-    """A runtime has as many dedicated threads as it may. `thread` is the name of the one that was not started."""
+    """The thread named `thread` was not started because the runtime already has `limit` dedicated threads."""
 
     def __init__(self, thread: str, limit: int) -> None:
         super().__init__(thread, limit)

@@ -1,4 +1,4 @@
-"""Isolated lanes: a capacity of their own, and an end of their own."""
+"""Isolated lanes: thread pools with their own capacity and shutdown."""
 
 from __future__ import annotations
 
@@ -18,26 +18,29 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class LaneShutdown:
-    """How the shutdown of an isolated lane stands."""
+    """The result of shutting down an isolated or process lane."""
 
     completed: bool
-    """Whether every closure has returned."""
+    """Whether every call has finished."""
     pending: int
-    """Closures that have not."""
+    """The number of calls still running."""
     snapshot: LaneSnapshot
 
 
 @final
 class IsolatedLane(Lane):
-    """A lane of one's own: all of its capacity is reserved for it, and it can be stopped and shut down by itself.
+    """A thread pool with its own capacity that can be shut down independently.
 
-    Handles from `bind` are the same lane: what stops one stops all. It stops with the scope that it was made for.
+    It stops with the scope that created it. Handles from `bind` share the lane, so `stop_admission` affects them all.
     """
 
     __slots__ = ()
 
     def __init__(self, policy: LanePolicy, scope: TaskGroup, name: str = "isolated") -> None:
-        """Raises `LaneSettingsInvalid`. `LaneSet.isolated` makes one that is in the runtime's report too."""
+        """Create a lane.
+
+        Prefer `LaneSet.isolated`, which adds it to the shutdown report. Raises `LaneSettingsInvalid`.
+        """
         refuse(policy.mistakes(name))
         own = attrs.evolve(policy, reserved=policy.max_concurrency)
         pool = LanePool(name, policy.max_concurrency, [(name, own)])
@@ -48,24 +51,23 @@ class IsolatedLane(Lane):
 
     @property
     def pool(self) -> LanePool:
-        """The capacity; for the runtime's accounts."""
+        """The underlying pool, for the runtime's accounting."""
         return self._pool
 
     def bind(self, scope: TaskGroup) -> IsolatedLane:
-        """The same lane for the calls of another scope, which are refused when that stops too."""
+        """Return a handle to this lane that also rejects calls once `scope` stops."""
         other = object.__new__(IsolatedLane)
         Lane.__init__(other, self._pool, self._board, scope)
         return other
 
     def stop_admission(self) -> None:
-        """Take no more calls, and end the waits of those without a slot with `LaneClosed`. Closures that run go on.
-        Sync; may be called again."""
+        """Reject new calls and fail queued ones with `LaneClosed`. Running calls continue. Idempotent."""
         self._pool.stop()
 
     async def shutdown(self, until: float) -> LaneShutdown:
-        """`stop_admission`, then wait for the return of every closure, at most until a time on Trio's clock.
+        """Stop admission and wait for running calls, no later than `until` on Trio's clock.
 
-        May be called again, and then tells how it stands. A checkpoint; cancelling ends only the wait.
+        Can be called again for an updated result. This is a checkpoint; cancellation affects only the wait.
         """
         self.stop_admission()
         with trio.CancelScope(deadline=until):

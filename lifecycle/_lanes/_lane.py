@@ -1,4 +1,4 @@
-"""A lane as one scope sees it: the door to capacity that others share."""
+"""A task group's handle to a shared thread pool."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ Ts = TypeVarTuple("Ts")
 
 
 class Lane:
-    """Runs blocking closures in threads, under limits that it shares with all other scopes, and for one scope.
+    """A bounded thread pool for blocking calls, bound to one task group (its scope).
 
-    When the scope stops, new calls are refused and calls that wait for a slot end at once with `LaneClosed`; closures
-    that run go on. Made by a runtime's lanes.
+    Get one from `context.lanes`. All scopes share the lane's limits. When the scope stops, its new and queued calls
+    raise `LaneClosed`, and running calls continue.
     """
 
     __slots__ = ("_board", "_pool", "_scope")
@@ -57,12 +57,12 @@ class Lane:
 
     @property
     def blocking_still_running(self) -> int:
-        """Closures of this lane, of all scopes, that have not returned."""
+        """The number of functions running in this lane, across all scopes."""
         board = self._board
         return self._pool.count(lambda call: call.board is board and call.started)
 
     def snapshot(self) -> LaneSnapshot:
-        """The lane as it stands now, for all scopes. Sync."""
+        """Return the lane's current state, across all scopes."""
         return snapshot(self._pool, self._board)
 
     async def run(
@@ -76,18 +76,19 @@ class Lane:
         name: str | None = None,
         kind: LaneKind = "short_io",
     ) -> T:
-        """Run `fn(*args)` in a thread once there is a slot, and return what it returns or raise what it raises.
+        """Wait for a slot, run `fn(*args)` in a thread, and return its result or raise its exception.
 
-        `queue_timeout` are seconds for the wait for a slot, `task_timeout` seconds for the wait for the closure after
-        that; without them those of the policy hold. `deadline` is a time on Trio's clock that bounds both.
+        `queue_timeout` limits the wait for a slot, and `task_timeout` the wait for the result after that. Both are in
+        seconds and default to the lane's policy. `deadline`, on Trio's clock, bounds both. `name` and `kind` label the
+        call in diagnostics.
 
-        Raises before the closure has started, and then it never runs: `LaneFull`, `LaneClosed`, `LaneQueueTimedOut`,
-        `LongRunningRefused`. Raises `LaneTaskTimedOut` later: the closure runs on, its outcome is unknown, and it keeps
-        its slot until it has returned. Cancelling is the same: a call that waits for its slot never runs, a closure
-        that runs goes on. A checkpoint.
+        `LaneFull`, `LaneClosed`, `LaneQueueTimedOut` and `LongRunningRefused` mean that the function never runs. After
+        `LaneTaskTimedOut` its outcome is unknown, and it holds its slot until it returns.
 
-        Called in another Trio program than the one of the runtime, the call is made there, while that runs
-        (`LanesGone`), by a task of this scope; the deadline goes across as time left.
+        This is a checkpoint. Cancellation removes a queued call but does not stop a running one.
+
+        A call from another Trio run is forwarded to a task of this scope, with the deadline converted to time
+        remaining. It raises `LanesGone` if the runtime's event loop is not running.
         """
         plan = CallPlan(self._board, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
         pool = self._pool
@@ -96,7 +97,7 @@ class Lane:
             del fn, args
             return await foreign.wait_in_trio(pool.owner)
         call = make_call(pool, self._board, plan, fn, args)
-        del fn, args  # what the closure was given is to go when it has returned, and not when its caller has noticed
+        del fn, args  # free the arguments when the function returns, not when the caller resumes
         return await pool.perform(call, self._scope, plan)
 
     def call_from_thread(
@@ -110,12 +111,11 @@ class Lane:
         name: str | None = None,
         kind: LaneKind = "short_io",
     ) -> T:
-        """`run` for a thread that no Trio program runs in: blocks it. `within` are seconds for the whole call.
+        """Run `fn(*args)` like `run`, blocking the calling non-Trio thread. `within` is the total timeout in seconds.
 
-        The call is made in the runtime's program, by a task of this scope. Raises `LanesGone` when that program does
-        not run, `LaneCallCancelled` when the scope is cancelled meanwhile, `LaneMisused` inside a Trio program, whose
-        loop it would block, and otherwise what `run` raises. A call from a lane's own closure also raises
-        `LaneMisused` if it could never get a slot.
+        A task of this scope makes the call. In addition to the errors of `run`, raises `LanesGone` if the runtime's
+        event loop is not running and `LaneCallCancelled` if the scope is cancelled. Raises `LaneMisused` in a Trio
+        thread, or for a nested lane call that would deadlock.
         """
         if trio.lowlevel.in_trio_run():
             raise LaneMisused(self.name, "call_from_thread() would block the Trio event loop; use await run() instead")
@@ -125,22 +125,22 @@ class Lane:
         return foreign.wait_in_thread(self._pool.owner)
 
     def drain_lease(self, deadline: float, allowance: int) -> DrainLease:
-        """The right to `allowance` calls that the stop of this scope does not refuse, until `deadline` on Trio's clock
-        and never past the shutdown's end. Take it while the scope is open.
+        """Reserve `allowance` calls that are accepted even after this scope stops.
 
-        Raises `LaneClosed` when the scope has closed, `LeaseExpired` when the deadline has come, `LaneMisused` for an
-        allowance below 1.
+        The lease expires at `deadline` (on Trio's clock) or the shutdown deadline, whichever is first. Raises
+        `LaneClosed` if the scope has already stopped, `LeaseExpired` if the deadline has passed, and `LaneMisused` if
+        `allowance` is below 1.
         """
         if self._scope.stop_requested or self._pool.stopped:
             raise LaneClosed(self.name, "drain_lease", self._scope.path)
         return DrainLease(self._pool, self._board, self._scope, deadline, allowance)
 
     def stop_admission(self) -> None:
-        """Raises `LaneManaged`: only isolated lanes can be closed by one of their users."""
+        """Raise `LaneManaged`, because a shared lane cannot be closed. Isolated lanes override this."""
         raise LaneManaged(self.name)
 
     def _foreign(self, plan: CallPlan, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> CrossThreadCall[T]:
-        """A call for the owner's loop. The deadline of `plan` is on the clock that gave `now`."""
+        """Prepare a call for the owning event loop. The deadline of `plan` is on the clock that gave `now`."""
 
         def start() -> Awaitable[T]:
             there = plan.moved(now)

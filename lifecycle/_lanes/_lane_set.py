@@ -1,4 +1,4 @@
-"""The lanes of a runtime, and the set of them that a scope gets."""
+"""The runtime's shared lanes and their per-component view."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ T = TypeVar("T")
 
 @final
 class Lanes:
-    """The blocking lanes that all contexts of one runtime share: one capacity, a ceiling and a reservation for each.
+    """The thread pools of a runtime: one shared capacity, with a limit and a reservation per lane.
 
-    They belong to one Trio program, the first that uses them; use them in its thread.
+    They belong to the first Trio run that uses them. Use this object only in that thread.
     """
 
     __slots__ = ("_dedicated", "_headroom", "_isolated", "_pool", "settings")
 
     def __init__(self, settings: LaneSettings) -> None:
-        """Raises `LaneSettingsInvalid` with every mistake."""
+        """Create the lanes. Raises `LaneSettingsInvalid`, listing every invalid setting."""
         settings.check()
         self.settings: LaneSettings = settings
         self._pool = LanePool("lanes", settings.capacity, [(name, settings.policy(name)) for name in LANES])
@@ -47,54 +47,54 @@ class Lanes:
 
     @property
     def headroom(self) -> trio.CapacityLimiter:
-        """A limiter for calls outside the lanes: `trio.to_thread.run_sync(fn, limiter=lanes.headroom)`. It has threads
-        when every slot of the lanes is stuck."""
+        """A limiter for spare threads that remain available when every lane slot is stuck.
+
+        Use it as `trio.to_thread.run_sync(fn, limiter=lanes.headroom)`.
+        """
         if self._headroom is None:
             self._headroom = trio.CapacityLimiter(self.settings.spare_threads)
         return self._headroom
 
     def attach(self, owner: trio.lowlevel.TrioToken | None = None) -> None:
-        """Belong to the Trio program `owner`, or the one that runs in this thread, unless there is one already. The
-        runtime calls this."""
+        """Bind to the Trio run `owner`, by default the current one, unless already bound."""
         self._pool.attach(owner)
 
     def bind(self, scope: TaskGroup) -> LaneSet:
-        """The lanes for the calls of one scope, which end with it. Costs nothing, may be called again."""
+        """Return lane handles that reject calls once `scope` stops. This is cheap and can be repeated."""
         return LaneSet(self, scope)
 
-    # -- what runs
+    # -- inspection
 
     @property
     def blocking_still_running(self) -> int:
-        """Closures that have not returned, in all lanes, isolated ones included."""
+        """The number of functions running in all lanes, including isolated ones."""
         return sum(pool.count(lambda call: call.started) for pool in self._pools())
 
     @property
     def dedicated_threads(self) -> int:
-        """Dedicated threads that have not ended."""
+        """The number of running dedicated threads."""
         return self._dedicated
 
     def running_closures(self) -> tuple[BlockingTask, ...]:
-        """The closures that have not returned, with the stacks of their threads: what keeps a runtime from ending.
-
-        Sync. Right also when the Trio program has ended: a closure that returns afterwards is gone from here.
-        """
+        """Return the running calls, which delay shutdown, with their stacks. Remains accurate after Trio exits."""
         return tuple(task for pool in self._pools() for task in pool.records(queued=False))
 
     def blocking(self) -> tuple[BlockingTask, ...]:
-        """The same, and the calls that wait for a slot. Bounded by the limits of the lanes."""
+        """Return the running and queued calls. The lane limits bound their number."""
         return tuple(task for pool in self._pools() for task in pool.records())
 
     async def wait_idle(self) -> None:
-        """Wait until every closure has returned, also those that nobody waits for any more. A checkpoint; cancelling
-        ends only the wait."""
+        """Wait until all running calls have returned, including abandoned ones.
+
+        This is a checkpoint; cancellation affects only the wait.
+        """
         await trio.lowlevel.checkpoint()
         while any(pool.admission.running for pool in self._pools()):
             for pool in self._pools():
                 await pool.wait_idle()
 
     def snapshot(self) -> LanesSnapshot:
-        """All lanes as they stand now. Sync."""
+        """Return the current state of all lanes."""
         admission = self._pool.admission
         return LanesSnapshot(
             capacity=admission.capacity,
@@ -117,7 +117,7 @@ class Lanes:
     # -- for lane sets
 
     def lane(self, name: LaneName, scope: TaskGroup) -> Lane:
-        """One lane for one scope."""
+        """Return the lane `name` bound to `scope`."""
         return Lane(self._pool, self._pool.boards[LANES.index(name)], scope)
 
     def isolated(self, scope: TaskGroup, name: str, policy: LanePolicy) -> IsolatedLane:
@@ -160,44 +160,50 @@ class Lanes:
 
 @final
 class LaneSet:
-    """The lanes of a runtime, for the calls of one scope. Made by `Lanes.bind`."""
+    """A runtime's lanes, bound to one task group. Created by `Lanes.bind`."""
 
     __slots__ = ("_scope", "cpu", "metadata_io", "shared", "storage_io")
 
     def __init__(self, shared: Lanes, scope: TaskGroup, /) -> None:
         self.shared: Lanes = shared
-        """What all scopes share."""
+        """The runtime-wide `Lanes` object."""
         self.storage_io: Lane = shared.lane("storage_io", scope)
-        """For calls that read and write data."""
+        """The lane for data reads and writes."""
         self.metadata_io: Lane = shared.lane("metadata_io", scope)
-        """For the small files on which much depends."""
+        """The lane for small, critical files."""
         self.cpu: Lane = shared.lane("cpu", scope)
-        """For short computations that release the GIL, such as compression and cryptography."""
+        """The lane for short computations that release the GIL, such as compression and cryptography."""
         self._scope = scope
 
     def __repr__(self) -> str:
         return f"<LaneSet of {self._scope.path}>"
 
     def isolated(self, name: str, policy: LanePolicy) -> IsolatedLane:
-        """A lane with a capacity of its own (`policy.max_concurrency`), which shares nothing with the others. It stops
-        with this scope, and what runs in it is in the runtime's report. Raises `LaneSettingsInvalid` beside what a
-        closed scope raises."""
+        """Create a thread lane with its own `policy.max_concurrency` slots.
+
+        It stops with this scope, and its calls appear in the shutdown report. Raises `LaneSettingsInvalid`,
+        `GroupClosed` or `GroupPoisoned`.
+        """
         return self.shared.isolated(self._scope, name, policy)
 
     def processes(self, name: str, policy: LanePolicy, *, max_bytes: int = MAX_BYTES) -> ProcessLane:
-        """A lane whose work runs in processes, `policy.max_concurrency` of them, and can be killed. It stops with this
-        scope. Sync; use it in a Trio program. Raises `LaneSettingsInvalid` beside what a closed scope raises."""
+        """Create a pool of up to `policy.max_concurrency` worker processes that stops with this scope.
+
+        `max_bytes` limits each pickled request and reply. Call this in the Trio thread. Raises `LaneSettingsInvalid`,
+        `GroupClosed` or `GroupPoisoned`.
+        """
         return self.shared.processes(self._scope, name, policy, max_bytes)
 
     def start_thread(
         self, fn: Callable[[ThreadStop], T], /, *, name: str, wake: Callable[[], object] | None = None
     ) -> DedicatedThread[T]:
-        """Run `fn(stop)` in a thread of its own, for loops that no lane takes. It ends when it likes, and has to end
-        soon when `stop` is requested: by the stop of this scope, or by `cancel` of the handle.
+        """Run the long-lived function `fn(stop)` in a dedicated thread.
 
-        `wake` is called then too, in Trio's thread: to close the socket that the thread sits in, for example. It must
-        neither block nor raise. The task of the thread ends when the thread does, never before: one that does not end
-        in time is in the shutdown report, with its stack. Sync. Raises `DedicatedThreadsExhausted` beside what a closed
-        scope raises.
+        `stop` is requested when this scope stops or the handle is cancelled, and the function must then return
+        promptly. `wake` is called in the Trio thread at the same time, for example to close a socket that the thread is
+        blocked on. It must not block or raise.
+
+        A thread that outlasts the shutdown deadline appears in the report with its stack. Raises
+        `DedicatedThreadsExhausted`, `GroupClosed` or `GroupPoisoned`.
         """
         return self.shared.start_thread(self._scope, fn, name, wake)

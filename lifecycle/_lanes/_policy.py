@@ -1,4 +1,4 @@
-"""The limits of blocking lanes: what may run at once, wait at once, and for how long."""
+"""Concurrency limits, queue sizes and timeouts for lanes."""
 
 from __future__ import annotations
 
@@ -17,55 +17,55 @@ LaneName = Literal["storage_io", "metadata_io", "cpu"]
 LANES: tuple[LaneName, ...] = ("storage_io", "metadata_io", "cpu")
 
 LaneKind = Literal["short_io", "cpu_bound", "long_running"]
-"""What a call says of itself. A label: it does not choose the lane. `long_running` is refused by every lane."""
+"""A label for a call. It does not select the lane. Every lane rejects `long_running`."""
 
 LEAST_CAPACITY = 3
 MOST_CAPACITY = 512
 MOST_PARALLELISM = MOST_CAPACITY // 4
 MOST_QUEUE = 1 << 20
 MOST_SECONDS = 1e9
-"""About thirty years: more than that is a mistake, and some clocks cannot hold it."""
+"""About 30 years. Longer timeouts overflow some clocks."""
 
 
 @attrs.frozen
 class LanePolicy:
-    """The limits of one lane. Times are in seconds, and hold for calls that bring none of their own."""
+    """The limits of one lane. Timeouts are in seconds and can be overridden per call."""
 
     max_concurrency: int = 64
-    """Closures that run at once, at most: the lane's ceiling. Those that nobody waits for any more are counted."""
+    """Maximum running calls, including those whose caller has stopped waiting."""
     max_queue: int = 256
-    """Calls that wait for a slot at once, at most; one more is refused with `LaneFull`."""
+    """Maximum queued calls. Further calls raise `LaneFull`."""
     queue_timeout: float = 5.0
-    """How long a call waits for a slot."""
+    """The timeout for getting a slot."""
     task_timeout: float = 30.0
-    """How long a caller waits for its closure once that has a slot. The closure itself cannot be ended."""
+    """The timeout for the result once the call has a slot. It does not stop a running thread."""
     warn_after: float = 1.0
-    """A closure that returned, but took longer than this, is logged."""
+    """Log a warning when a completed call took longer than this many seconds."""
     reserved: int = 1
     """Slots that other lanes cannot borrow while this one has calls waiting."""
 
     def mistakes(self, name: str = "policy") -> tuple[str, ...]:
-        """Every rule that is broken, each a sentence that begins with `name` and the field; empty if it is valid."""
+        """Return all validation errors, each prefixed with `name` and the field."""
         return tuple(_policy_mistakes(name, self))
 
 
 @attrs.frozen
 class LaneSettings:
-    """The limits of the lanes of one runtime. Constructing one checks nothing, `mistakes` names every mistake."""
+    """The limits of a runtime's lanes. The constructor does not validate; use `check` or `mistakes`."""
 
     capacity: int = 64
-    """Closures that run at once in all lanes together; 3 to 512."""
+    """Maximum running calls across the shared lanes, from 3 to 512."""
     storage_io: LanePolicy = LanePolicy()
     metadata_io: LanePolicy = LanePolicy()
     cpu: LanePolicy = LanePolicy()
     headroom: int | None = None
-    """Threads beyond the capacity, for calls outside the lanes; None for an eighth of the capacity, at least 2."""
+    """Spare threads for calls outside the lanes. Defaults to an eighth of the capacity, and at least 2."""
     dedicated_threads: int = 32
-    """Threads of their own that may run at once, outside capacity and headroom; at least 0."""
+    """Maximum dedicated threads, in addition to capacity and headroom. May be 0."""
 
     @staticmethod
     def for_parallelism(parallelism: int) -> LaneSettings:
-        """The settings for a machine that runs `parallelism` threads at once; less than 1 counts as 1."""
+        """Return default settings for `parallelism` CPUs. Values below 1 count as 1."""
         p = min(max(parallelism, 1), MOST_PARALLELISM)
         return LaneSettings(
             capacity=4 * p,
@@ -76,22 +76,22 @@ class LaneSettings:
 
     @staticmethod
     def uniform(policy: LanePolicy, capacity: int | None = None) -> LaneSettings:
-        """The same policy for every lane; without a `capacity`, just enough for all lanes at their ceilings."""
+        """Return settings that use `policy` for every lane. `capacity` defaults to the sum of the lane limits."""
         total = len(LANES) * policy.max_concurrency if capacity is None else capacity
         return LaneSettings(total, policy, policy, policy)
 
     @property
     def spare_threads(self) -> int:
-        """The headroom, as a number."""
+        """The effective headroom, in threads."""
         return max(2, self.capacity // 8) if self.headroom is None else self.headroom
 
     @property
     def threads(self) -> int:
-        """Threads in all: the capacity and the headroom beside it."""
+        """The capacity plus the headroom."""
         return self.capacity + self.spare_threads
 
     def policy(self, lane: LaneName) -> LanePolicy:
-        """The policy of one lane."""
+        """Return the policy of `lane`."""
         policies: dict[LaneName, LanePolicy] = {
             "storage_io": self.storage_io,
             "metadata_io": self.metadata_io,
@@ -100,22 +100,21 @@ class LaneSettings:
         return policies[lane]
 
     def mistakes(self) -> tuple[str, ...]:
-        """Every rule that is broken, each a sentence that begins with the field; empty if the settings are valid."""
+        """Return all validation errors, each naming its field, or an empty tuple if there are none."""
         return tuple(_settings_mistakes(self))
 
     def check(self) -> None:
-        """Raise `LaneSettingsInvalid` with every mistake, if there is one."""
+        """Raise `LaneSettingsInvalid` if any setting is invalid."""
         refuse(self.mistakes())
 
 
 def refuse(mistakes: tuple[str, ...]) -> None:
-    """Raise `LaneSettingsInvalid` if there are any."""
     if mistakes:
         raise LaneSettingsInvalid(mistakes)
 
 
 def _settings_mistakes(settings: LaneSettings) -> Iterator[str]:
-    # The types are checked too: settings often come from a file. Hence `object`.
+    # Check types too, because settings often come from a file or the environment.
     capacity: object = settings.capacity
     if not is_integer(capacity, LEAST_CAPACITY, MOST_CAPACITY):
         yield f"capacity must be an integer from {LEAST_CAPACITY} to {MOST_CAPACITY}"

@@ -1,4 +1,4 @@
-"""The lanes of one capacity in one Trio program: who runs, who waits, and how a call gets from one to the other."""
+"""Queueing, timeouts and slot release for lanes that share one capacity."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 @final
 class LaneCounters:
-    """What is counted of one lane."""
+    """The identity and statistics of one lane."""
 
     __slots__ = (
         "failed",
@@ -51,14 +51,14 @@ class LaneCounters:
         self.timed_out_queued: int = 0
         self.timed_out_running: int = 0
         self.unqueued: int = 0
-        """Calls that did not wait for their slot; those that did are in `queue_waits`."""
+        """Calls that got a slot immediately. The others are in `queue_waits`."""
         self.queue_waits: Durations = Durations()
         self.run_times: Durations = Durations()
 
 
 @final
 class LanePool:
-    """Several lanes over one capacity. All of it is for the loop of one Trio program, `owner`."""
+    """A set of lanes that share one capacity. Used only in the Trio run `owner`."""
 
     __slots__ = (
         "_changed",
@@ -87,40 +87,38 @@ class LanePool:
         self.open_to_leases: bool = True
         self.owner: trio.lowlevel.TrioToken | None = None
         self.registry: dict[LanePool, None] | None = None
-        """Where a runtime looks for what runs. A stopped pool is dropped there; a lease's call puts it back."""
+        """The runtime's set of pools. A stopped pool is removed from it, and a drain lease call adds it back."""
         self.unsubscribe: Callable[[], None] | None = None
         """Removes the stop callback from the owning scope, which would otherwise retain a stopped pool."""
         self._changed: trio.Event | None = None
         self._last_id = 0
 
     def attach(self, owner: trio.lowlevel.TrioToken | None = None) -> None:
-        """Belong to the Trio program `owner`, or the one that runs in this thread, unless there is one already."""
+        """Bind to the Trio run `owner`, by default the current one, unless already bound."""
         if self.owner is None:
             self.owner = trio.lowlevel.current_trio_token() if owner is None else owner
 
     def is_elsewhere(self) -> bool:
-        """Whether the pool belongs to another Trio program than the one that runs in this thread."""
+        """Return whether another Trio run owns the pool. An unowned pool is bound to the current run."""
         here = trio.lowlevel.current_trio_token()
         if self.owner is None:
             self.owner = here
         return self.owner is not here
 
     def now(self) -> float | None:
-        """The time on the owner's clock; None outside its loop, where that clock cannot be read."""
+        """Return the owner's Trio time, or None when called outside its event loop."""
         if trio.lowlevel.in_trio_run() and self.owner is trio.lowlevel.current_trio_token():
             return trio.current_time()
         return None
 
     def next_id(self) -> int:
-        """A number that no other call of this pool has."""
         self._last_id += 1
         return self._last_id
 
     # -- one call
 
     async def perform(self, call: Call[T], scope: TaskGroup | None, plan: CallPlan) -> T:
-        """Run the closure of `call` in a thread. A `scope` ends the wait for a slot when it stops; None is for calls
-        that may outlast it."""
+        """Run `call` in a thread. Stopping `scope` fails a queued call; drain leases pass None."""
         if self.enter(call, scope, plan):
             call.started_at = call.called_at
         else:
@@ -140,13 +138,15 @@ class LanePool:
             raise
         finally:
             if not call.started:
-                self.let_go(call)  # and it never will
+                self.let_go(call)  # no worker will release it
         assert timer.cancelled_caught
         raise self.ran_out(call, by_deadline=until >= plan.deadline)
 
     def enter(self, call: Call[T], scope: TaskGroup | None, plan: CallPlan) -> bool:
-        """Take in a call: True if it holds a slot at once, False if it has to wait for one. Raises `LaneFull`,
-        `LaneClosed`, `LaneQueueTimedOut`, or `LaneMisused` for a nested call that would deadlock."""
+        """Admit a call. Return True if it got a slot, or False if it was queued.
+
+        Raises `LaneFull`, `LaneClosed`, `LaneQueueTimedOut`, or `LaneMisused` for a nested call that would deadlock.
+        """
         if self._is_closed_to(scope):
             call.board.rejected += 1
             raise self._closed(call, scope)
@@ -177,7 +177,7 @@ class LanePool:
         return False
 
     async def wait_for_slot(self, call: Call[T], scope: TaskGroup | None, plan: CallPlan) -> None:
-        """Return when a call that was taken in holds a slot and may start. Raises `LaneClosed`, `LaneQueueTimedOut`."""
+        """Wait until a queued call has a slot. Raises `LaneClosed` or `LaneQueueTimedOut`."""
         until = min(call.called_at + plan.queue_timeout, plan.deadline)
         await self._wait_until(call, scope, until, by_deadline=until >= plan.deadline)
         self._check_granted(call, scope)
@@ -186,7 +186,7 @@ class LanePool:
 
     async def _wait_until(self, call: Call[T], scope: TaskGroup | None, until: float, by_deadline: bool) -> None:
         def abort(_: object) -> trio.lowlevel.Abort:
-            # Now, and not when the task comes round to it: a slot that it got until then would be lost to others.
+            # Dequeue now. Otherwise the cancelled call could be granted a slot before its task resumes.
             self.let_go(call)
             return trio.lowlevel.Abort.SUCCEEDED
 
@@ -195,7 +195,7 @@ class LanePool:
         try:
             with trio.CancelScope(deadline=until):
                 await trio.lowlevel.wait_task_rescheduled(abort)
-                return  # whoever has been granted a slot has it, even if the time has run out since
+                return  # a grant wins over a timeout that follows it
         finally:
             call.task = None
             if take_back is not None:
@@ -204,13 +204,13 @@ class LanePool:
         raise self._too_late(call, by_deadline)
 
     def _check_granted(self, call: Call[T], scope: TaskGroup | None) -> None:
-        """The scope may have stopped between the grant and the turn of the task."""
+        """Raise `LaneClosed` if the scope stopped between the grant and the task resuming."""
         if call.refused or self._is_closed_to(scope):
             self.let_go(call)
             raise self._closed(call, scope)
 
     def ran_out(self, call: Call[T], by_deadline: bool) -> LaneTaskTimedOut | LaneQueueTimedOut:
-        """The error for a call whose time ended after it had been given a slot."""
+        """Count a timeout and return the error, depending on whether the call had started."""
         if not call.started:
             call.board.timed_out_queued += 1
             return self._too_late(call, by_deadline)
@@ -227,7 +227,7 @@ class LanePool:
     # -- slots
 
     def let_go(self, call: Call[T]) -> None:
-        """Give back what `call` holds, once: its slot or place in the queue, then its record."""
+        """Release the call's slot or queue position, then its record. Idempotent."""
         if call.over:
             return
         call.over = True
@@ -241,7 +241,7 @@ class LanePool:
             self._changed = None
 
     def refuse(self, call: Call[T]) -> None:
-        """End the wait of `call` for a slot, if it waits."""
+        """Fail `call` if it is waiting for a slot."""
         if call.task is not None and call.place in ("queued", "overflow"):
             call.refused = True
             self.let_go(call)
@@ -253,23 +253,23 @@ class LanePool:
         assert ticket.task is not None, "every queued call has a waiting task"
         trio.lowlevel.reschedule(ticket.task)
 
-    # -- the end
+    # -- shutdown
 
     def _is_closed_to(self, scope: TaskGroup | None) -> bool:
-        """Whether calls of this scope are refused; without one they are those of a drain lease."""
+        """Return whether calls from `scope` are rejected. None stands for a drain lease."""
         if scope is None:
             return not self.open_to_leases
         return self.stopped or scope.stop_requested
 
     def scope_stopped(self) -> None:
-        """The scope that an isolated lane was made for has stopped: only its leases are good for more."""
+        """Reject all calls except those with a drain lease, because the owning scope has stopped."""
         self.stopped = True
         for call in tuple(self.calls):
             if not call.leased:
                 self.refuse(call)
 
     def stop(self) -> None:
-        """Take no more calls, and end the waits of those that have no slot. Closures that run go on. Sync."""
+        """Reject new calls and fail queued ones with `LaneClosed`. Running calls continue. Idempotent."""
         self.stopped = True
         self.open_to_leases = False
         if self.unsubscribe is not None:
@@ -278,7 +278,10 @@ class LanePool:
             self.refuse(call)
 
     async def wait_idle(self) -> None:
-        """Wait until no closure runs. A checkpoint; cancelling ends only the wait."""
+        """Wait until all running calls have returned, including abandoned ones.
+
+        This is a checkpoint; cancellation affects only the wait.
+        """
         if not self.admission.running:
             await trio.lowlevel.checkpoint()
         while self.admission.running:
@@ -287,7 +290,7 @@ class LanePool:
             await self._changed.wait()
 
     def records(self, *, queued: bool = True) -> list[BlockingTask]:
-        """The calls that have not returned, oldest first, with the stacks of their threads."""
+        """Return the unfinished calls with their stacks, oldest first."""
         now = self.now()
         frames = sys._current_frames()  # pyright: ignore[reportPrivateUsage]
         return [
@@ -297,7 +300,7 @@ class LanePool:
         ]
 
     def count(self, choose: Callable[[Call[object]], bool]) -> int:
-        """How many calls that have not returned are like that."""
+        """Count the unfinished calls that match `choose`."""
         return sum(1 for call in tuple(self.calls) if not call.returned and choose(call))
 
 

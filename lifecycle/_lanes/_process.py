@@ -1,4 +1,4 @@
-"""The process lane: for work that has to be killed when its time is up."""
+"""A process pool for work that must be killed on timeout."""
 
 from __future__ import annotations
 
@@ -32,11 +32,10 @@ MAX_BYTES = 64 * 1024 * 1024
 
 @final
 class ProcessLane:
-    """Runs functions in processes of its own, which are killed when a call times out or is cancelled.
+    """A process pool that kills a worker when its call times out or is cancelled.
 
-    At most `policy.max_concurrency` processes, started when they are needed and kept for the next call. They end with
-    the scope that the lane was made for: told to stop, it takes no more calls; cancelled, it kills what runs. Made by
-    `LaneSet.processes`.
+    Created by `LaneSet.processes`. Up to `policy.max_concurrency` workers are started on demand and reused. When the
+    owning scope stops, the lane rejects new calls; when it is cancelled, running workers are killed.
     """
 
     __slots__ = ("_board", "_busy", "_idle", "_max_bytes", "_nursery", "_over", "_pool", "_scope", "_stopped")
@@ -69,16 +68,16 @@ class ProcessLane:
 
     @property
     def pool(self) -> LanePool:
-        """The capacity; for the runtime's accounts."""
+        """The underlying pool, for the runtime's accounting."""
         return self._pool
 
     @property
     def pids(self) -> tuple[int, ...]:
-        """The ids of its processes that have not ended, busy ones first."""
+        """The process IDs of the workers, busy ones first."""
         return tuple(worker.process.pid for worker in (*self._busy, *self._idle))
 
     def snapshot(self) -> LaneSnapshot:
-        """The lane as it stands now. Sync."""
+        """Return the lane's current state."""
         return snapshot(self._pool, self._board)
 
     async def run(
@@ -91,15 +90,14 @@ class ProcessLane:
         deadline: float = inf,
         name: str | None = None,
     ) -> T:
-        """Run `fn(*args)` in a process and return what it returns or raise what it raises, with a copy of each.
+        """Run `fn(*args)` in a worker process, and return its result or raise its exception.
 
-        Times are those of `Lane.run`. A time-out or a cancellation kills the process, whatever it does, and with it
-        the processes that it has started in its session; the slot is free when it has ended. What the work has done
-        until then is done.
+        Timeouts are as in `Lane.run`. A timeout or cancellation kills the worker's process group, and the slot is freed
+        when the worker has exited. Side effects are not rolled back.
 
-        `fn` is found by its module and name in the process, which imports that module; the arguments, the result and
-        exceptions go through pickle, at most `max_bytes` of each. What the function prints goes where the program's
-        output goes. Beside what `Lane.run` raises: `WorkNotPortable`, `WorkerDied`, `WorkFailed`, `AnswerTooLarge`.
+        The worker imports `fn` by module and name, and inherits stdout and stderr. Arguments, results and exceptions
+        are pickled, up to `max_bytes` each. In addition to the errors of `Lane.run`, raises `WorkNotPortable`,
+        `WorkerDied`, `WorkFailed` or `AnswerTooLarge`.
         """
         plan = CallPlan(self._board, name or name_of(fn), "cpu_bound", queue_timeout, task_timeout, deadline)
         pool = self._pool
@@ -129,13 +127,15 @@ class ProcessLane:
         raise pool.ran_out(call, by_deadline=until >= plan.deadline)
 
     def stop_admission(self) -> None:
-        """Take no more calls, and end the waits of those without a slot. Sync; may be called again."""
+        """Reject new calls and fail queued ones with `LaneClosed`. Running calls continue. Idempotent."""
         self._pool.stop()
         self._stopped.set()
 
     async def shutdown(self, until: float) -> LaneShutdown:
-        """`stop_admission`, then wait for the calls in hand, at most until a time on Trio's clock; then kill what is
-        left. May be called again. A checkpoint; cancelling ends only the wait."""
+        """Stop admission, wait for calls in flight until `until` (on Trio's clock), then kill the remaining workers.
+
+        Can be called again. This is a checkpoint; cancellation affects only the wait.
+        """
         self.stop_admission()
         with trio.CancelScope(deadline=until):
             await self._pool.wait_idle()
@@ -155,7 +155,7 @@ class ProcessLane:
                 return reply
 
     async def _ask(self, worker: Worker, call: Call[T], request: bytes) -> bytes | None:
-        """The answer of a process; None if it had ended while it was idle, and the work has not begun."""
+        """Return the worker's reply, or None if it died while idle and the call can be retried."""
         used = worker.greeted
         call.started = True
         call.state = "running"
@@ -188,7 +188,7 @@ class ProcessLane:
             worker = self._idle.pop()
             if worker.alive:
                 return worker
-            await worker.kill_and_wait()  # it has ended by itself meanwhile
+            await worker.kill_and_wait()  # it exited while idle
         worker = await Worker.start()
         if self._over:
             await worker.kill_and_wait()
@@ -208,13 +208,13 @@ class ProcessLane:
         raise WorkFailed(self.name, call.name, name, text)
 
     def _give_up(self, worker: Worker, call: Call[T]) -> None:
-        """Nobody waits for the answer any more: the process ends, and its slot is free when it has."""
+        """Kill the worker of an abandoned call. Its slot is freed once it has exited."""
         call.state = "timed_out_still_running"
         worker.kill()
         if self._nursery is not None:
             self._nursery.start_soon(self._bury, worker)
 
-    # -- the keeper, which owns the processes
+    # -- the task that owns the workers
 
     async def _keep(self) -> None:
         try:
@@ -234,8 +234,8 @@ class ProcessLane:
             self._pool.stop()
             for worker in (*self._busy, *self._idle):
                 worker.kill()
-            # Each is shielded, and takes no longer than the system does to end what was killed. Were that long, this
-            # task would be in the shutdown report.
+            # These waits are shielded but short, since the workers were killed. If one hangs, this task appears in the
+            # shutdown report.
             for worker in (*self._busy, *self._idle):
                 await self._bury(worker)  # noqa: ASYNC102
             self._idle.clear()

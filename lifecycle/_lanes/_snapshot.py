@@ -1,4 +1,4 @@
-"""The picture that lanes give of themselves."""
+"""Lane statistics."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class LaneTask:
-    """A call that has not returned."""
+    """A queued or running lane call."""
 
     id: int
-    """A number of its own among the calls of its runtime, or of its isolated lane."""
+    """An ID that is unique within the runtime's shared lanes, or within an isolated lane."""
     name: str
     kind: LaneKind
     state: BlockingState
@@ -30,71 +30,71 @@ class LaneTask:
 
 @attrs.frozen
 class LaneSnapshot:
-    """One lane as it stood at one instant. Times are in seconds of Trio's clock."""
+    """The state of one lane at one instant. Times are in seconds on Trio's clock."""
 
     lane: str
     max_concurrency: int
     max_queue: int
     global_capacity: int
-    """Slots of all lanes together."""
+    """The total number of slots shared by the lanes."""
     global_running: int
-    """Slots that all lanes together hold."""
+    """Slots in use across the shared lanes."""
     global_available: int
     lane_reserved: int
     lane_running: int
     """Slots that this lane holds: `blocking_still_running`, and calls that are about to start or end."""
     lane_borrowed: int
-    """Those of them beyond its reservation."""
+    """Slots held beyond the lane's reservation."""
     queued: int
-    """Calls that wait for a slot, or for room in the queue."""
+    """Calls waiting for a slot or for queue space."""
     running: int
-    """Closures that run and that somebody waits for."""
+    """Running calls whose caller is still waiting."""
     timed_out_still_running: int
-    """Closures that run and that nobody waits for any more."""
+    """Running calls whose caller timed out or was cancelled."""
     blocking_still_running: int
-    """Both."""
+    """The sum of `running` and `timed_out_still_running`."""
     rejected: int
-    """Calls refused at once: the queue was full, the scope closed, the deadline past, the kind long-running."""
+    """Calls rejected immediately: full queue, stopped scope, expired deadline, deadlock or `long_running` kind."""
     completed: int
     failed: int
     """Closures that raised an exception, including those whose caller had stopped waiting."""
     timed_out_queued: int
-    """Calls whose time ended before they could start."""
+    """Calls that timed out before starting."""
     timed_out_running: int
-    """Calls whose time ended while their closure ran."""
+    """Calls that timed out while running."""
     oldest_queue_wait: float
-    """For how long the first in the queue has waited; 0.0 if nobody waits."""
+    """The wait of the oldest queued call, or 0.0 if the queue is empty."""
     queue_waits: Histogram
-    """Of calls that were given a slot."""
+    """Queue times of calls that got a slot."""
     run_times: Histogram
-    """Of closures that returned in time."""
+    """Run times of calls that returned in time."""
     tasks: tuple[LaneTask, ...] = ()
-    """Oldest first. Bounded by the lane's limits."""
+    """Unfinished calls, oldest first. The lane's limits bound their number."""
 
 
 @attrs.frozen
 class LanesSnapshot:
-    """The lanes of a runtime as they stood at one instant."""
+    """The state of a runtime's lanes at one instant."""
 
     capacity: int
     running: int
-    """Slots that are held."""
+    """Slots in use across the shared lanes."""
     available: int
     headroom: int
     """Threads for calls outside the lanes."""
     dedicated_threads: int
-    """Threads of their own that have not ended."""
+    """The number of running dedicated threads."""
     lanes: tuple[LaneSnapshot, ...]
     isolated: tuple[LaneSnapshot, ...] = ()
-    """Isolated lanes made through the runtime, each with a capacity of its own."""
+    """The isolated and process lanes created through the runtime."""
 
     @property
     def blocking_still_running(self) -> int:
-        """Closures that have not returned, in all lanes."""
+        """The number of functions running in all lanes, including isolated ones."""
         return sum(lane.blocking_still_running for lane in (*self.lanes, *self.isolated))
 
     def lane(self, name: str) -> LaneSnapshot:
-        """The lane of that name. Raises `KeyError`."""
+        """Return the snapshot of the lane `name`. Raises `KeyError`."""
         for lane in (*self.lanes, *self.isolated):
             if lane.lane == name:
                 return lane
@@ -102,7 +102,7 @@ class LanesSnapshot:
 
 
 def snapshot(pool: LanePool, board: LaneCounters) -> LaneSnapshot:
-    """One lane of `pool`. Outside the owner's loop elapsed times are real ones, and queue waits are not known."""
+    """Describe one lane. Outside the owning event loop, elapsed times are real time and the oldest wait is 0."""
     now = pool.now()
     admission = pool.admission
     share = admission.shares[board.index]

@@ -1,4 +1,4 @@
-"""Dedicated threads: loops that run for as long as their owner does, told to stop and joined."""
+"""Dedicated threads for long-running loops, stopped and joined by their task group."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _log = logging.getLogger("tenure.lifecycle")
 
 @final
 class ThreadStop:
-    """What a dedicated thread looks at to learn that it has to end. May be used in any thread."""
+    """A thread-safe flag that asks a dedicated thread to stop."""
 
     __slots__ = ("_event",)
 
@@ -32,34 +32,34 @@ class ThreadStop:
 
     @property
     def requested(self) -> bool:
-        """Whether the thread has to end."""
+        """Whether a stop was requested."""
         return self._event.is_set()
 
     def wait(self, seconds: float | None = None) -> bool:
-        """Block until the thread has to end, at most for that long; whether it has to."""
+        """Block until a stop is requested or `seconds` pass. Return whether it was requested."""
         return self._event.wait(seconds)
 
     def request(self) -> None:
-        """Tell the thread to end."""
+        """Ask the thread to stop."""
         self._event.set()
 
 
 class _NoLimit:
-    """These threads are counted elsewhere."""
+    """A no-op Trio limiter. `Lanes` enforces the limit on dedicated threads."""
 
     async def acquire_on_behalf_of(self, borrower: object) -> None:
-        """Trio is about to start the thread."""
+        """Do nothing."""
 
     def release_on_behalf_of(self, borrower: object) -> None:
-        """The thread has ended."""
+        """Do nothing."""
 
 
 @final
 class DedicatedThread(TaskHandle[T]):
-    """A thread that a group owns, and the task that waits for its end. Made by `LaneSet.start_thread`.
+    """A handle to a thread owned by a task group. Created by `LaneSet.start_thread`.
 
-    `join` returns what the function returned or raises what it raised; `wait` tells how it ended. `cancel` asks it to
-    stop; nothing can make it.
+    `join` returns the function's result or raises its exception, and `wait` returns the outcome. `cancel` requests a
+    stop but cannot force one.
     """
 
     __slots__ = ("_on_end", "_wake", "stop")
@@ -69,14 +69,14 @@ class DedicatedThread(TaskHandle[T]):
     ) -> None:
         super().__init__(name, group, "blocking")
         self.stop: ThreadStop = ThreadStop()
-        """What the thread looks at."""
+        """The stop flag passed to the thread."""
         self._wake = wake
         self._on_end = on_end
         if group.stop_requested:
-            self.stop.request()  # told already, with the gate left open
+            self.stop.request()  # spawned after group.cancel()
 
     async def body(self, fn: Callable[[ThreadStop], T]) -> T:
-        """The task: it ends when the thread has ended, whoever cancels it."""
+        """Run `fn` in the thread and wait for it to return, even if cancelled."""
         return await trio.to_thread.run_sync(
             fn,
             self.stop,
@@ -86,7 +86,7 @@ class DedicatedThread(TaskHandle[T]):
         )
 
     def cancel(self) -> None:
-        """Ask the thread to stop. Its task ends when it has; before its first step it never runs."""
+        """Ask the thread to stop. If it has not started, it never runs."""
         super().cancel()
         self._request()
 

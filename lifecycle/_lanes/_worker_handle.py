@@ -1,4 +1,4 @@
-"""A process of a process lane, seen from the program: started, asked, killed by its own id."""
+"""The parent's side of a process lane worker."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _PROGRAM = Path(__file__).with_name("_worker_main.py")
 
 
 class TooLarge(Exception):
-    """An answer has more bytes than it may; `size` of them."""
+    """A reply of `size` bytes exceeds the limit."""
 
     def __init__(self, size: int) -> None:
         super().__init__(size)
@@ -31,7 +31,7 @@ class TooLarge(Exception):
 
 
 class RemoteTraceback(Exception):
-    """Where an exception came up in the other process: the cause of what the caller gets."""
+    """The worker's traceback, attached as the `__cause__` of the re-raised exception."""
 
     def __str__(self) -> str:
         return f"\n{self.args[0]}"
@@ -46,16 +46,16 @@ class Worker:
     def __init__(self, process: ChildProcess, requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
         self.process = process
         self.greeted = False
-        """Whether it has been told where to find modules."""
+        """Whether `sys.path` has been sent to the worker."""
         self.began = False
-        """Whether the work of the last call has begun, as far as is known; it has not if the process ended before."""
+        """Whether the worker acknowledged the latest call. If it died before that, the call did not run."""
         self._requests = trio.lowlevel.FdStream(requests_fd)
         self._replies = trio.lowlevel.FdStream(replies_fd)
         self._lifeline = trio.lowlevel.FdStream(lifeline_fd)
 
     @staticmethod
     async def start() -> Worker:
-        """Start a process. Raises `OSError`. Cancelling leaves none behind."""
+        """Start a worker. Raises `OSError`. Cancellation leaves no process behind."""
         owned: list[int] = []
         try:
             for _ in range(3):
@@ -73,11 +73,14 @@ class Worker:
 
     @property
     def alive(self) -> bool:
-        """Whether the process runs, as far as is known."""
+        """Whether the process is still running."""
         return self.process.alive
 
     async def ask(self, request: bytes, limit: int) -> bytes:
-        """Send a call and return the answer. Raises `TooLarge`, `trio.BrokenResourceError` (it has gone)."""
+        """Send a request and return the reply.
+
+        Raises `ReplyTooLarge`, or `trio.BrokenResourceError` if the worker died.
+        """
         self.began = False
         if not self.greeted:
             self.greeted = True
@@ -104,11 +107,11 @@ class Worker:
         return bytes(found)
 
     def kill(self) -> None:
-        """End the process and those that it has started, now. Sync; may be called again."""
+        """Send SIGKILL to the process group. Idempotent."""
         self.process.kill()
 
     async def kill_and_wait(self) -> int | None:
-        """Kill the process, wait until it has ended, and return its status. Not ended by cancellation."""
+        """Kill the process, wait for it to exit, and return its status. Shielded from cancellation."""
         status = await self.process.kill_and_wait()
         with trio.CancelScope(shield=True):
             await self._requests.aclose()
@@ -118,7 +121,7 @@ class Worker:
 
 
 def pack(lane: str, fn: Callable[..., object], args: tuple[object, ...], limit: int) -> bytes:
-    """A call as bytes. Raises `WorkNotPortable`."""
+    """Serialize a call. Raises `WorkNotPortable`."""
     module = getattr(fn, "__module__", None)
     qualname = getattr(fn, "__qualname__", None)
     if not isinstance(module, str) or not isinstance(qualname, str) or module == "__main__":

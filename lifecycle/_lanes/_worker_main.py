@@ -1,8 +1,7 @@
-"""What a process of a process lane runs: one function after the other, by name, for the program that started it.
+"""The main program of a process lane worker, which runs one call at a time.
 
-Run by its path and without the package, so that a worker starts fast and has only what its functions import. Each
-message is a length and as many bytes. The first gives the module search path; each further one is a call. A call is
-answered by `BEGUN`, and by one message when it is done.
+It is run by file path and does not import the package, so it starts quickly. Messages are length-prefixed. The first
+carries `sys.path`, and each later one is a call. The worker writes `BEGUN` before a call and one reply after it.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ if TYPE_CHECKING:
 
 HEADER = struct.Struct("!Q")
 BEGUN = b"B"
-"""Written before the work of a call begins: a process that ends without it has not run any of it."""
+"""The acknowledgment sent before each call. If the worker dies without sending it, the call did not run."""
 
 
 def main(requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
@@ -84,7 +83,7 @@ def _send(fd: int, reply: bytes) -> None:
 
 
 def _answer(request: bytes) -> bytes:
-    """`R` and the pickled result, `E` and a pickled exception with its traceback, or `F` and what can be said of it."""
+    """Run a call and return a tag and pickle: `R` result, `E` exception and traceback, `F` type name and traceback."""
     try:
         module, qualname, packed = pickle.loads(request)
         place: object = import_module(module)
@@ -97,7 +96,7 @@ def _answer(request: bytes) -> bytes:
         if isinstance(exc, Exception):
             try:
                 packed = pickle.dumps((exc.with_traceback(None), text), pickle.HIGHEST_PROTOCOL)
-                pickle.loads(packed)  # many exceptions can be packed and not unpacked
+                pickle.loads(packed)  # many exceptions pickle but fail to unpickle
             except Exception:
                 pass
             else:

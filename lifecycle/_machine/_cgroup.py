@@ -1,7 +1,7 @@
-r"""Where the control groups of this process are to be read: `/proc/self/cgroup` joined with `/proc/self/mountinfo`.
+"""Locate the cgroup directories of this process.
 
-The first says in which group of each hierarchy the process is, the second where that hierarchy can be seen and from
-which of its groups on. Both are relative to the cgroup namespace of the process, so they fit each other.
+`/proc/self/cgroup` gives the process's group in each hierarchy. `/proc/self/mountinfo` gives each hierarchy's mount
+point and mounted root. Both are relative to the process's cgroup namespace, so they can be joined.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 @attrs.frozen
 class CgroupPlaces:
-    """The directories whose limits hold for this process with regard to one controller, its own group's first."""
+    """The directories whose limits apply to this process for one controller, innermost first."""
 
     v2: tuple[str, ...] = ()
     v1: tuple[str, ...] = ()
@@ -35,16 +35,16 @@ class _Mount:
     kind: str
     """The type of the file system: `cgroup2`, `cgroup`, or any other."""
     root: str
-    """The group that is seen at the mount point."""
+    """The cgroup visible at the mount point."""
     point: str
     options: frozenset[str]
 
 
 def cgroup_places(machine: MachineView, controller: str) -> CgroupPlaces:
-    """Where the limits of `controller` are for this process and for the groups above it, as far as they can be seen.
+    """Return the visible directories of this process's cgroup and its ancestors for `controller`.
 
-    Empty where there are no control groups. Lines that do not have the kernel's format are passed over. Raises
-    `OSError` when one of the two files exists and cannot be read.
+    The result is empty without cgroups. Malformed lines are skipped. Raises `OSError` if a `/proc` file exists but
+    cannot be read.
     """
     membership = machine.read_file(MEMBERSHIP)
     mountinfo = machine.read_file(MOUNTS) if membership is not None else None
@@ -72,7 +72,7 @@ def _mounts(mountinfo: str) -> list[_Mount]:
         mount = _mount(line)
         if mount is not None:
             by_point.pop(mount.point, None)
-            by_point[mount.point] = mount  # a later mount on the same place hides the earlier one
+            by_point[mount.point] = mount  # a later mount hides an earlier one at the same point
     return list(by_point.values())
 
 
@@ -86,14 +86,14 @@ def _mount(line: str) -> _Mount | None:
 
 
 def _plain(field: str) -> str:
-    """A field of mountinfo, in which blanks, tabs, newlines and backslashes are written in octal."""
+    """Decode the octal escapes that mountinfo uses for whitespace and backslashes."""
     return _ESCAPE.sub(lambda match: chr(int(match[1], 8)), field)
 
 
 def _directories(mounts: list[_Mount], path: str) -> Iterator[str]:
-    """The directories of the group `path` and of those above it, through each mount that shows any of them."""
+    """Yield the directories of cgroup `path` and its ancestors under each mount that exposes them."""
     shown = [(mount, below) for mount in mounts if (below := _below(mount.root, path)) is not None]
-    # No mount shows this group: then what is mounted here is nearly always the container's own, seen from elsewhere.
+    # If no mount matches, use the mount points themselves: they are almost always the container's own cgroup.
     for mount, below in shown or [(mount, ()) for mount in mounts]:
         point = mount.point.rstrip("/")
         for depth in range(len(below), -1, -1):
@@ -101,17 +101,17 @@ def _directories(mounts: list[_Mount], path: str) -> Iterator[str]:
 
 
 def _below(root: str, path: str) -> tuple[str, ...] | None:
-    """The names that lead from the group `root` down to the group `path`; None if `root` is not above it.
+    """Return the segments of `path` relative to `root`, or None if `root` is not an ancestor.
 
-    Both may begin with `..`, for groups outside the process's cgroup namespace.
+    Either may start with `..` for groups outside the process's cgroup namespace.
     """
     above, names = _names(root), _names(path)
     if names[: len(above)] == above:
         below = names[len(above) :]
-        # From `..` further up: the root that is mounted lies inside, and is not above.
+        # A remaining `..` means that the path is outside the mounted root.
         return None if ".." in below else below
     if all(name == ".." for name in above) and names.count("..") < len(above):
-        return ()  # the mount begins above the namespace; the names from there down to it are hidden from us
+        return ()  # mounted above the namespace, so the intermediate names are hidden
     return None
 
 

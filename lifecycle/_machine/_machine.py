@@ -1,4 +1,4 @@
-"""What this package reads of the machine, behind one narrow view that a test can stand in for."""
+"""A replaceable interface to the environment, kernel files and hardware information."""
 
 from __future__ import annotations
 
@@ -6,33 +6,33 @@ import errno
 import os
 from typing import Protocol, final
 
-# The file is not there; or it was that of a cgroup which went away between its opening and its reading.
+# ENODEV means that the cgroup was removed between open() and read().
 _MISSING = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ENODEV})
 
 
 class MachineView(Protocol):
-    """The machine, as detection sees it. All calls are sync and quick: they read memory of the kernel, no disk."""
+    """The system information used to detect limits. Calls are synchronous and do no disk I/O."""
 
     def variable(self, name: str) -> str | None:
-        """The environment variable `name`; None if it is not set."""
+        """Return the environment variable `name`, or None if it is unset."""
         ...
 
     def read_file(self, path: str) -> str | None:
-        """The text of a file; None if there is none. Raises `OSError` for a file that cannot be read."""
+        """Return a file's text, or None if it does not exist. Raises `OSError` if it is unreadable."""
         ...
 
     def physical_memory(self) -> int | None:
-        """Bytes of memory of the machine; None where that cannot be asked."""
+        """Return the physical memory in bytes, or None if unknown."""
         ...
 
     def usable_cpus(self) -> int | None:
-        """How many processors this process may run on; None where that cannot be asked."""
+        """Return the number of CPUs that this process may run on, or None if unknown."""
         ...
 
 
 @final
 class LocalMachine:
-    """The machine that this process runs on."""
+    """The `MachineView` of the local system."""
 
     __slots__ = ()
 

@@ -1,4 +1,4 @@
-"""How much memory this process may use, and how much of it the budgets hand out."""
+"""The process memory limit and the part of it given to the root budget."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from lifecycle._util._validation import is_integer
 from ._memory_errors import MemoryInvalid, MemoryTooSmall
 
 MemorySource = Literal["configured", "environment", "cgroup_v2", "cgroup_v1", "physical"]
-"""Who said it: the program, the environment, a control group of version 2 or 1, or the size of the machine."""
+"""The origin of a memory limit: configuration, environment, cgroup v2 or v1, or physical memory."""
 
 MEMORY_SOURCES: tuple[MemorySource, ...] = get_args(MemorySource)
 
 
 @attrs.frozen
 class MemoryLimit:
-    """How much memory this process may use. `MemoryInvalid` if `bytes` is no whole number, or less than 1."""
+    """The memory limit of the process. Raises `MemoryInvalid` unless `bytes` is a positive integer."""
 
     bytes: int
     source: MemorySource = "configured"
@@ -32,7 +32,7 @@ class MemoryLimit:
             raise MemoryInvalid(mistakes)
 
     def fraction(self, numerator: int, denominator: int) -> int:
-        """That share of the bytes, rounded down; exact for every size. `MemoryInvalid` unless 0 < share <= 1."""
+        """Return a fraction of the limit in bytes, rounded down. Raises `MemoryInvalid` unless 0 < fraction <= 1."""
         mistakes = tuple(_share(numerator, denominator))
         if mistakes:
             raise MemoryInvalid(mistakes)
@@ -41,13 +41,13 @@ class MemoryLimit:
 
 @attrs.frozen(kw_only=True)
 class MemoryPolicy:
-    """How much of a process's memory limit is managed, that is, handed out by the budget of the process.
+    """A rule for sizing the root budget from the process memory limit.
 
-    Either all of it, at most `bytes` of it, or the share `numerator / denominator`; in each case `headroom` bytes of
-    the limit stay out of it, for what no budget counts: the interpreter, the code, the allocator.
+    Create one with `whole`, `explicit` or `fraction`. Each leaves `headroom` bytes for memory that budgets do not
+    count, such as the interpreter and allocator overhead. Budgets count reservations only; they do not cap actual
+    memory use.
 
-    Made by `whole`, `explicit` and `fraction`. Constructing one checks nothing: `mistakes` says what is wrong with it,
-    and `Runtime.plan` asks it. Budgets count what is admitted; nothing here limits what the process really uses.
+    The constructor does not validate; `Runtime.plan` does, by calling `mistakes`.
     """
 
     bytes: int | None = None
@@ -57,21 +57,21 @@ class MemoryPolicy:
 
     @staticmethod
     def whole(*, headroom: int = 0) -> MemoryPolicy:
-        """All of the limit but `headroom` bytes."""
+        """Use the whole limit minus `headroom` bytes."""
         return MemoryPolicy(headroom=headroom)
 
     @staticmethod
     def explicit(bytes: int, *, headroom: int = 0) -> MemoryPolicy:
-        """That many bytes, or what the limit leaves beside `headroom` if that is less."""
+        """Use `bytes`, capped at the limit minus `headroom`."""
         return MemoryPolicy(bytes=bytes, headroom=headroom)
 
     @staticmethod
     def fraction(numerator: int, denominator: int, *, headroom: int = 0) -> MemoryPolicy:
-        """That share of the whole limit, or what the limit leaves beside `headroom` if that is less."""
+        """Use a fraction of the limit, capped at the limit minus `headroom`."""
         return MemoryPolicy(numerator=numerator, denominator=denominator, headroom=headroom)
 
     def mistakes(self) -> tuple[str, ...]:
-        """Every rule that this policy breaks, each a sentence naming its field; empty if it is valid."""
+        """Return all validation errors, each naming its field, or an empty tuple if there are none."""
         return tuple(self._mistakes())
 
     def _mistakes(self) -> Iterator[str]:
@@ -81,9 +81,9 @@ class MemoryPolicy:
         yield from _whole(self.headroom, "headroom", least=0)
 
     def managed(self, limit: MemoryLimit) -> int:
-        """How many bytes of `limit` are managed: at least 1, at most the limit less the headroom.
+        """Return the size of the root budget in bytes.
 
-        Raises `MemoryTooSmall` if nothing would be left, `MemoryInvalid` for a policy with mistakes. Pure.
+        Raises `MemoryTooSmall` if it would be below 1, or `MemoryInvalid` if the policy is invalid.
         """
         mistakes = self.mistakes()
         if mistakes:
@@ -96,7 +96,7 @@ class MemoryPolicy:
 
 
 def _whole(value: object, name: str, least: int) -> Iterator[str]:
-    # The types are checked too: limits often come from a file. Hence `object`.
+    # Check types too, because settings often come from a file or the environment.
     if not is_integer(value):
         yield f"{name} must be an integer number of bytes, not {type(value).__name__}"
     elif value < least:

@@ -1,4 +1,4 @@
-"""Finding out how much memory this process may use."""
+"""Detect the memory limit of the process."""
 
 from __future__ import annotations
 
@@ -15,22 +15,21 @@ if TYPE_CHECKING:
     from ._machine import MachineView
     from ._memory import MemorySource
 
-# The kernel writes the largest multiple of its page size for "no limit" in version 1; pages have up to 64 KiB.
+# cgroup v1 reports "unlimited" as the largest multiple of the page size, which is at most 64 KiB.
 _UNLIMITED_V1 = 0x7FFF_FFFF_FFFF_0000
 
 _MOST_DIGITS = 19
-"""Digits of the largest number of bytes that a kernel counts to."""
+"""Digits in the largest signed 64-bit integer."""
 
 
 def detect_memory_limit(*, machine: MachineView | None = None) -> MemoryLimit:
-    """How much memory this process may use, and who says so.
+    """Return the memory limit of the process and its source.
 
-    `TENURE_PROCESS_MEMORY_LIMIT_BYTES` if it is set. Otherwise the smallest of the limits of its control groups, those
-    of the groups above included, and of the machine's memory. `memory.high` slows a process down and is no limit.
+    Uses `TENURE_PROCESS_MEMORY_LIMIT_BYTES` if set. Otherwise takes the minimum of physical memory and the limits of
+    the process's cgroups and their ancestors. Missing files are ignored, as is `memory.high`, which only throttles.
 
-    A file that is not there sets no limit. Raises `MemoryVariableInvalid` for a variable that is not a number of
-    bytes, and `MemoryUndetected` for a file that exists and cannot be read or understood, or if nothing says anything.
-    Reads a few files of the kernel; no checkpoint.
+    Raises `MemoryVariableInvalid` for an invalid variable, and `MemoryUndetected` if a file is unreadable or malformed
+    or no limit is found.
     """
     machine = LocalMachine() if machine is None else machine
     configured = machine.variable(MEMORY_VARIABLE)
@@ -42,7 +41,7 @@ def detect_memory_limit(*, machine: MachineView | None = None) -> MemoryLimit:
         found.append((physical, "physical"))
     if not found:
         raise MemoryUndetected(None, "does not report its physical memory")
-    size, source = min(found, key=lambda limit: limit[0])  # of equal ones the first: the group says it more exactly
+    size, source = min(found, key=lambda limit: limit[0])  # on a tie, report the cgroup
     return MemoryLimit(size, source)
 
 

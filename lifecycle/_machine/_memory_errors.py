@@ -1,15 +1,15 @@
-"""What may be wrong with the memory that a runtime is to manage."""
+"""Errors raised by memory limit detection and validation."""
 
 from __future__ import annotations
 
 from lifecycle._errors import ContractViolation, OperationalError
 
 MEMORY_VARIABLE = "TENURE_PROCESS_MEMORY_LIMIT_BYTES"
-"""The environment variable that says how many bytes of memory this process may use."""
+"""The environment variable that overrides the memory limit, in bytes."""
 
 
 class MemoryInvalid(ContractViolation):
-    """An amount of memory, or a policy for it, was refused. `mistakes` are sentences that each name a field."""
+    """A memory limit or policy is invalid. `mistakes` lists every problem."""
 
     def __init__(self, mistakes: tuple[str, ...]) -> None:
         super().__init__(mistakes)
@@ -20,7 +20,7 @@ class MemoryInvalid(ContractViolation):
 
 
 class MemoryVariableInvalid(OperationalError):
-    """The environment variable `variable` is set, and not to a number of bytes."""
+    """The environment variable `variable` is not a positive integer."""
 
     def __init__(self, variable: str) -> None:
         super().__init__(variable)
@@ -34,9 +34,9 @@ class MemoryVariableInvalid(OperationalError):
 
 
 class MemoryUndetected(OperationalError):
-    """The memory limit of this process cannot be found out. `path` is the file that is wrong, None if none is there.
+    """The memory limit could not be detected.
 
-    What the system said of the file is the `__cause__`, if it said something.
+    `path` is the unusable file, or None if no source was found. Any `OSError` is the `__cause__`.
     """
 
     def __init__(self, path: str | None, problem: str) -> None:
@@ -52,7 +52,7 @@ class MemoryUndetected(OperationalError):
 
 
 class MemoryTooSmall(OperationalError):
-    """A policy leaves no memory to manage. `limit` and `headroom` are bytes, `source` says where the limit is from."""
+    """A policy leaves no memory for budgets. `limit` and `headroom` are in bytes; `source` is the limit's origin."""
 
     def __init__(self, limit: int, source: str, headroom: int) -> None:
         super().__init__(limit, source, headroom)

@@ -1,4 +1,4 @@
-"""How much of the machine's processors this process may use."""
+"""Detect the number of CPUs available to the process."""
 
 from __future__ import annotations
 
@@ -13,15 +13,14 @@ if TYPE_CHECKING:
     from ._machine import MachineView
 
 UNKNOWN_PARALLELISM = 4
-"""What is assumed where the number of processors cannot be asked."""
+"""The fallback when the CPU count is unavailable."""
 
 
 def available_parallelism(*, machine: MachineView | None = None) -> int:
-    """How many processors' worth of time this process may use: at least 1.
+    """Return the number of CPUs available to the process, at least 1.
 
-    The smaller of its affinity and of the smallest processor quota of its control groups and of those above them,
-    rounded down. A quota that cannot be read is taken for none: too many threads are slow, and not wrong. Reads a few
-    files of the kernel; no checkpoint.
+    This is the minimum of its CPU affinity and the quotas of its cgroups and their ancestors, rounded down. Unreadable
+    quotas are ignored, because extra threads cost only performance.
     """
     machine = LocalMachine() if machine is None else machine
     usable = machine.usable_cpus() or UNKNOWN_PARALLELISM
@@ -50,6 +49,6 @@ def _text(machine: MachineView, path: str) -> str:
 
 
 def _whole(quota: str, period: str) -> Iterator[int]:
-    """The whole processors of a quota in microseconds each period; nothing for `max`, -1 and what is no number."""
+    """Yield the quota in whole CPUs, or nothing if it is unlimited (`max`, -1) or malformed."""
     if quota.isdecimal() and period.isdecimal() and int(period) > 0:
         yield int(quota) // int(period)

@@ -1,8 +1,7 @@
-"""A job: the blocking part of one write, and who settles it when nobody waits for its thread any more.
+"""The blocking part of a metadata write.
 
-Whoever calls it may stop waiting: by a time-out of the lane, by cancellation. The thread is not stopped by that. So the
-end of a job is not the end of the call: it is *withdrawn* if the thread had not begun, and then never begins; *done*;
-or *late*, and then the thread itself tells when it has ended.
+A timeout or cancellation ends the caller's wait but not the thread. At that point the write is *withdrawn* (it has not
+started and never will), *done*, or *late* (still running, and the thread reports its completion).
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ State = Literal["waiting", "running", "done", "withdrawn"]
 
 @final
 class BlockingWrite:
-    """One write. Called once, in a thread."""
+    """A write that is called once, in a worker thread."""
 
     __slots__ = ("_data", "_error", "_generation", "_lock", "_path", "_state", "_store", "_tell", "digest", "work")
 
@@ -44,7 +43,7 @@ class BlockingWrite:
         self._tell: Callable[[], object] | None = None
 
     def __call__(self) -> None:
-        """Write. Blocks; raises nothing."""
+        """Perform the write, storing any exception instead of raising it."""
         with self._lock:
             if self._state != "waiting":
                 return
@@ -61,7 +60,7 @@ class BlockingWrite:
             tell()
 
     def leave(self, tell: Callable[[], object]) -> Literal["done", "withdrawn", "late"]:
-        """The call has ended, in whatever way. If the write still runs, `tell` is called in its thread at its end."""
+        """Stop waiting and return the write's state. A late write calls `on_done` from its thread when it finishes."""
         with self._lock:
             if self._state == "running":
                 self._tell = tell
@@ -72,7 +71,7 @@ class BlockingWrite:
             return "done"
 
     def outcome(self) -> MetadataOutcome:
-        """What the result of a job that is done means."""
+        """Classify the result of a finished write."""
         error, self._error = self._error, None
         self._data = b""
         if error is None:
@@ -82,12 +81,12 @@ class BlockingWrite:
             if error.committed == "no":
                 return FailedBeforeCommit(self._generation, error.step, error)
             return CommitOutcomeUnknown(self._generation, error.step, error)
-        # Nobody knows how far a write came that broke in a way that its author did not foresee.
+        # After an unexpected exception, the write may have stopped at any step.
         return CommitOutcomeUnknown(self._generation, "unexpected error", error)
 
 
 def forget_values(error: BaseException) -> None:
-    """Drop the local variables that the tracebacks of an error keep alive, which hold the content. The lines stay."""
+    """Clear the local variables in an error's tracebacks, which would keep the written data alive."""
     seen: set[int] = set()
     todo: list[BaseException | None] = [error]
     while todo:

@@ -1,4 +1,4 @@
-"""The errors of the metadata writer. None of them shows a byte of what was to be written."""
+"""Errors raised by the metadata writer. Messages never include the data."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class MetadataRequestInvalid(ContractViolation):
-    """A request breaks a rule. `resource` is its resource, `mistake` the rule; nothing was admitted."""
+    """A write to `resource` is invalid and was not accepted. `mistake` gives the details."""
 
     def __init__(self, resource: str, mistake: str) -> None:
         super().__init__(resource, mistake)
@@ -23,7 +23,7 @@ class MetadataRequestInvalid(ContractViolation):
 
 
 class GenerationConflict(ContractViolation):
-    """Two different contents were given the same generation. The first one stands, the second was not admitted."""
+    """A generation was submitted again with different data. The first submission stands."""
 
     def __init__(self, resource: str, generation: int) -> None:
         super().__init__(resource, generation)
@@ -38,7 +38,7 @@ class GenerationConflict(ContractViolation):
 
 
 class GenerationsExhausted(OperationalError):
-    """There is no generation after the last one of `resource`. They never start again at 1."""
+    """The generation of `resource` has reached its maximum. Generations do not wrap around."""
 
     def __init__(self, resource: str, last: int) -> None:
         super().__init__(resource, last)
@@ -53,7 +53,7 @@ class GenerationsExhausted(OperationalError):
 
 
 class MetadataClosed(OperationalError):
-    """The writer admits nothing more, or not for this resource. `writer` and `resource` are names."""
+    """The writer named `writer` has stopped accepting writes, either entirely or for `resource`."""
 
     def __init__(self, writer: str, resource: str) -> None:
         super().__init__(writer, resource)
@@ -68,7 +68,7 @@ class MetadataClosed(OperationalError):
 
 
 class MetadataQueueFull(OperationalError):
-    """As many writes as allowed are pending. `limit` is that number; nothing was admitted."""
+    """A write was rejected because `limit` writes are already pending."""
 
     def __init__(self, writer: str, limit: int) -> None:
         super().__init__(writer, limit)
@@ -83,7 +83,7 @@ class MetadataQueueFull(OperationalError):
 
 
 class MetadataBytesExceeded(OperationalError):
-    """The pending bytes would pass the limit. `requested` is what they would come to; nothing was admitted."""
+    """A write was rejected because it would raise the pending bytes to `requested`, above `limit`."""
 
     def __init__(self, writer: str, requested: int, limit: int) -> None:
         super().__init__(writer, requested, limit)
@@ -99,7 +99,7 @@ class MetadataBytesExceeded(OperationalError):
 
 
 class MetadataWaitersFull(OperationalError):
-    """As many tasks as allowed wait for receipts. The write itself goes on; `limit` is that number."""
+    """A wait was rejected because the writer already has `limit` waiters. The write continues."""
 
     def __init__(self, writer: str, limit: int) -> None:
         super().__init__(writer, limit)
@@ -114,7 +114,7 @@ class MetadataWaitersFull(OperationalError):
 
 
 class MetadataDeadlineExceeded(OperationalError):
-    """The deadline of the call had passed. `operation` is the call; it has had no effect."""
+    """The method `operation` was called after its deadline and had no effect."""
 
     def __init__(self, resource: str, operation: str) -> None:
         super().__init__(resource, operation)
@@ -126,7 +126,7 @@ class MetadataDeadlineExceeded(OperationalError):
 
 
 class MetadataTargetsFull(OperationalError):
-    """As many resources as allowed are known. `capacity` is that number; nothing was admitted."""
+    """A new resource was rejected because the registry already has `capacity` resources."""
 
     def __init__(self, resource: str, capacity: int) -> None:
         super().__init__(resource, capacity)
@@ -141,7 +141,7 @@ class MetadataTargetsFull(OperationalError):
 
 
 class MetadataTargetTaken(OperationalError):
-    """A target cannot be read for this resource, since one of the two is bound otherwise. `why` says how."""
+    """A read was rejected because the resource or its file is bound elsewhere. `why` gives the reason."""
 
     def __init__(self, resource: str, why: ConflictWhy) -> None:
         super().__init__(resource, why)
@@ -164,7 +164,7 @@ class MetadataAlreadyRunning(ContractViolation):
 
 
 class MetadataFenced(OperationalError):
-    """It is unknown whether `generation` was committed, so the resource takes no new content."""
+    """A resource rejects new writes because it is unknown whether `generation` was committed."""
 
     def __init__(self, resource: str, generation: int) -> None:
         super().__init__(resource, generation)
@@ -194,15 +194,14 @@ class MetadataUnreadable(OperationalError):
 
 
 FenceReason = Literal["work in progress", "corrupt", "missing", "unexpected"]
-"""Why a re-read did not clear a fence, see `FenceStands`."""
+"""The reason that `clear_fence` failed. See `FenceStands`."""
 
 
 class FenceStands(OperationalError):
-    """The re-read did not settle what the target holds; the fence stays.
+    """`clear_fence` could not reconcile the file, so the resource stays fenced.
 
-    `why`: *work in progress* — a write is pending, whose end may settle it; *corrupt*, *missing* — the target is not
-    what any write of this resource leaves; *unexpected* — it is a whole one, of `found`, a generation that it should
-    not hold.
+    `why` is "work in progress" if a pending write may still resolve the fence, "corrupt" or "missing" if the file is in
+    a state that no write leaves, or "unexpected" if it is valid but its generation `found` matches no known write.
     """
 
     def __init__(self, resource: str, generation: int, why: FenceReason, found: int | None = None) -> None:
@@ -221,7 +220,7 @@ class FenceStands(OperationalError):
 
 
 class MetadataWriteFailed(OperationalError):
-    """A write ended before its commit: the target is as it was. `step` is where. The cause is the `__cause__`."""
+    """A write failed at `step` and left the file unchanged. See `__cause__`."""
 
     def __init__(self, resource: str, generation: int, step: str) -> None:
         super().__init__(resource, generation, step)
@@ -237,7 +236,7 @@ class MetadataWriteFailed(OperationalError):
 
 
 class MetadataCommitUnknown(OperationalError):
-    """A write may or may not have been committed. `step` is where it ended. The cause is the `__cause__`."""
+    """A write failed at `step` and may or may not have been committed. See `__cause__`."""
 
     def __init__(self, resource: str, generation: int, step: str) -> None:
         super().__init__(resource, generation, step)

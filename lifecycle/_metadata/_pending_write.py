@@ -1,12 +1,12 @@
-"""A slot: one pending write of one resource, which many submissions may share, and what they are told of its end.
+"""A pending write, shared by all submissions that were coalesced into it.
 
-Submissions are coalesced by changing the slot that is queued, so a receipt is only the slot and the generation that was
-asked for: nothing is registered until somebody waits.
+Coalescing updates the queued write in place. A receipt is only that write plus a generation, so nothing is registered
+until a caller waits.
 
-What the receipts of a slot are told is kept apart for the generation that was written (`own`) and for the older ones
-that it took along (`older`). When a write fails while a newer content is queued, the older ones did not fail with it:
-their content was never tried. They follow the queued one, the *heir*, and share its success. They follow once: if the
-heir fails too, they are told the first failure, so that a broken disk cannot keep a busy resource's receipts open.
+The written generation (`own`) and the generations it superseded (`older`) have separate outcomes. If the write fails
+while a newer one is queued, the older generations, which were never attempted, wait for that successor. They do so only
+once: if it also fails, they get the first failure. Otherwise a broken disk could keep a busy resource's receipts open
+forever.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Tell = Callable[["MetadataOutcome"], object]
 
 @final
 class WaiterCount:
-    """Counts who waits at one writer."""
+    """The bounded count of a writer's receipt waiters."""
 
     __slots__ = ("limit", "waiters", "writer")
 
@@ -41,7 +41,7 @@ class WaiterCount:
 
 @final
 class PendingWrite:
-    """One pending write. While it is queued, generation and data may be replaced by newer ones."""
+    """A queued or in-flight write. A newer generation and data can replace those of a queued one."""
 
     __slots__ = (
         "charge", "data", "desk", "elders", "fallback", "generation", "older", "own", "resource", "watchers",
@@ -56,23 +56,23 @@ class PendingWrite:
         self.own: MetadataOutcome | None = None
         self.older: MetadataOutcome | None = None
         self.fallback: MetadataOutcome | None = None
-        """The failure that this slot falls back to when the heir that it follows fails too."""
+        """The failure to report if the successor also fails."""
         self.elders: list[PendingWrite] | None = None
-        """The slots that follow this one."""
+        """Earlier writes whose open receipts depend on this one."""
         self.watchers: dict[object, tuple[int, Tell]] | None = None
 
     def outcome(self, generation: int) -> MetadataOutcome | None:
-        """What a receipt for `generation` is told; None while it is open."""
+        """Return the outcome for `generation`, or None if it is pending."""
         return self.own if generation == self.generation else self.older
 
     @property
     def watching(self) -> int:
-        """How many wait here, those included that came with a slot before."""
+        """The number of waiters, including those inherited from predecessors."""
         slots = (self, *(self.elders or ()))
         return sum(len(slot.watchers) for slot in slots if slot.watchers is not None)
 
     def watch(self, generation: int, tell: Tell) -> Callable[[], None]:
-        """Have `tell` called once with the outcome for `generation`, which is open. Returns what takes it back.
+        """Call `on_done` once with the outcome of the pending `generation`, and return an unsubscribe function.
 
         Raises `MetadataWaitersFull`.
         """
@@ -93,7 +93,7 @@ class PendingWrite:
         return take_back
 
     def inherit(self, elder: PendingWrite) -> None:
-        """Let what is open of `elder` follow this slot, and what followed `elder` too. Its content is not kept."""
+        """Take over the open receipts of `predecessor` and of its predecessors, and drop its data."""
         elder.data = b""
         followers, elder.elders = elder.elders, None
         if self.elders is None:
@@ -102,7 +102,7 @@ class PendingWrite:
         self.elders += followers or ()
 
     def settle(self, outcome: MetadataOutcome, *, durable: bool, heir: PendingWrite | None) -> None:
-        """The write has ended. With a failure and an `heir`, the older generations stay open and follow that."""
+        """Record the outcome. On failure, older generations move to `successor` if there is one."""
         elders, self.elders = self.elders, None
         self.own = outcome
         self._older(outcome, durable, heir)
@@ -110,11 +110,11 @@ class PendingWrite:
             elder._older(outcome, durable, heir)
 
     def _older(self, outcome: MetadataOutcome, durable: bool, heir: PendingWrite | None) -> None:
-        """What was not written itself hears how the write ended that was to stand for it."""
+        """Settle or forward the superseded generations, given the outcome of the write that replaced them."""
         if durable or heir is None or self.fallback is not None:
             self.older = outcome if durable or self.fallback is None else self.fallback
             if self.own is None:
-                self.own = self.older  # it had not begun when a newer one took it along
+                self.own = self.older  # superseded before it started
             self.data = b""
         else:
             self.fallback = outcome

@@ -1,8 +1,8 @@
-"""The policy of the metadata writer, without any I/O: who is admitted, what is written next, what a result means.
+"""The sans-I/O policy of the metadata writer: admission, ordering and outcomes.
 
-One write per resource at a time, and at most one queued behind it: a newer content takes the place of the queued one.
-Resources take turns. A write that has begun holds its bytes, its budget and its target until its result is given to
-`settle`, whatever the task that started it has come to.
+Each resource has at most one write in flight and one queued; a newer submission replaces the queued one. Resources are
+served round-robin. A started write holds its bytes, permit and target until `settle`, even if the task that started it
+is cancelled.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
 @attrs.frozen(eq=False)
 class Work:
-    """A write that is to be done now. `settle` or `withdraw` ends it."""
+    """A write taken from the queue. It must be passed to `settle` or `withdraw`."""
 
     history: ResourceState
     slot: PendingWrite
@@ -54,8 +54,10 @@ class Work:
 
 @final
 class MetadataQueue:
-    """What one writer holds. Plain and single-threaded; `on_ready` is called when there may be work, `on_idle` when the
-    last pending write has ended."""
+    """The pending writes of one writer. Not thread-safe.
+
+    `on_ready` is called when work may be available, and `on_idle` when a closed queue has drained.
+    """
 
     def __init__(
         self,
@@ -89,7 +91,7 @@ class MetadataQueue:
     # -- admission
 
     def submit(self, request: MetadataWrite) -> MetadataReceipt | TargetConflict:
-        """Admit a content, or join one that makes it superfluous. Never waits."""
+        """Queue a write, or attach it to one that supersedes it. Never blocks."""
         resource, generation, data = request.resource, request.generation, request.data
         history = self.known.get(resource)
         if history is None or history.target is not request.target or history.closed or not self.accepting:
@@ -102,7 +104,7 @@ class MetadataQueue:
         size = len(data)
         slot = history.queued
         if slot is not None and generation > slot.generation and not history.fence:
-            # The path that a busy resource takes: nothing is made but the receipt.
+            # Fast path for a busy resource: replace the queued write, allocating only the receipt.
             self._check(request)
             total = self.bytes - len(slot.data) + size
             if total > self._max_bytes:
@@ -124,7 +126,7 @@ class MetadataQueue:
             self.tidy(history)
 
     def submit_next(self, resource: str, target: Path, data: bytes) -> MetadataReceipt | TargetConflict:
-        """Admit a content as the newest of its resource."""
+        """Submit `data` with a new, highest generation."""
         history = self.known.get(resource) or self.targets.get_(resource)
         last = max(self.targets.last_generation, 0 if history is None else history.highest)
         if last >= LAST_GENERATION:
@@ -139,7 +141,7 @@ class MetadataQueue:
             raise MetadataRequestInvalid(request.resource, f"generation must be from 1 to {LAST_GENERATION}")
 
     def find(self, request: MetadataWrite) -> ResourceState | TargetConflict:
-        """The history of the request's resource at the request's target."""
+        """Return the state of the request's resource, binding it to its target if needed."""
         resource = request.resource
         if not self.accepting:
             raise MetadataClosed(self.name, resource)
@@ -198,7 +200,7 @@ class MetadataQueue:
     # -- execution
 
     def take(self) -> Work | None:
-        """The next write to be done, if one may begin now. It counts as running until it is settled or withdrawn."""
+        """Return the next write if one can start. It counts as running until it is settled or withdrawn."""
         if not self._ready or self.running >= self.settings.max_concurrent_writes:
             return None
         history = self._ready.popleft()
@@ -210,7 +212,7 @@ class MetadataQueue:
         return Work(history, slot)
 
     def settle(self, work: Work, outcome: MetadataOutcome, digest: bytes = b"") -> None:
-        """A write has really ended: nothing of it runs any more. `digest` is that of its content."""
+        """Record the outcome of a write whose thread has finished. `digest` identifies its data."""
         history, slot = work.history, work.slot
         heir = history.queued
         durable = isinstance(outcome, Durable)
@@ -218,7 +220,7 @@ class MetadataQueue:
         self.running -= 1
         if isinstance(outcome, Durable):
             self.written += 1
-            history.fence = {}  # a whole write that came later says what the target holds
+            history.fence = {}  # a later durable write resolves the uncertainty
             history.confirm(slot.generation, digest, slot)
         else:
             self.failed += 1
@@ -227,7 +229,7 @@ class MetadataQueue:
             history.refresh()
         self._give_back(slot)
         if heir is not None:
-            self._ready.append(history)  # at the back: a busy resource lets the others through
+            self._ready.append(history)  # at the back, so a busy resource cannot starve others
         slot.settle(outcome, durable=durable, heir=heir)
         self.tidy(history)
         if self._ready or not self.accepting:
@@ -236,7 +238,7 @@ class MetadataQueue:
             self._on_idle()
 
     def withdraw(self, work: Work) -> None:
-        """A write that was taken has not begun and never will; it is queued again, unless a newer one is."""
+        """Requeue a write that never started, or coalesce it into a newer queued write."""
         history, slot = work.history, work.slot
         newer = history.queued
         history.in_flight = None
@@ -258,16 +260,16 @@ class MetadataQueue:
             charge.release()
 
     def tidy(self, history: ResourceState) -> None:
-        """Forget a resource of which there is nothing to remember, so that names that fail do not pile up."""
+        """Forget a resource without state, so that failed names do not accumulate."""
         if history.empty and not history.closed:
             self.targets.forget_(history)
             if self.known.get(history.resource) is history:
                 del self.known[history.resource]
 
-    # -- the end
+    # -- shutdown
 
     def stop_admission(self) -> None:
-        """Admit nothing more. What is pending goes on."""
+        """Reject new submissions. Pending writes continue. Idempotent."""
         if self.accepting:
             self.accepting = False
             self._on_ready()
@@ -275,7 +277,10 @@ class MetadataQueue:
                 self._on_idle()
 
     def close_resource(self, resource: str) -> bool:
-        """Admit nothing more for one resource. False if it is not known here."""
+        """Reject new submissions for `resource`, so that it can be retired.
+
+        Return False if this writer does not know it.
+        """
         history = self.known.get(resource)
         if history is None:
             return False
@@ -283,8 +288,10 @@ class MetadataQueue:
         return True
 
     def give_up(self) -> int:
-        """Admit nothing more, and fail what has not begun. What has begun is settled when it ends. Returns how many
-        were failed."""
+        """Stop admission, fail all queued writes with `FailedBeforeCommit`, and return their number.
+
+        Use this if the writer will not run again. Writes in flight are settled when they finish.
+        """
         self.accepting = False
         queued = [history for history in self._ready if history.queued is not None]
         queued += [history for history in self.known.values() if history.in_flight and history.queued]
@@ -305,7 +312,7 @@ class MetadataQueue:
         return len(queued)
 
     def retire(self, resource: str) -> Retirement:
-        """Forget a resource, so that its name and its target are free for something else."""
+        """Forget a resource, freeing its name and target for reuse."""
         history = self.targets.get_(resource)
         if history is None:
             return "not_found"

@@ -1,4 +1,4 @@
-"""The receipt: proof that a content was accepted. That it is durable is a second, separate proof."""
+"""Receipts, which track accepted writes until they are durable."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 
 @final
 class MetadataReceipt:
-    """A content was accepted, and nothing is said of the file yet.
+    """A handle to an accepted write, which may not be durable yet.
 
-    It has an outcome when nothing that is pending can change it: durable when this generation or a newer one is; failed
-    when its write failed, or when the newer one that took its place failed and the one queued behind that did too.
-    Outcomes never change, and are there after the writer has ended and the resource was retired.
+    It succeeds when this generation or a newer one is durable. It fails if its own write fails, or if the write that
+    superseded it and any write queued behind that both fail. The outcome is final and remains available after the
+    writer stops or the resource is retired.
     """
 
     __slots__ = ("_slot", "generation")
@@ -38,19 +38,19 @@ class MetadataReceipt:
 
     @property
     def resource(self) -> str:
-        """The name of what was written."""
+        """The name of the resource."""
         return self._slot.resource
 
     @property
     def outcome(self) -> MetadataOutcome | None:
-        """How the write ended; None while that is open."""
+        """The outcome, or None while the write is pending."""
         return self._slot.outcome(self.generation)
 
     async def durable(self) -> int:
-        """Wait until the content is durable and return the durable generation, which may be newer than this one.
+        """Wait until the data is durable and return the durable generation, which may be newer than this one.
 
-        Raises `MetadataWriteFailed` when the target is as it was, `MetadataCommitUnknown` when nobody knows,
-        `MetadataWaitersFull` when too many wait already. A checkpoint; cancelling ends only the wait.
+        Raises `MetadataWriteFailed` if the file is unchanged, `MetadataCommitUnknown` if it may have changed, and
+        `MetadataWaitersFull` at the waiter limit. This is a checkpoint; cancellation affects only the wait.
         """
         await self._wait()
         generation = self.durable_now()
@@ -58,7 +58,7 @@ class MetadataReceipt:
         return generation
 
     def durable_now(self) -> int | None:
-        """The durable generation, None while the outcome is open; raises as `durable` does when it failed. Sync."""
+        """Return the durable generation, or None if pending. A failed write raises as in `durable`."""
         outcome = self.outcome
         if outcome is None or isinstance(outcome, Durable):
             return None if outcome is None else outcome.generation
@@ -66,17 +66,19 @@ class MetadataReceipt:
         raise error(self.resource, outcome.generation, outcome.step) from outcome.cause
 
     async def observe(self, until: float = inf) -> MetadataObservation:
-        """Wait for the outcome, at most until the time `until` on Trio's clock, and return it: raises nothing for a
-        failure. `Unobserved` proves nothing about the file. Raises `MetadataWaitersFull`. A checkpoint."""
+        """Wait for the outcome, no later than `until` on Trio's clock. A failed write is returned, not raised.
+
+        On timeout, returns `Unobserved`; the write continues. Raises `MetadataWaitersFull`. This is a checkpoint.
+        """
         with trio.CancelScope(deadline=until):
             await self._wait()
         outcome = self.outcome
         return Unobserved(self.generation) if outcome is None else Settled(self.generation, outcome)
 
     def notify(self, callback: Callable[[MetadataOutcome], object]) -> Callable[[], None]:
-        """Call `callback` once with the outcome, at once if it is there. Sync; it must not raise.
+        """Call `callback` once with the outcome, immediately if it is known. Return an unsubscribe function.
 
-        Counts as a wait: raises `MetadataWaitersFull`. Returns the function that takes it back.
+        The callback must not raise. It counts as a waiter, so this can raise `MetadataWaitersFull`.
         """
         outcome = self.outcome
         if outcome is not None:

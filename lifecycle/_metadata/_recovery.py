@@ -1,4 +1,4 @@
-"""What a re-read of a target means for its resource: its generation is taken over, or its fence is cleared."""
+"""Update a resource after reading its file: adopt the stored generation or clear the fence."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ if TYPE_CHECKING:
 
 
 def begin_load(queue: MetadataQueue, resource: str, target: Path) -> ResourceState:
-    """Bind a resource for a read of its target. `end_read` lets go. Raises what `submit` raises, and
-    `MetadataTargetTaken`."""
+    """Bind a resource for reading, until `end_read`. Raises `MetadataTargetTaken` or the errors of `submit`."""
     found = queue.find(MetadataWrite(resource, LAST_GENERATION, target, b""))
     if isinstance(found, TargetConflict):
         raise MetadataTargetTaken(resource, found.why)
@@ -26,7 +25,7 @@ def begin_load(queue: MetadataQueue, resource: str, target: Path) -> ResourceSta
 
 
 def begin_clearing(queue: MetadataQueue, resource: str) -> ResourceState | None:
-    """Bind a fenced resource for a re-read, also when admission has ended. None if it has no fence."""
+    """Bind a fenced resource for reading, even after admission has stopped. Return None if it is not fenced."""
     history = queue.targets.get_(resource)
     if history is None or not history.fence:
         return None
@@ -42,21 +41,23 @@ def begin_clearing(queue: MetadataQueue, resource: str) -> ResourceState | None:
 
 
 def end_read(queue: MetadataQueue, history: ResourceState) -> None:
-    """The read has ended, in whatever way."""
+    """Release a resource after a successful or failed read."""
     history.reads -= 1
     queue.tidy(history)
 
 
 def loaded(queue: MetadataQueue, history: ResourceState, generation: int, digest: bytes) -> None:
-    """The target holds this, on the disk. Counts only while nothing is pending or unknown."""
+    """Record a newer generation found on disk as durable, unless the resource is fenced or has pending writes."""
     pending = history.in_flight or history.queued
     if not (history.fence or pending or generation <= (history.durable or 0)):
         _confirm(queue, history, generation, digest)
 
 
 def clear(queue: MetadataQueue, history: ResourceState, found: tuple[int, bytes] | None) -> bool:
-    """The target of a fenced resource holds `found`, generation and digest, on the disk, or there is none. True if that
-    is what one of its writes left, and the fence is gone; otherwise it stays."""
+    """Clear the fence and return True if the file matches an uncertain write or the last durable state.
+
+    `found` is the file's generation and digest, or None if there is no file.
+    """
     if found is None:
         if history.durable is not None:
             return False

@@ -1,4 +1,4 @@
-"""What is known of one resource: its target, what is durable, what is pending, what is unknown."""
+"""The state of one metadata resource."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ if TYPE_CHECKING:
 
 
 class Owner(Protocol):
-    """A writer, as far as the registry knows it."""
+    """The part of a writer that the registry needs."""
 
     @property
     def accepting(self) -> bool:
-        """Whether it admits anything."""
+        """Whether the writer accepts submissions."""
         ...
 
 
 def digest_of(data: bytes) -> bytes:
-    """What is kept of a content, to recognise it."""
+    """Hash `data`, so that it can be compared later without being retained."""
     return blake2b(data, digest_size=16).digest()
 
 
 @final
 class ResourceState:
-    """One resource: its target, its durable generation, what is pending for it, what is unknown about it."""
+    """A resource's target file and its durable, pending and uncertain generations."""
 
     __slots__ = (
         "closed", "digest", "durable", "fence", "highest", "in_flight", "last", "owner", "path", "queued", "reads",
@@ -37,7 +37,7 @@ class ResourceState:
     def __init__(self, resource: str, target: Path, path: Path, owner: Owner) -> None:
         self.resource: str = resource
         self.target: Path = target
-        """As it was given last, to recognise it without looking it up."""
+        """The path as last submitted, cached to avoid resolving it again."""
         self.path: Path = path
         """Absolute, without symbolic links."""
         self.owner: Owner = owner
@@ -45,19 +45,19 @@ class ResourceState:
         """Whether admission ended for this resource alone."""
         self.durable: int | None = None
         self.digest: bytes = b""
-        """Of the durable content."""
+        """The digest of the durable data."""
         self.last: PendingWrite | None = None
-        """The slot of the durable write: the receipt of all that came too late."""
+        """The last durable write, which backs the receipts of stale submissions."""
         self.in_flight: PendingWrite | None = None
         self.queued: PendingWrite | None = None
         self.highest: int = 0
         """The newest generation that is durable or pending: only a newer one needs a write."""
         self.fence: dict[int, bytes] = {}
-        """The generations of which it is unknown whether they were committed, with their digests."""
+        """Digests of the generations whose commit outcome is unknown."""
         self.unreadable: str | None = None
         """The name of the error with which the last load failed. Writes are refused while it is set."""
         self.reads: int = 0
-        """Reads of the target that are going on."""
+        """The number of reads in progress."""
 
     @property
     def working(self) -> bool:
@@ -71,11 +71,11 @@ class ResourceState:
 
     @property
     def empty(self) -> bool:
-        """Whether there is nothing to be remembered: nothing durable, nothing pending, nothing unknown."""
+        """Whether the resource has no state worth retaining."""
         return self.durable is None and not self.fence and not self.unreadable and not self.working
 
     def handed_to(self, owner: Owner) -> ResourceState:
-        """What a successor goes on with. The one before it keeps an object of its own, in which nothing happens."""
+        """Return a copy for a new writer. The previous writer keeps this object, which no longer changes."""
         history = ResourceState(self.resource, self.target, self.path, owner)
         history.durable, history.digest, history.last = self.durable, self.digest, self.last
         history.highest = self.highest
@@ -84,11 +84,11 @@ class ResourceState:
         return history
 
     def confirm(self, generation: int, digest: bytes, slot: PendingWrite) -> None:
-        """`generation` is durable; `slot` is what receipts that come too late are given."""
+        """Record `generation` as durable. `slot` backs the receipts of later, stale submissions."""
         self.durable, self.digest, self.last = generation, digest, slot
         self.refresh()
 
     def refresh(self) -> None:
-        """Find `highest` again, after a write has ended."""
+        """Recompute `highest`."""
         slot = self.queued or self.in_flight
         self.highest = slot.generation if slot is not None else self.durable or 0

@@ -1,4 +1,4 @@
-"""What a metadata writer shows of itself."""
+"""Metadata writer statistics."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ if TYPE_CHECKING:
 
 
 def snapshot(queue: MetadataQueue) -> MetadataSnapshot:
-    """What the queue holds now."""
     return MetadataSnapshot(
         name=queue.name,
         accepting=queue.accepting,
@@ -30,7 +29,7 @@ def snapshot(queue: MetadataQueue) -> MetadataSnapshot:
 
 
 def resources(queue: MetadataQueue) -> tuple[MetadataResource, ...]:
-    """The resources of the queue that are known, in the order of their names."""
+    """Return the queue's registered resources, sorted by name."""
     known = sorted(queue.known.items())
     return tuple(_view(history) for name, history in known if queue.targets.get_(name) is history)
 

@@ -1,4 +1,4 @@
-"""Where the metadata writer keeps its contents: files, each in an envelope with its generation and a checksum."""
+"""Storage for the metadata writer: files with a generation and a checksum."""
 
 from __future__ import annotations
 
@@ -18,33 +18,41 @@ if TYPE_CHECKING:
     from lifecycle._files._layer import FileLayer
 
 MOST_DIRECTORIES: Final = 4096
-"""So many directories are remembered as swept; one that was forgotten is swept again, which only takes time."""
+"""The size of the cache of swept directories. Eviction costs only another sweep."""
 
 
 class MetadataStore(Protocol):
-    """What the writer needs of a place to write to. Both methods block, and are called in threads, several at a time
-    for different targets. `FileStore` is the one for files; tests have others."""
+    """The storage backend of a metadata writer. The default is `FileStore`.
+
+    Both methods block, and are called concurrently from worker threads for different targets.
+    """
 
     def write(self, target: Path, generation: int, data: bytes) -> None:
-        """Make `data` the content of `target`, so that a power cut does not undo it. Raises `PersistFailed`; whatever
-        else it raises is taken for an unknown outcome."""
+        """Durably replace the content of `target`.
+
+        Raises `PersistFailed`; any other error counts as an unknown outcome.
+        """
         ...
 
     def read(self, target: Path) -> LoadedMetadata | None:
-        """What `target` holds, and holds after a power cut; None if there is none. Raises `EnvelopeCorrupt`,
-        `EnvelopeUnreadable`, `FormatTooNew`."""
+        """Return the durable content of `target`, or None if it does not exist.
+
+        Raises `EnvelopeCorrupt`, `EnvelopeUnreadable` or `FormatTooNew`.
+        """
         ...
 
 
 @final
 class FileStore:
-    """Files of a `FileLayer`, in the envelope that `read_envelope` reads. What a dead process left of its writes is
-    swept from each directory before it is first used."""
+    """A `MetadataStore` that writes envelope files through a `FileLayer`.
+
+    Stale temporary files are removed from each directory before its first use.
+    """
 
     def __init__(self, layer: FileLayer | None = None, *, file_mode: int | None = None) -> None:
         self._layer: FileLayer = LocalFiles() if layer is None else layer
         self._file_mode = file_mode
-        self._swept: set[Path] = set()  # each step on it is atomic; two threads may sweep one directory, to no harm
+        self._swept: set[Path] = set()  # no lock: set operations are atomic and a duplicate sweep is harmless
 
     def write(self, target: Path, generation: int, data: bytes) -> None:
         """See `MetadataStore.write`."""
@@ -52,7 +60,7 @@ class FileStore:
         persist(self._layer, target, seal_envelope(generation, data), mode=self._file_mode)
 
     def read(self, target: Path) -> LoadedMetadata | None:
-        """See `MetadataStore.read`. Syncs the file and its directory first; makes nothing."""
+        """See `MetadataStore.read`. Syncs the file and its directory first, and creates nothing."""
         try:
             if self._layer.status(target.parent) is not None:
                 self._sweep(target.parent)
@@ -66,7 +74,7 @@ class FileStore:
             try:
                 sweep_temporaries(self._layer, directory)
             except OSError:
-                return  # what is wrong with the directory is said by the write or the read itself
+                return  # the following read or write reports the problem
             if len(self._swept) >= MOST_DIRECTORIES:
                 self._swept.clear()
             self._swept.add(directory)

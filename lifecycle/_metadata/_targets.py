@@ -1,7 +1,7 @@
-"""The registry of targets: which resource has which file, and what is known of it. Shared by the writers of a process.
+"""The process-wide registry that binds metadata resources to files.
 
-It outlives the writers: while a late closure of one still runs, no other may write the same file, and a successor goes
-on at the generation where the one before it stopped.
+It outlives writers. This keeps a new writer away from a file that an abandoned thread is still writing, and lets it
+continue from the previous generation.
 """
 
 from __future__ import annotations
@@ -28,11 +28,12 @@ def _resolve(path: Path) -> Path:
 
 @final
 class MetadataTargets:
-    """The resources of a process that are known, at most `capacity` at a time: those with work and those whose history
-    is kept. A resource that has never been durable is forgotten with its last failure; others when they are retired.
-    `resolve` makes a path absolute and free of symbolic links, to tell whether two are one; by default on this machine.
+    """A registry of up to `capacity` metadata resources and their files, shared by a process's writers.
 
-    A runtime has one, `context.resources.targets`; programs without a runtime make their own.
+    A resource is retained until it is retired, or until its last write fails if it was never durable. `resolve`
+    canonicalizes paths to detect aliases, by default on the local file system.
+
+    A runtime provides one as `context.resources.targets`. Without a runtime, create your own.
     """
 
     def __init__(self, capacity: int = 4096, *, resolve: Callable[[Path], Path] = _resolve) -> None:
@@ -40,7 +41,7 @@ class MetadataTargets:
             raise ConfigInvalid((f"capacity must be at least 1, not {capacity}",))
         self.capacity: int = capacity
         self.last_generation: int = 0
-        """The last one that `submit_next` gave out, over all resources. There is no way back."""
+        """The last generation assigned by `submit_next` for any resource. It never decreases."""
         self._resolve = resolve
         self._resources: dict[str, ResourceState] = {}
         self._paths: dict[Path, ResourceState] = {}
@@ -49,12 +50,12 @@ class MetadataTargets:
         return f"<MetadataTargets {len(self._resources)} of {self.capacity}>"
 
     def confirmed(self, resource: str) -> int | None:
-        """The newest generation of `resource` that is known to be durable. None if there is none. Sync."""
+        """Return the newest generation of `resource` known to be durable, from any writer, or None."""
         history = self._resources.get(resource)
         return None if history is None else history.durable
 
     def stats(self) -> MetadataTargetsStats:
-        """How full the registry is. Sync; looks at every resource."""
+        """Return usage statistics. The cost is linear in the number of resources."""
         known = self._resources.values()
         live = sum(history.live for history in known)
         return MetadataTargetsStats(
@@ -69,13 +70,13 @@ class MetadataTargets:
     # -- for writers
 
     def get_(self, resource: str) -> ResourceState | None:
-        """What is known of a resource."""
+        """Return the state of `resource`, or None."""
         return self._resources.get(resource)
 
     def bind_(self, resource: str, target: Path, owner: Owner) -> ResourceState | ConflictWhy:
-        """The history of a resource at this target, for `owner`; or why it cannot have it. `MetadataTargetsFull`.
+        """Bind `resource` to `target` for `owner`, and return its state or the reason for a conflict.
 
-        Looks up symbolic links, so that two names of one file are one target.
+        Symbolic links are resolved to detect aliases. Raises `MetadataTargetsFull`.
         """
         path = self._resolve(target)
         history = self._resources.get(resource)
@@ -97,7 +98,7 @@ class MetadataTargets:
         return history
 
     def forget_(self, history: ResourceState) -> None:
-        """Let the name and the target be free."""
+        """Free the resource's name and target."""
         if self._resources.get(history.resource) is history:
             del self._resources[history.resource]
             del self._paths[history.path]

@@ -1,4 +1,4 @@
-"""The values of the metadata writer: what it takes, what it answers, what it shows."""
+"""Requests, settings, outcomes and statistics of the metadata writer."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ from lifecycle._errors import ConfigInvalid
 from lifecycle._util._validation import is_integer
 
 LAST_GENERATION: Final = 2**64 - 1
-"""The largest generation. There is none after it."""
+"""The maximum generation. Generations do not wrap around."""
 
 
 @attrs.frozen
 class MetadataWrite:
-    """A snapshot to be made durable: the whole content of one small file."""
+    """A request to durably replace the content of one small file."""
 
     resource: str
-    """The name of what is described, unique among the writers that share a registry of targets."""
+    """The resource name, unique among writers that share a `MetadataTargets`."""
 
     generation: int
-    """Which state of the resource this is; 1 to `LAST_GENERATION`. A newer one supersedes every older one."""
+    """The version, from 1 to `LAST_GENERATION`. It supersedes all lower generations."""
 
     target: Path
-    """The file. The resource keeps it until it is retired."""
+    """The file, which stays bound to the resource until the resource is retired."""
 
     data: bytes = attrs.field(repr=False)
-    """The content. Held, not copied."""
+    """The complete content, retained without copying."""
 
 
 @attrs.frozen
@@ -37,19 +37,19 @@ class MetadataSettings:
     """Limits of one writer. All are at least 1."""
 
     max_operations: int = 1024
-    """Writes that may be pending: those that run and those that are queued."""
+    """Maximum queued plus in-flight writes."""
 
     max_bytes: int = 64 * 1024 * 1024
-    """Bytes of content that may be pending, counted apart from the operations."""
+    """Maximum total bytes of pending writes."""
 
     max_concurrent_writes: int = 1
-    """Resources that are written at a time. Generations of one resource are always written one after the other."""
+    """Maximum resources written concurrently. Writes to one resource are always serialized."""
 
     max_waiters: int | None = None
-    """Tasks that may wait for receipts at a time; None for four times `max_operations`."""
+    """Maximum concurrent receipt waiters. Defaults to four times `max_operations`."""
 
     file_mode: int | None = None
-    """Permission bits of a new target; None leaves them to the process. A target that exists keeps its own."""
+    """Permission bits for new files, or None to use the umask. Existing files keep their mode."""
 
     def __attrs_post_init__(self) -> None:
         mistakes = tuple(_mistakes(self))
@@ -58,7 +58,7 @@ class MetadataSettings:
 
     @property
     def waiters(self) -> int:
-        """How many tasks may wait for receipts."""
+        """The effective limit on receipt waiters."""
         return 4 * self.max_operations if self.max_waiters is None else self.max_waiters
 
 
@@ -77,19 +77,19 @@ def _mistakes(settings: MetadataSettings) -> Iterator[str]:
         yield "file_mode must be None or permission bits from 0 to 0o777"
 
 
-# -- how a write ends
+# -- outcomes
 
 
 @attrs.frozen
 class Durable:
-    """The target holds `generation`, and holds it after a power cut. It may be newer than what was asked for."""
+    """A successful outcome: `generation`, which may be newer than the submitted one, survives power loss."""
 
     generation: int
 
 
 @attrs.frozen
 class FailedBeforeCommit:
-    """The write of `generation` ended with the target as it was. `step` is where, `cause` why."""
+    """A failed outcome: writing `generation` failed at `step` with `cause`, and the file is unchanged."""
 
     generation: int
     step: str
@@ -98,7 +98,7 @@ class FailedBeforeCommit:
 
 @attrs.frozen
 class CommitOutcomeUnknown:
-    """The write of `generation` ended and the target holds either it or what was there before."""
+    """An uncertain outcome: the file has either `generation` or its previous content."""
 
     generation: int
     step: str
@@ -106,36 +106,36 @@ class CommitOutcomeUnknown:
 
 
 MetadataOutcome: TypeAlias = Durable | FailedBeforeCommit | CommitOutcomeUnknown
-"""How a write ended, for a receipt of it."""
+"""The final outcome of a write."""
 
 
 @attrs.frozen
 class Settled:
-    """An observation that saw the end. `generation` is the receipt's."""
+    """The result of `MetadataReceipt.observe` for a finished write. `generation` is the receipt's."""
 
     generation: int
     outcome: MetadataOutcome
 
     @property
     def requires_reconciliation(self) -> bool:
-        """Whether somebody must find out what the target holds before anything can be said of it."""
+        """Whether the file must be read to learn if the write was committed."""
         return isinstance(self.outcome, CommitOutcomeUnknown)
 
 
 @attrs.frozen
 class Unobserved:
-    """An observation that ran out of time. It says nothing about the file: the write goes on, and may succeed."""
+    """The result of `MetadataReceipt.observe` on timeout. The write continues and may succeed."""
 
     generation: int
 
     @property
     def requires_reconciliation(self) -> bool:
-        """Always: what becomes of the write was not seen."""
+        """Always True, because the outcome was not observed."""
         return True
 
 
 MetadataObservation: TypeAlias = Settled | Unobserved
-"""What a wait for the end of a write has seen."""
+"""The result of `MetadataReceipt.observe`."""
 
 ConflictWhy = Literal[
     "the resource has another target", "the target belongs to another resource", "another writer holds it"
@@ -144,7 +144,7 @@ ConflictWhy = Literal[
 
 @attrs.frozen
 class TargetConflict:
-    """The request was not admitted, since its resource or its target is bound otherwise. It is unchanged."""
+    """A rejected submission whose resource or target is bound elsewhere. `request` is returned unchanged."""
 
     request: MetadataWrite
     why: ConflictWhy
@@ -155,12 +155,12 @@ class TargetConflict:
         return self.request.resource
 
 
-# -- what is shown
+# -- statistics
 
 
 @attrs.frozen
 class MetadataResource:
-    """One resource in a snapshot. A generation that is not there is None."""
+    """The durable, in-flight and queued generations of one resource. Each may be None."""
 
     resource: str
     target: Path
@@ -168,14 +168,14 @@ class MetadataResource:
     in_flight: int | None
     queued: int | None
     waiters: int
-    """Tasks that wait for a receipt of what is pending."""
+    """The number of waiters on pending writes."""
     fenced: int | None
-    """The generation of which it is unknown whether it was committed."""
+    """The newest generation whose commit outcome is unknown."""
 
 
 @attrs.frozen
 class MetadataSnapshot:
-    """What a writer holds now, and what it has done since it was made. `resources` is in the order of the names."""
+    """A writer's current state and cumulative counters. `resources` is sorted by name."""
 
     name: str
     accepting: bool
@@ -185,19 +185,19 @@ class MetadataSnapshot:
     max_operations: int
     max_bytes: int
     submitted: int
-    """Contents admitted, each a generation that was new."""
+    """Accepted submissions of new generations."""
     coalesced: int
-    """Admitted contents that a newer one replaced before they were written."""
+    """Submissions that were superseded before being written."""
     written: int
-    """Writes that ended durable."""
+    """Writes that became durable."""
     failed: int
-    """Writes that ended otherwise."""
+    """Writes that failed or have an unknown outcome."""
     resources: tuple[MetadataResource, ...]
 
 
 @attrs.frozen
 class MetadataShutdown:
-    """How far a writer's shutdown has come. `unfinished` are the resources with work, in the order of the names."""
+    """The result of `MetadataWriter.shutdown`. `unfinished` lists the resources with pending writes, by name."""
 
     timed_out: bool
     pending_operations: int
@@ -207,15 +207,15 @@ class MetadataShutdown:
 
 @attrs.frozen
 class MetadataTargetsStats:
-    """How full a registry is. No paths, no names."""
+    """Usage of a `MetadataTargets` registry, without paths or names."""
 
     capacity: int
     retained: int
-    """Resources that are known: `live` + `idle`."""
+    """Registered resources: `live` plus `idle`."""
     live: int
-    """Of these, those with a writer that admits more for them, or with work."""
+    """Resources that accept writes or have pending work."""
     idle: int
-    """Those kept for their history alone."""
+    """Resources retained only for their history."""
     fenced: int
     remaining: int
 
@@ -223,13 +223,16 @@ class MetadataTargetsStats:
 Retirement = Literal[
     "retired", "not_found", "admission_open", "work_in_progress", "reconciliation_required", "history_changed"
 ]
-"""Whether a resource was retired, and if not, what is in the way: it is not known, is still admitted, has work, is
-fenced, or another writer has taken it over."""
+"""The result of `MetadataWriter.retire`.
+
+A resource is not retired if it is unknown, still accepts writes, has pending work, is fenced or unreadable
+(`reconciliation_required`), or belongs to another writer (`history_changed`).
+"""
 
 
 @attrs.frozen
 class LoadedMetadata:
-    """What a target holds: a whole file, whose checksum was right."""
+    """The generation and content of a metadata file whose checksum was verified."""
 
     generation: int
     data: bytes = attrs.field(repr=False)

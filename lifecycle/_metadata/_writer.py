@@ -1,4 +1,4 @@
-"""The metadata writer: snapshots of small files made durable, in the background, with receipts."""
+"""The metadata writer, which makes small files durable in the background."""
 
 from __future__ import annotations
 
@@ -60,24 +60,26 @@ _log = logging.getLogger("tenure.lifecycle")
 
 
 class RunBlocking(Protocol):
-    """How blocking work is run: `await run(fn, *args)` returns what `fn(*args)` returns. A lane, or a plain thread."""
+    """An async callable that runs `fn(*args)` in a lane or thread and returns its result."""
 
     def __call__(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> Awaitable[T]: ...
 
 
 async def in_a_thread(fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
-    """The default: a thread of Trio's. Its caller may be cancelled at once; the thread goes on."""
+    """Run `fn` in a Trio worker thread, abandoning the thread on cancellation."""
     return await trio.to_thread.run_sync(fn, *args, abandon_on_cancel=True)
 
 
 @final
 class MetadataWriter:
-    """Takes snapshots with generations, and makes the newest of each resource durable while `run` runs.
+    """A background writer that makes the newest snapshot of each resource durable.
 
-    `submit` never waits: it gives a receipt (*accepted*), on which `durable()` waits for the second proof. Contents
-    that come faster than the disk are coalesced: only the newest is written, and its durability is that of all before.
-    The registry of `targets` is shared by all writers of a process; `budget` is charged for all that is pending.
-    All of it is for one thread, that of the Trio program.
+    `submit` returns a receipt immediately, and `receipt.durable()` waits for the fsync. Snapshots that arrive faster
+    than the disk can write are coalesced: only the newest is written, and it settles the earlier receipts. Writing
+    requires `run` or `start`.
+
+    Share `targets` among all writers in the process. Pending writes are charged to `budget`, if given. Use the writer
+    only in the Trio thread.
     """
 
     __slots__ = ("_clock", "_follows", "_idle", "_lot", "_queue", "_run_blocking", "_running", "_store", "targets")
@@ -120,10 +122,10 @@ class MetadataWriter:
         settings: MetadataSettings | None = None,
         store: MetadataStore | None = None,
     ) -> MetadataWriter:
-        """A writer that uses what the runtime of `context` has: the registry of targets, the budget of the process, and
-        the metadata lane, also for what is left to be written when the component has been told to stop. Sync.
+        """Create a writer that uses the runtime's target registry, root budget and metadata lane.
 
-        Raises `LaneClosed` when it has been told already. To run it: `start(context.group)`, or an actor.
+        It takes a drain lease, so it can flush during shutdown. Run it with `start(context.group)` or in an actor.
+        Raises `LaneClosed` if the component is already stopping.
         """
         settings = MetadataSettings() if settings is None else settings
         resources = context.resources
@@ -148,22 +150,23 @@ class MetadataWriter:
 
     @property
     def accepting(self) -> bool:
-        """Whether it admits anything."""
+        """Whether the writer accepts submissions."""
         return self._queue.accepting
 
     # -- admission
 
     @trio.lowlevel.enable_ki_protection
     def submit(self, request: MetadataWrite, *, deadline: float = inf) -> MetadataReceipt | TargetConflict:
-        """Accept a content. Sync, never waits for the disk; the first use of a target looks up its symbolic links.
+        """Queue a write and return its receipt without waiting for it.
 
-        A generation that is durable already gives a receipt that is settled; one not newer than what is pending shares
-        the end of that. `TargetConflict`, with the request in it, when the resource has another target or the target
-        belongs to another resource or writer. Whatever is raised was not admitted and has changed nothing:
-        `MetadataDeadlineExceeded` (`deadline` is a time on Trio's clock), `MetadataClosed`, `MetadataRequestInvalid`,
-        `GenerationConflict` (the same generation with another content), `MetadataFenced`, `MetadataQueueFull` (never
-        for a content that replaces a queued one), `MetadataBytesExceeded`, `MetadataTargetsFull`, `BudgetExhausted`,
-        or `MetadataUnreadable` (after a failed `load`).
+        The first use of a target resolves its symbolic links. A generation that is already durable gets a settled
+        receipt, and one covered by a pending write shares that write's outcome. Returns `TargetConflict` if the
+        resource has another target, or the target belongs to another resource or writer.
+
+        An exception means that nothing changed. It is `MetadataDeadlineExceeded` (`deadline` is on Trio's clock),
+        `MetadataClosed`, `MetadataRequestInvalid`, `GenerationConflict` (same generation, different data),
+        `MetadataFenced`, `MetadataQueueFull` (never when replacing a queued write), `MetadataBytesExceeded`,
+        `MetadataTargetsFull`, `BudgetExhausted`, or `MetadataUnreadable` (after a failed `load`).
         """
         if deadline != inf and self._clock() >= deadline:
             raise MetadataDeadlineExceeded(request.resource, "submit")
@@ -173,24 +176,26 @@ class MetadataWriter:
     def submit_next(
         self, resource: str, target: Path, data: bytes, *, deadline: float = inf
     ) -> MetadataReceipt | TargetConflict:
-        """`submit` with a generation newer than all of the resource, which no other `submit_next` of the registry has
-        given out. There may be gaps. Raises `GenerationsExhausted` beside the others. Sync."""
+        """Submit `data` with an automatically assigned generation, higher than any of this resource.
+
+        Assigned generations are unique in the registry and may have gaps. Raises `GenerationsExhausted` or the errors
+        of `submit`.
+        """
         if deadline != inf and self._clock() >= deadline:
             raise MetadataDeadlineExceeded(resource, "submit_next")
         return self._queue.submit_next(resource, target, data)
 
     def confirmed(self, resource: str) -> int | None:
-        """The newest generation of `resource` that is known to be durable, whoever wrote it. Sync."""
+        """Return the newest generation of `resource` known to be durable, from any writer, or None."""
         return self.targets.confirmed(resource)
 
     # -- execution
 
     async def run(self) -> None:
-        """Write, until admission is stopped and everything pending has ended.
+        """Write until admission stops and all pending writes have finished.
 
-        May be cancelled and run again: nothing accepted is lost by it. A write that runs in a thread at that time goes
-        on, is settled when it ends, and until then no other one of its resource begins; one that has not begun is
-        queued again. Raises `MetadataAlreadyRunning`.
+        It can be cancelled and called again without losing accepted writes. Unstarted writes are requeued. A write in
+        flight continues, and blocks its resource until it is settled. Raises `MetadataAlreadyRunning`.
         """
         if self._running:
             raise MetadataAlreadyRunning(self.name)
@@ -206,9 +211,11 @@ class MetadataWriter:
             self._running = False
 
     def start(self, group: TaskGroup) -> TaskHandle[None]:
-        """Run as a service of `group`. Sync. When the group is told to stop, nothing more is admitted and what was
-        accepted is written; what has not begun at its deadline fails. Raises when the group's gate is closed,
-        and `MetadataAlreadyRunning` if the writer is running."""
+        """Run the writer as a service task of `group`.
+
+        When the group stops, the writer stops admission and flushes. Writes not started by the deadline fail. Raises
+        `MetadataAlreadyRunning`, `GroupClosed` or `GroupPoisoned`.
+        """
         if self._running:
             raise MetadataAlreadyRunning(self.name)
         handle = group.launch(WatchedTask(self.name, group, "service", self._served), self._run_workers)
@@ -217,7 +224,7 @@ class MetadataWriter:
         return handle
 
     def _served(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:
-        # Also for a task that was cancelled before its first step: nobody else ends what was accepted.
+        # This runs even if the task was cancelled before it started, so accepted writes are always settled.
         self._running = False
         self.give_up()
         self._follows()
@@ -242,7 +249,7 @@ class MetadataWriter:
         refusal: Exception | None = None
         try:
             await self._run_blocking(job)
-        except Exception as exc:  # the lane refused the job, or waits for it no longer
+        except Exception as exc:  # the lane rejected the call or timed out
             refusal = exc
         except BaseException:
             self._leave(job, lambda: self._queue.withdraw(work))
@@ -251,7 +258,7 @@ class MetadataWriter:
         self._leave(job, lambda: self._record(work, outcome))
 
     def _leave(self, job: BlockingWrite, withdrawn: Callable[[], None]) -> None:
-        """Nobody waits for the job's thread any more."""
+        """Settle or withdraw a write that is no longer awaited, or arrange to settle it when it finishes."""
         state = job.leave(partial(self._tell_late, trio.lowlevel.current_trio_token(), job))
         if state == "done":
             self._settle(job)
@@ -259,11 +266,11 @@ class MetadataWriter:
             withdrawn()
 
     def _tell_late(self, token: trio.lowlevel.TrioToken, job: BlockingWrite) -> None:
-        """In the thread of a late job, at its end."""
+        """Schedule the settlement of an abandoned write. Runs in its worker thread."""
         try:
             token.run_sync_soon(self._settle, job)
         except trio.RunFinishedError:
-            pass  # the program has ended; nobody is left to be told
+            pass  # Trio has exited, so there are no waiters
 
     def _settle(self, job: BlockingWrite) -> None:
         self._record(job.work, job.outcome(), job.digest)
@@ -277,15 +284,14 @@ class MetadataWriter:
     # -- reading
 
     async def load(self, resource: str, target: Path) -> LoadedMetadata | None:
-        """Read what the target holds, None if there is no file, and take its generation for the durable one.
+        """Read `target` and record its generation as durable. Return None if the file does not exist.
 
-        A program calls it before its first submission: then generations go on where they stopped, and older ones are
-        not written again. While something is pending for the resource it only reads. Raises `EnvelopeCorrupt`,
-        `EnvelopeUnreadable`, `FormatTooNew`, `MetadataTargetTaken`, `MetadataTargetsFull`, `MetadataClosed`.
-        A checkpoint; cancelling ends only the wait.
+        Call this before the first submission, so that generations continue from the stored one. If writes are pending,
+        the generation is not recorded. This is a checkpoint; cancellation affects only the wait.
 
-        If the file cannot be read, submissions raise `MetadataUnreadable` until a later `load` succeeds or
-        `allow_overwrite` is called.
+        Raises `EnvelopeCorrupt`, `EnvelopeUnreadable`, `FormatTooNew`, `MetadataTargetTaken`, `MetadataTargetsFull` or
+        `MetadataClosed`. If the file cannot be read, submissions raise `MetadataUnreadable` until a later `load`
+        succeeds or `allow_overwrite` is called.
         """
         history = begin_load(self._queue, resource, target)
         try:
@@ -305,7 +311,7 @@ class MetadataWriter:
             end_read(self._queue, history)
 
     def allow_overwrite(self, resource: str) -> bool:
-        """Let the next submission replace a file that `load` could not read, discarding its content. Sync.
+        """Let the next submission replace a file that `load` could not read, discarding its content.
 
         Returns False if writes to `resource` were not blocked by a failed load.
         """
@@ -322,12 +328,12 @@ class MetadataWriter:
         return True
 
     async def clear_fence(self, resource: str) -> int | None:
-        """Read the target of a fenced resource again, after a successful sync of its directory, and take it from there:
-        if it holds a whole content that one of the writes in question left, or what was there before them, that is the
-        durable one and the resource admits again. Returns the durable generation; None if there is no file, as before.
+        """Sync and reread the file of a fenced resource, and accept writes again if its content is recognized.
 
-        Changes nothing for a resource without a fence. Raises `FenceStands` when the re-read does not settle it, and
-        what reading raises; the fence then stays. Works after admission was stopped. A checkpoint.
+        The file must match an uncertain write or the state before it. Returns the durable generation, or None if there
+        is still no file. It changes nothing for an unfenced resource, and works after admission has stopped.
+
+        Raises `FenceStands` or a read error, leaving the fence in place. This is a checkpoint.
         """
         history = begin_clearing(self._queue, resource)
         if history is None:
@@ -336,7 +342,7 @@ class MetadataWriter:
         unknown = max(history.fence)
         try:
             found = await self._run_blocking(_read, self._store, history.path)
-            if history.fence:  # otherwise somebody else has cleared it
+            if history.fence:  # a concurrent call may have cleared it
                 state = None if found is None else (found[0].generation, found[1])
                 if not clear(self._queue, history, state):
                     why: FenceReason = "missing" if state is None else "unexpected"
@@ -347,31 +353,34 @@ class MetadataWriter:
         finally:
             end_read(self._queue, history)
 
-    # -- the end
+    # -- shutdown
 
     @trio.lowlevel.enable_ki_protection
     def stop_admission(self) -> None:
-        """Admit nothing more; what is pending is written. Sync; may be called again."""
+        """Reject new submissions. Pending writes continue. Idempotent."""
         self._queue.stop_admission()
 
     def close_resource(self, resource: str) -> bool:
-        """Admit nothing more for one resource, so that it can be retired. Sync. False if this writer has it not."""
+        """Reject new submissions for `resource`, so that it can be retired.
+
+        Return False if this writer does not know it.
+        """
         return self._queue.close_resource(resource)
 
     @trio.lowlevel.enable_ki_protection
     def retire(self, resource: str) -> Retirement:
-        """Forget a resource: its name, its target and its place in the registry are free. Sync.
+        """Forget a resource, freeing its name, target and registry entry.
 
-        Only when admission has ended, for the writer or for the resource, nothing is pending, nothing is unknown, and
-        no other writer has taken it over; otherwise the answer says which. Receipts given before go on to answer.
+        The resource or writer must be closed, and the resource must be idle, unfenced and owned by this writer.
+        Otherwise the result names the obstacle. Existing receipts stay valid.
         """
         return self._queue.retire(resource)
 
     async def shutdown(self, until: float = inf) -> MetadataShutdown:
-        """Stop admission and wait for everything pending, at most until the time `until` on Trio's clock.
+        """Stop admission and wait for pending writes, no later than `until` on Trio's clock.
 
-        The report says what is unfinished. Nothing is cancelled: a later call goes on waiting and may find all done.
-        `run` must be running, or run again. A checkpoint; cancelling ends only the wait.
+        The result lists unfinished writes. They are not cancelled, and another call resumes waiting. Progress requires
+        `run`. This is a checkpoint; cancellation affects only the wait.
         """
         self.stop_admission()
         if self._queue.operations:
@@ -387,14 +396,14 @@ class MetadataWriter:
 
     @trio.lowlevel.enable_ki_protection
     def give_up(self) -> int:
-        """Stop admission and fail, as *failed before commit*, whatever has not begun. Sync. Returns how many that were.
+        """Stop admission, fail all queued writes with `FailedBeforeCommit`, and return their number.
 
-        For a writer that nobody will run again. What runs in a thread goes on, and is settled when it ends.
+        Use this if the writer will not run again. Writes in flight are settled when they finish.
         """
         return self._queue.give_up()
 
     def snapshot(self) -> MetadataSnapshot:
-        """What the writer holds now. Sync; looks at every resource of this writer."""
+        """Return the writer's current state. The cost is linear in the number of its resources."""
         return snapshot(self._queue)
 
     def _has_ended(self) -> None:

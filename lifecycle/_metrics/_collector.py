@@ -22,16 +22,17 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 Sample: TypeAlias = "tuple[str, tuple[str, ...], float | Histogram]"
-"""The name of the metric, the values of its labels in order, and the number."""
+"""A metric name, its label values in order, and its value."""
 
 
 class Collector:
-    """Metrics of one thing. Made in the thread of its Trio program, to be read in any: a registry of another thread
-    waits for that one to answer, and gets nothing once it is over. Counters never go down, though what they add up may
-    come and go.
+    """Base class for Prometheus collectors.
 
-    Registers itself nowhere: `registry.register(metrics)` gives it to a registry of prometheus-client. Raises
-    `MetricsUnavailable` where that is not installed.
+    Create a collector in the Trio thread. Other threads can collect from it; they block until the Trio thread responds,
+    and get no metrics after Trio exits. Counters never decrease, even when their sources are removed.
+
+    Call `registry.register(metrics)` to add it to a registry. Raises `MetricsUnavailable` if prometheus-client is not
+    installed.
     """
 
     def __init__(self, vocabulary: Iterable[Metric]) -> None:
@@ -45,19 +46,19 @@ class Collector:
         self._counts: dict[tuple[str, ...], tuple[float, float]] = {}
 
     def samples_(self) -> Iterable[Sample]:
-        """The numbers as they stand, each series once."""
+        """Yield the current value of each series once."""
         raise NotImplementedError
 
     def collect(self) -> Iterable[Exported]:
-        """The metrics as they stand, for a registry. A metric without a number has no samples."""
+        """Return the current metric families. An unmeasured metric has no samples."""
         return self._in_run(self._families, [])
 
     def describe(self) -> Iterable[Exported]:
-        """All metrics there are, without samples."""
+        """Return all metric families without samples."""
         return [metric.family() for metric in self._vocabulary.values()]
 
     def render(self) -> tuple[str, bytes]:
-        """The content type and the text of the metrics, as Prometheus reads them."""
+        """Return the content type and body of the Prometheus text exposition."""
         _, content_type, body = MetricsPage((self,))()
         return content_type, body
 
@@ -69,7 +70,7 @@ class Collector:
         """
         return MetricsPage((self,))
 
-    # -- in the thread of the program
+    # -- Trio thread
 
     def _in_run(self, read: Callable[[], T], nothing: T) -> T:
         if trio.lowlevel.in_trio_run() and trio.lowlevel.current_trio_token() is self._token:
@@ -92,7 +93,7 @@ class Collector:
         return list(families.values())
 
     def _cumulative(self, key: tuple[str, ...], histogram: Histogram) -> tuple[list[tuple[str, float]], float]:
-        """The buckets as Prometheus has them, each with all that is below it, and the sum."""
+        """Return the cumulative buckets and the sum, as Prometheus expects."""
         buckets: list[tuple[str, float]] = []
         below = 0.0
         for bound, count in zip([*map(str, histogram.bounds), "+Inf"], histogram.counts, strict=True):
@@ -101,7 +102,7 @@ class Collector:
         return buckets, self._grown((*key, "sum"), histogram.total)
 
     def _grown(self, key: tuple[str, ...], now: float) -> float:
-        """A counter that stays where it was when what it adds up has lost a part."""
+        """Return a counter value that is offset so that it does not decrease when a source is removed."""
         last, lost = self._counts.get(key, (0.0, 0.0))
         if now < last:
             lost += last - now

@@ -6,7 +6,7 @@ from lifecycle._errors import OperationalError
 
 
 class MetricsUnavailable(OperationalError):
-    """Metrics were asked for where the package `prometheus-client` is not installed."""
+    """Metrics require `prometheus-client`, which is not installed."""
 
     def __str__(self) -> str:
         return "Metrics require prometheus-client. Install it with: pip install prometheus-client"

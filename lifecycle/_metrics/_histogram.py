@@ -8,7 +8,7 @@ from typing import final
 import attrs
 
 BOUNDS: tuple[float, ...] = (0.001, 0.01, 0.1, 1.0, 10.0, 60.0, 600.0, 3600.0)
-"""Seconds: the upper bounds of the histograms' buckets, each included. A last bucket holds what is longer."""
+"""Inclusive upper bounds of the buckets, in seconds. An overflow bucket follows them."""
 
 
 @attrs.frozen
@@ -16,21 +16,21 @@ class Histogram:
     """Durations in seconds, counted in buckets."""
 
     bounds: tuple[float, ...]
-    """The upper bound of each bucket but the last, each included in its bucket."""
+    """The inclusive upper bound of each bucket except the last."""
     counts: tuple[int, ...]
-    """One more than there are bounds: the last is for what is longer than them all."""
+    """The count per bucket, not cumulative. The last bucket holds values above all bounds."""
     total: float
     """The sum of the durations."""
 
     @property
     def count(self) -> int:
-        """How many durations there are."""
+        """The number of observations."""
         return sum(self.counts)
 
 
 @final
 class Durations:
-    """A histogram that is being filled."""
+    """A mutable histogram of durations."""
 
     __slots__ = ("counts", "last", "longest", "total")
 
@@ -41,7 +41,7 @@ class Durations:
         self.longest: float | None = None
 
     def add(self, seconds: float) -> None:
-        """Count one duration; a negative one, from a clock that was set, counts as 0."""
+        """Record a duration. A negative value, caused by a clock adjustment, counts as 0."""
         seconds = max(0.0, seconds)
         self.counts[bisect_left(BOUNDS, seconds)] += 1
         self.total += seconds
@@ -49,5 +49,5 @@ class Durations:
         self.longest = seconds if self.longest is None else max(seconds, self.longest)
 
     def histogram(self) -> Histogram:
-        """What is counted so far."""
+        """Return an immutable copy of the counts."""
         return Histogram(BOUNDS, tuple(self.counts), self.total)

@@ -1,19 +1,19 @@
-"""Names as values of labels: no more than so many, whatever the program calls its things."""
+"""Limit the cardinality of labels whose values are user-defined names."""
 
 from __future__ import annotations
 
 from typing import Final, final
 
 MAX_NAMES: Final = 200
-"""Names that are told apart, of those that were ever used."""
+"""The maximum number of distinct values over a label's lifetime."""
 
 REST: Final = "other"
-"""What all others are called."""
+"""The label value for names beyond the limit."""
 
 
 @final
 class LabelLimiter:
-    """Gives the first ones a value of their own, for good; the others share one."""
+    """A filter that permanently admits the first `MAX_NAMES` names and maps later ones to `REST`."""
 
     __slots__ = ("_given",)
 
@@ -21,7 +21,7 @@ class LabelLimiter:
         self._given: set[str] = set()
 
     def of(self, name: str) -> str:
-        """What stands for this name."""
+        """Return the label value for `name`."""
         if name in self._given:
             return name
         if len(self._given) >= MAX_NAMES:

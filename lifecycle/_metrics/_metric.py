@@ -1,4 +1,4 @@
-"""A metric: its name, what it says, and the values that its labels can have."""
+"""Metric declarations."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 MetricKind: TypeAlias = Literal["gauge", "counter", "histogram"]
 
 NAMES: Final[tuple[str, ...]] = ()
-"""In place of the values of a label that is for names: as many as `MAX_NAMES`, and one for all others."""
+"""The marker for a label with user-defined values: up to `MAX_NAMES`, plus one for the rest."""
 
 
 @attrs.frozen
 class Metric:
-    """One metric. `labels` has for each label the values that it can have, or `NAMES`."""
+    """A metric declaration. `labels` maps each label to its allowed values or to `NAMES`."""
 
     name: str
     kind: MetricKind
@@ -33,17 +33,17 @@ class Metric:
 
     @property
     def series(self) -> int:
-        """How many series it can have, at most."""
-        named = MAX_NAMES + 1 if NAMES in self.labels.values() else 1  # several names are those of one thing
+        """The maximum number of series."""
+        named = MAX_NAMES + 1 if NAMES in self.labels.values() else 1  # name labels identify one object together
         return named * prod(len(values) or 1 for values in self.labels.values())
 
     @property
     def shown(self) -> str:
-        """What Prometheus calls it."""
+        """The name in the exposition text."""
         return f"{self.name}_total" if self.kind == "counter" else self.name
 
     def family(self) -> Family:
-        """The same for prometheus-client, without samples."""
+        """Return an empty prometheus-client metric family."""
         from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
         labels = tuple(self.labels)

@@ -1,4 +1,4 @@
-"""One page of metrics for a whole program."""
+"""A metrics endpoint that combines several collectors."""
 
 from __future__ import annotations
 
@@ -18,19 +18,18 @@ SAMPLES_PER_STEP = 100
 
 
 class Collecting(Protocol):
-    """What a registry of prometheus-client takes. Such a registry is one itself."""
+    """A prometheus-client collector or registry."""
 
     def collect(self) -> Iterable[Exported]:
-        """The metrics as they stand."""
+        """Return the current metric families. An unmeasured metric has no samples."""
         ...
 
 
 def metrics_page(*collectors: Collecting) -> Callable[[], tuple[int, str, bytes]]:
-    """A page with all metrics of these, for `pages` of `transport.HttpSurface`.
+    """Combine `collectors` into one endpoint for `pages` of `transport.HttpSurface`.
 
-    They are Tenure's own (`RuntimeMetrics`, `ActorMetrics` and the like) or any others, such as
-    `prometheus_client.REGISTRY`, which has those of the process. Several of one class are told apart by the names of
-    what they are about: give systems, nodes and managers different ones.
+    Accepts Tenure's collectors, such as `RuntimeMetrics`, and any others, such as `prometheus_client.REGISTRY`.
+    Collectors of the same class are distinguished by a name label, so give systems, nodes and managers unique names.
     """
     return MetricsPage(collectors)
 

@@ -1,4 +1,4 @@
-"""What goes into a queue, what comes out, and what a push answers."""
+"""Push results, received items and queue statistics."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ Entry: TypeAlias = "Sequence[object]"
 
 @attrs.frozen
 class Pushed:
-    """An item was accepted. True in a condition."""
+    """The result of an accepted push. Always truthy."""
 
     kind: Literal["enqueued", "coalesced", "dropped_stale"] = "enqueued"
-    """*coalesced*: in the place of others; *dropped_stale*: after others were dropped."""
+    """`coalesced` if the item replaced others; `dropped_stale` if stale items were dropped first."""
     displaced: int = 0
-    """How many others that were."""
+    """The number of items replaced or dropped."""
 
     def __bool__(self) -> Literal[True]:
         return True
@@ -36,12 +36,12 @@ ENQUEUED = Pushed()
 
 @attrs.frozen(eq=False)
 class Rejected(Generic[T]):
-    """An item was not accepted. False in a condition."""
+    """The result of a rejected push. Always falsy."""
 
     item: T
-    """The item, the same object."""
+    """The rejected item."""
     error: BudgetRefusal
-    """Why: `BudgetExhausted`, `BudgetClosed` or `QueueClosed`."""
+    """The reason: `BudgetExhausted`, `BudgetClosed` or `QueueClosed`."""
 
     def __bool__(self) -> Literal[False]:
         return False
@@ -49,10 +49,7 @@ class Rejected(Generic[T]):
 
 @final
 class BudgetedItem(Generic[T]):
-    """An item that was taken out of a queue and is charged to its budget until it is closed.
-
-    A context manager that closes it. Closing it again does nothing.
-    """
+    """A received item that stays charged to the queue's budget until it is closed. Usable as a context manager."""
 
     __slots__ = ("_enqueued_at", "_item", "_permit")
 
@@ -71,16 +68,16 @@ class BudgetedItem(Generic[T]):
 
     @property
     def enqueued_at(self) -> float:
-        """When it was pushed, on the clock of its budget."""
+        """The time of the push, on the budget's clock."""
         return self._enqueued_at
 
     @property
     def permit(self) -> Permit:
-        """The charge, to be promoted or moved to another budget while the item is worked on."""
+        """The item's permit, which can be promoted or rebound during processing."""
         return self._permit
 
     def close(self) -> None:
-        """Release the charge. Sync."""
+        """Release the charge. Idempotent."""
         self._permit.release()
 
     def into_item(self) -> T:
@@ -89,7 +86,7 @@ class BudgetedItem(Generic[T]):
         return self._item
 
     def into_parts(self) -> tuple[T, Permit, float]:
-        """Hand over the item, its permit and the time of its push; from now on closing this releases nothing."""
+        """Return the item, permit and push time. The caller now owns the permit, and `close` has no effect."""
         permit = self._permit
         self._permit = Permit((), 0, 0, permit.control_)
         return self._item, permit, self._enqueued_at
@@ -105,15 +102,15 @@ class BudgetedItem(Generic[T]):
 
 @attrs.frozen
 class QueueSnapshot:
-    """A queue at one moment."""
+    """A queue's state and counters at one instant."""
 
     path: str
-    """Of its budget."""
+    """The path of the queue's budget."""
     policy: str
     depth: int
     """Items that are queued."""
     reserved_count: int
-    """What the budget holds: also items that were taken out and are charged still."""
+    """Units reserved in the budget, including received items that are still charged."""
     retained_bytes: int
     """Bytes that the budget holds."""
     oldest_age: float | None
@@ -121,18 +118,18 @@ class QueueSnapshot:
     pushed_count: int
     received_count: int
     throttled_count: int
-    """Pushes refused by rate."""
+    """Pushes rejected by the rate limit."""
     rejected_count: int
-    """Pushes refused for want of room, by rate included."""
+    """Pushes rejected by the budget, including throttled ones."""
     dropped_count: int
     """Items dropped: stale, cleared, or by closing."""
     coalesced_count: int
     """Items replaced by newer ones."""
     closed_slow_consumer_count: int
     waiters: int
-    """Pushes that wait for room now."""
+    """Pushes currently blocked by backpressure."""
     wait_count: int
     """Pushes that have ever waited."""
     deadline_exceeded_count: int
-    """Pushes that lost to their deadline."""
+    """Pushes that timed out."""
     closed: bool

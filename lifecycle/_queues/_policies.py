@@ -1,4 +1,4 @@
-"""What a queue does when it is full."""
+"""Queue overflow policies: backpressure, coalescing and load shedding."""
 
 from __future__ import annotations
 
@@ -13,66 +13,75 @@ from lifecycle._budgets._errors import QueueInvalid
 
 @attrs.frozen
 class Wait:
-    """`push` waits for room, first come, first served. Without `rate` it waits for capacity only, and an exhausted rate
-    refuses at once."""
+    """The backpressure policy: `push` waits in FIFO order.
+
+    With `rate=False`, an exhausted rate limit rejects instead.
+    """
 
     rate: bool = True
 
 
 @attrs.frozen
 class Coalesce:
-    """A newer item takes the place of the queued one with the same `key(item)`, whether the queue is full or not."""
+    """A policy that replaces the queued item with the same `key(item)`, even if the queue is not full."""
 
     key: Callable[[Any], Hashable]
 
 
 @attrs.frozen
 class CoalesceLatest:
-    """When the queue's own budget is full, a newer item takes the place of all that are queued."""
+    """A policy that replaces all queued items with the new one when the queue's own budget is full."""
 
 
 @attrs.frozen
 class DropStale:
-    """What has been queued for `age` seconds or longer is dropped; when full of fresh items, refuse."""
+    """A policy that drops items queued for `age` seconds or more, and rejects pushes if the queue is still full."""
 
     age: float | None = None
-    """None: the `max_age` of the queue's budget."""
+    """Defaults to the budget's `max_age`."""
 
 
 @attrs.frozen
 class CloseSlowConsumer:
-    """When the queue's own budget is full, or its oldest item has been queued for `age` seconds, the queue drops all
-    and closes."""
+    """A policy that clears and closes the queue when its own budget is full or an item is `age` seconds old."""
 
     age: float | None = None
-    """None: the `max_age` of the queue's budget, if it has one; otherwise age does not matter."""
+    """Defaults to the budget's `max_age`. Without either, there is no age limit."""
 
 
 QueuePolicy = Literal["reject", "wait"] | Wait | Coalesce | CoalesceLatest | DropStale | CloseSlowConsumer
-"""What a queue does when it is full."""
+"""The overflow policy of a queue."""
 
 
 def coalesce(key: Callable[[Any], Hashable]) -> Coalesce:
-    """The policy that keeps only the newest item of each `key(item)`, in the place of the oldest. A new key is refused
-    when the queue is full. `key` must not raise."""
+    """Return a policy that keeps only the newest item for each `key(item)`, at the position of the oldest.
+
+    A full queue rejects new keys. `key` must not raise.
+    """
     return Coalesce(key)
 
 
 def coalesce_latest() -> CoalesceLatest:
-    """The policy that, when the queue's own budget is full, keeps only the newest item of all. If even that would not
-    make room, it refuses and keeps what is queued."""
+    """Return a policy that keeps only the newest item when the queue's own budget is full.
+
+    If the item still would not fit, it is rejected and the queue is unchanged.
+    """
     return CoalesceLatest()
 
 
 def drop_stale(age: float | None = None) -> DropStale:
-    """The policy that drops what has been queued for `age` seconds (or the budget's `max_age`), on push, on receive and
-    by `sweep()`."""
+    """Return a policy that drops items after `age` seconds, by default the budget's `max_age`.
+
+    Ages are checked on push, on receive and by `sweep()`.
+    """
     return DropStale(age)
 
 
 def close_slow_consumer(age: float | None = None) -> CloseSlowConsumer:
-    """The policy that gives up a consumer which does not keep up: the queue drops all and closes. What is full above
-    the queue's own budget, an exhausted rate, and an item that can never fit close nothing."""
+    """Return a policy that clears and closes the queue when its budget is full or an item is `age` seconds old.
+
+    A full ancestor, an exhausted rate limit or an oversized item only rejects the push.
+    """
     return CloseSlowConsumer(age)
 
 
@@ -86,12 +95,12 @@ POLICY_NAMES: dict[type[object], str] = {
 
 
 def policy_name(policy: QueuePolicy) -> str:
-    """The policy as errors and snapshots name it."""
+    """Return the policy's name for errors and snapshots."""
     return policy if isinstance(policy, str) else POLICY_NAMES[type(policy)]
 
 
 def age_in_force(policy: DropStale | CloseSlowConsumer, path: str, most: float | None) -> float:
-    """Seconds after which an item is stale; `most` is the `max_age` of the budget `path`."""
+    """Return the effective age limit in seconds. `maximum` is the `max_age` of budget `path`."""
     age = policy.age
     if age is None:
         if most is None and isinstance(policy, DropStale):

@@ -1,4 +1,4 @@
-"""The queue whose items are charged to a budget."""
+"""The public queue API and its fast paths."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SLICE_ITEMS = 64
-"""Items between two schedule points, at most."""
+"""Maximum items between yields to the scheduler."""
 
 SLICE_SECONDS = 50e-6
-"""Seconds between two schedule points: the item that passes them is the last."""
+"""Seconds after which the next call yields to the scheduler."""
 
 
 def _no_clock() -> float:
@@ -52,16 +52,14 @@ def _no_clock() -> float:
 
 @final
 class BudgetedQueue(QueueState[T]):
-    """A queue whose items are charged to a budget, one each and the bytes that `size(item)` says.
+    """A FIFO queue that charges each item to `budget`: one unit plus `size(item)` bytes.
 
-    The budget is the only limit: give each queue a child of its own. `policy` says what happens when it is full (see
-    `coalesce`, `drop_stale` and the others); whatever is not accepted stays with the caller, and nothing is charged
-    for it. An item cannot be None.
+    The budget is the only limit, so give each queue its own child budget. `policy` selects the overflow behavior; see
+    `Wait`, `coalesce` and `drop_stale`. A rejected item is not charged. Items cannot be None.
 
-    `push` and `recv` are always cancel points, before they do anything and never after, and schedule points at least
-    once per slice of 64 items or 50 microseconds; beyond that they suspend only to wait. Those that wait are served
-    first come, first served, on either side. All else is synchronous, and everything belongs to the thread that runs
-    Trio.
+    `push` and `recv` always check for cancellation first, and a cancelled call has no effect. They yield when they must
+    wait, and at least every 64 items or 50 microseconds. Waiters on both sides are served in FIFO order. Use the queue
+    only in the Trio thread.
     """
 
     __slots__ = ("_clock", "_end", "_left")
@@ -85,26 +83,26 @@ class BudgetedQueue(QueueState[T]):
 
     @property
     def path(self) -> str:
-        """The path of its budget."""
+        """The path of the queue's budget."""
         return self._leaf.path
 
     @property
     def closed(self) -> bool:
-        """Whether it takes nothing more. What was queued may still be there."""
+        """Whether the queue rejects pushes. It may still contain items."""
         return self._closed
 
     def snapshot(self) -> QueueSnapshot:
-        """What is queued and what was counted."""
+        """Return the current depth and counters."""
         return self._snapshot()
 
     # -- pushing
 
     @trio.lowlevel.enable_ki_protection
     def try_push(self, item: T, *, control: bool = False) -> Pushed | Rejected[T]:
-        """Put an item in without waiting; `Rejected` with the item where the policy does not make room for it.
+        """Push without waiting. Return `Rejected`, with the item, if the policy cannot admit it.
 
-        Under `wait` it takes what is free now, whoever waits for more than that, and is rejected otherwise. An item
-        that a task waits for is charged, and released as it is handed over.
+        With the `wait` policy, free capacity is used even if larger pushes are waiting. An item passed directly to a
+        waiting receiver must also fit the budget.
         """
         size = self._size
         nbytes = 0 if size is None else size(item)
@@ -125,11 +123,9 @@ class BudgetedQueue(QueueState[T]):
 
     @trio.lowlevel.enable_ki_protection
     def try_push_budgeted(self, item: T, permit: Permit) -> Pushed | Rejected[T]:
-        """Put an item in with the permit that covers it already, which is moved to the queue's budget: what lies above
-        both is not charged again. `size` is not asked.
+        """Push an item with an existing permit, without calling `size` or charging common ancestors again.
 
-        The permit is spent if the item was accepted, and held as before otherwise. Raises `DifferentTree` for a permit
-        of another tree, `PermitSpent`.
+        The permit is spent if the item is accepted, and unchanged otherwise. Raises `DifferentTree` or `PermitSpent`.
         """
         if not permit.held:
             raise PermitSpent
@@ -140,11 +136,11 @@ class BudgetedQueue(QueueState[T]):
 
     @trio.lowlevel.enable_ki_protection
     async def push(self, item: T, *, control: bool = False, deadline: float = inf) -> Pushed:
-        """Put an item in; under the policy `wait`, wait for room first.
+        """Push an item. With the `wait` policy, wait for capacity first (backpressure).
 
-        Raises what `try_push` puts into `Rejected`; under `wait` also `WaitExpired` when `deadline` (on Trio's clock)
-        has come, even if there is room. A closed queue, an item that can never fit and, under `Wait(rate=False)`, an
-        exhausted rate raise without a wait. A push that is cancelled was not accepted.
+        Raises the error that `try_push` would return. With `wait`, also raises `WaitExpired` once `deadline` (on Trio's
+        clock) has passed, even if capacity is free. A closed queue, an item that can never fit, and an exhausted rate
+        under `Wait(rate=False)` fail immediately. A cancelled push queues nothing.
         """
         left = self._left - 1
         if left > 0 and self._clock() < self._end:
@@ -166,7 +162,7 @@ class BudgetedQueue(QueueState[T]):
         return await self._push_in_turn(item, nbytes, control, deadline)
 
     def _put(self, item: T, nbytes: int) -> bool:
-        """Put an item in if that is the plain case. False: nothing was done."""
+        """Try the fast path. Return False, with nothing changed, if it does not apply."""
         chain = self._chain
         for node in chain:
             if node.used >= node.count_until or node.bytes + nbytes > node.bytes_until:
@@ -208,7 +204,7 @@ class BudgetedQueue(QueueState[T]):
 
     @trio.lowlevel.enable_ki_protection
     def try_recv(self) -> T | None:
-        """The next item, whose charge is released; None if there is none now."""
+        """Return the next item and release its charge, or return None if the queue is empty."""
         if self._quick and self._items:
             item, nbytes, count, control, _ = self._items.popleft()
             self._received += 1
@@ -225,13 +221,15 @@ class BudgetedQueue(QueueState[T]):
 
     @trio.lowlevel.enable_ki_protection
     def try_recv_budgeted(self) -> BudgetedItem[T] | None:
-        """The next item, which stays charged until it is closed; None if there is none now."""
+        """Return the next item, charged until it is closed, or None if the queue is empty."""
         return cast("BudgetedItem[T] | None", self._take(keeps_charge=True))
 
     @trio.lowlevel.enable_ki_protection
     async def recv(self) -> T | None:
-        """Wait for the next item; its charge is released as it leaves the queue. None once the queue is closed and
-        empty. A receive that is cancelled has taken nothing."""
+        """Wait for the next item and release its charge. Return None once the queue is closed and empty.
+
+        A cancelled call removes no item.
+        """
         left = self._left - 1
         if left > 0 and self._quick and self._items and self._clock() < self._end:
             self._left = left
@@ -291,29 +289,30 @@ class BudgetedQueue(QueueState[T]):
         self._renew()
 
     def _renew(self) -> None:
-        # Trio's own clock: a run on a virtual one is repeated exactly.
+        # Use Trio's clock so that runs in virtual time are deterministic.
         self._clock = current_clock().current_time
         self._left = SLICE_ITEMS
         self._end = self._clock() + SLICE_SECONDS
 
-    # -- the rest
+    # -- maintenance
 
     def retain(self, wanted: Callable[[T], bool]) -> int:
-        """Keep the queued items for which `wanted(item)` is true, in their order, and drop the others. How many were
-        dropped."""
+        """Drop the items for which `wanted(item)` is false, preserving order. Return the number dropped."""
         return self._retain(wanted)
 
     def sweep(self) -> int:
-        """Apply the age limit now: nothing else does while nobody pushes or receives. How many items were dropped."""
+        """Apply the age limit and return the number of items dropped. An idle queue does not do this by itself."""
         dropped = self._dropped
         self._drop_aged()
         return self._dropped - dropped
 
     def clear(self) -> int:
-        """Drop all that is queued. How many items were dropped."""
+        """Drop all items and return their number."""
         return self._drop_all()
 
     def close(self) -> None:
-        """Take nothing more. Pushes that wait fail with `QueueClosed`; what is queued may be received, then `recv`
-        returns None. The second time it does nothing."""
+        """Reject further pushes and fail blocked ones with `QueueClosed`. Idempotent.
+
+        Queued items can still be received, after which `recv` returns None.
+        """
         self._close()

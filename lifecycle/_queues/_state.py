@@ -1,4 +1,4 @@
-"""What a queue holds, and its policies: everything but the fast paths and the waiting."""
+"""Queue accounting and overflow policies."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ Entry: TypeAlias = "tuple[T, int, int, bool, float]"
 
 
 class QueueState(Generic[T]):
-    """The items, their charges, and those that wait on either side.
+    """A queue's items, charges and waiters.
 
-    Tasks wait for items only while there are none, so an item goes either to the first of them or into the queue.
+    Receivers wait only while the queue is empty, so an item goes either to the first receiver or into the queue.
     """
 
     __slots__ = (
@@ -58,7 +58,7 @@ class QueueState(Generic[T]):
         self._pushers: dict[PushWaiter[T], None] = {}
         self._closed: bool = False
         self._slow: bool = False
-        """Whether it closed itself."""
+        """Whether the slow consumer policy closed the queue."""
         # The policy.
         self._name: str = policy_name(policy)
         self._wait: Wait | None = policy if isinstance(policy, Wait) else Wait() if policy == "wait" else None
@@ -72,8 +72,8 @@ class QueueState(Generic[T]):
         if isinstance(policy, (DropStale, CloseSlowConsumer)):
             self._age = age_in_force(policy, chain[-1].path, chain[-1].in_force.max_age)
         self._quick: bool = self._keys is None and self._age == inf
-        """Whether an item may be put in without a look at anything but the budget."""
-        # Counters. An item leaves at the front as received, or is removed; a replaced one never had a place of its own.
+        """Whether the fast path applies: the queue is open and has no coalescing keys or age limit."""
+        # `_received + _removed` is the sequence number of the front item. Replacing an item does not change it.
         self._received: int = 0
         self._removed: int = 0
         self._replaced: int = 0
@@ -88,7 +88,7 @@ class QueueState(Generic[T]):
     def _leaf(self) -> BudgetNode:
         return self._chain[-1]
 
-    # -- putting in
+    # -- pushing
 
     def _check(self, item: T, nbytes: int) -> None:
         if item is None:
@@ -99,7 +99,7 @@ class QueueState(Generic[T]):
     def _offer(
         self, item: T, nbytes: int, count: int, control: bool, permit: Permit | None = None
     ) -> Pushed | Rejected[T]:
-        """Put the item in, or do what the policy says; with `permit`, which is in the same tree, move its share."""
+        """Queue the item or apply the overflow policy. A `permit` from the same tree is moved to the queue."""
         if self._closed:
             return self._reject(item, QueueClosed(self._leaf.path, self._slow))
         self._tree.collect()
@@ -129,14 +129,14 @@ class QueueState(Generic[T]):
         return self._refuse(item, found, nbytes, count, control)
 
     def accept_(self, entry: Entry[T]) -> None:
-        """Take an item whose share has been charged: to the task that has waited longest, or into the queue."""
+        """Deliver an already charged item to the longest-waiting receiver, or queue it."""
         if self._receivers:
             self._hand_over(entry)
             return
         if self._keys is not None:
             key_of, numbers = self._keys
             numbers[key_of(entry[0])] = self._received + self._removed + len(self._items)
-            if len(numbers) > 2 * len(self._items) + 64:  # keys of items that were taken long ago
+            if len(numbers) > 2 * len(self._items) + 64:  # prune keys of dequeued items
                 first = self._received + self._removed
                 self._keys = key_of, {key: number for key, number in numbers.items() if number >= first}
         self._items.append(entry)
@@ -153,7 +153,7 @@ class QueueState(Generic[T]):
             free(self._chain, count, nbytes, control)
 
     def _take_over(self, permit: Permit | None) -> None:
-        """The share of a permit has become that of an item: free what it held outside of this queue's budget."""
+        """Consume `permit`, releasing its charge on nodes outside this queue's chain."""
         if permit is not None:
             chain = permit.take_()
             left = added_nodes(self._chain, chain)
@@ -173,14 +173,14 @@ class QueueState(Generic[T]):
     # -- the policies
 
     def _place_of(self, key: Hashable) -> int | None:
-        """Where the item of that key is queued; None if there is none."""
+        """Return the index of the queued item with `key`, or None."""
         assert self._keys is not None
         number = self._keys[1].get(key, -1)
         place = number - self._received - self._removed
         return place if place >= 0 else None
 
     def _replace(self, place: int, entry: Entry[T], nodes: Chain, permit: Permit | None) -> Pushed | Rejected[T]:
-        """Put the item in the place of the one with its key, if its charge fits there."""
+        """Replace the item with the same key, if the new charge fits."""
         item, nbytes, count, control, _ = entry
         old = self._items[place]
         give_back(self._chain, old[2], old[1], old[3])
@@ -197,7 +197,7 @@ class QueueState(Generic[T]):
         return Pushed("coalesced", 1)
 
     def _replace_all(self, entry: Entry[T], nodes: Chain, permit: Permit | None) -> Pushed | Rejected[T]:
-        """Put the item in the place of all, if it fits there. What is queued is touched only then."""
+        """Replace all queued items, if the new charge then fits."""
         item, nbytes, count, control, _ = entry
         for old in self._items:
             give_back(self._chain, old[2], old[1], old[3])
@@ -221,7 +221,7 @@ class QueueState(Generic[T]):
         self._leaf.coalesced += number
 
     def _drop_aged(self) -> int:
-        """Apply the age limit, if there is one. How many items were dropped for it; it may close the queue."""
+        """Apply the age limit, which may close the queue. Return the number of stale items dropped."""
         if self._age == inf or not self._items:
             return 0
         now = self._tree.clock()
@@ -241,10 +241,10 @@ class QueueState(Generic[T]):
         self._drop_all()
         self._close()
 
-    # -- taking out
+    # -- receiving
 
     def _take(self, keeps_charge: bool) -> T | BudgetedItem[T] | None:
-        """The next item that is not stale; None if there is none."""
+        """Remove and return the next fresh item, or None."""
         self._drop_aged()
         if not self._items:
             return None
@@ -256,7 +256,7 @@ class QueueState(Generic[T]):
         return item
 
     def _drop(self, entries: list[Entry[T]]) -> int:
-        """Release items that were taken out of the queue and go to nobody."""
+        """Release and count entries that were removed without being delivered."""
         number = len(entries)
         self._removed += number
         self._dropped += number
@@ -289,7 +289,7 @@ class QueueState(Generic[T]):
         if self._tree.busy:
             self._tree.settle(self._chain)
 
-    # -- the end
+    # -- shutdown
 
     def _close(self) -> None:
         if self._closed:

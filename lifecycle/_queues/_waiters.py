@@ -1,4 +1,4 @@
-"""Pushes that wait for room."""
+"""Pushes blocked by backpressure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 @final
 class PushWaiter(TaskWaiter, Generic[T]):
-    """A push that waits. Its item is in the queue in the step that makes room for it."""
+    """A blocked push. Its item is queued within the call that frees the capacity."""
 
     __slots__ = ("_item", "_queue")
 

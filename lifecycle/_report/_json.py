@@ -1,6 +1,6 @@
-"""The JSON text of a shutdown report.
+"""JSON serialization of shutdown reports.
 
-Nodes are a flat list in which each names its parent's place, so that a tree of any depth can be written and read.
+Nodes form a flat list with parent indexes, so depth is not limited by recursion.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from ._outcomes import OUTCOME_NAMES, Outcomes
 from ._report import BLOCKING_STATES, BlockingTask, RemainingTask, ShutdownReport
 
 REPORT_FORMAT = 1
-"""Number of the format that is written."""
+"""The current version of the report's JSON format."""
 
 T = TypeVar("T")
 
@@ -72,7 +72,7 @@ def _from_data(data: object) -> ShutdownReport:
     if not nodes:
         raise ReportMalformed("the report has no nodes")
     children: list[list[ShutdownReport]] = [[] for _ in nodes]
-    # Parents come first, so from the back every node finds its children made.
+    # Parents precede their children, so iterating backward builds the children first.
     for place in range(len(nodes) - 1, 0, -1):
         fields = _Fields(nodes[place], f"node {place}")
         parent = fields.count("parent")
@@ -130,7 +130,7 @@ def _outcomes_from_fields(fields: _Fields) -> Outcomes:
 
 
 class _Fields:
-    """One JSON object, read field by field; whatever is not as it should be is named in `ReportMalformed`."""
+    """Typed access to a JSON object. Invalid fields raise `ReportMalformed`."""
 
     def __init__(self, data: object, where: str) -> None:
         if not isinstance(data, dict):

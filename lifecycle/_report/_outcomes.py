@@ -1,4 +1,4 @@
-"""How tasks ended, counted once each."""
+"""Task outcomes and their counters."""
 
 from __future__ import annotations
 
@@ -7,31 +7,31 @@ from typing import Literal
 import attrs
 
 Outcome = Literal["completed", "cancelled", "failed", "panicked", "aborted"]
-"""How one task that has ended did so."""
+"""The outcome of a finished task."""
 
 
 @attrs.frozen
 class Outcomes:
-    """How many tasks ended in which way.
+    """Task counts by outcome.
 
-    Each accepted task that has ended, or was given up at the end of a shutdown, is in exactly one of these counts;
-    `timed_out` comes on top: those of `aborted` and `leaked` that the shutdown deadline overtook.
+    Each finished or leaked task is in exactly one count. `timed_out` is an additional count that overlaps `aborted` and
+    `leaked`.
     """
 
     completed: int = 0
-    """Returned before anything was cancelled."""
+    """Tasks that returned before any stop request."""
     cancelled: int = 0
-    """Ended as asked: by its cancellation, or by returning after the request to stop."""
+    """Tasks that were cancelled by a stop request or returned after one."""
     failed: int = 0
-    """Declared a failure."""
+    """Tasks that reported a failure."""
     panicked: int = 0
-    """An exception left the task."""
+    """Tasks that raised an unhandled exception."""
     timed_out: int = 0
-    """Overtaken by the deadline; each of these is also in `aborted` or in `leaked`."""
+    """Tasks that exceeded the shutdown deadline. Each is also `aborted` or `leaked`."""
     aborted: int = 0
-    """Cancelled singly or by the deadline, and ended."""
+    """Tasks that were cancelled individually or at the deadline, and finished."""
     leaked: int = 0
-    """Still running at the end: shielded, in a thread, or deaf to its cancellation."""
+    """Tasks still running at the deadline: shielded, waiting for a thread, or ignoring cancellation."""
 
     def __add__(self, other: Outcomes) -> Outcomes:
         return Outcomes(
@@ -50,11 +50,11 @@ class Outcomes:
         return self.completed + self.cancelled + self.failed + self.panicked + self.aborted + self.leaked
 
     def is_healthy(self) -> bool:
-        """Nothing failed, panicked, timed out or leaked. Cancelled and aborted alone are healthy."""
+        """Return whether no task failed, panicked, timed out or leaked."""
         return not (self.failed or self.panicked or self.timed_out or self.leaked)
 
     def nonzero(self) -> dict[str, int]:
-        """The counts that are not 0, by name, in the order of the fields."""
+        """Return the nonzero counts by name, in field order."""
         return {name: count for name in OUTCOME_NAMES if (count := getattr(self, name))}
 
 
@@ -64,7 +64,7 @@ OUTCOME_NAMES: tuple[str, ...] = tuple(field.name for field in attrs.fields(Outc
 
 
 class OutcomeCounts:
-    """The counters that a task group keeps while it lives; `snapshot()` gives them as `Outcomes`."""
+    """The mutable counterpart of `Outcomes`."""
 
     __slots__ = ("aborted", "cancelled", "completed", "failed", "leaked", "panicked", "timed_out")
 
@@ -78,13 +78,13 @@ class OutcomeCounts:
         self.leaked: int = 0
 
     def snapshot(self) -> Outcomes:
-        """The counts as they stand."""
+        """Return an immutable copy of the counts."""
         return Outcomes(
             self.completed, self.cancelled, self.failed, self.panicked, self.timed_out, self.aborted, self.leaked
         )
 
     def add(self, outcome: Outcome, timed_out: bool = False) -> None:
-        """Count one task that ended in this way; `timed_out` if it was the deadline that ended it."""
+        """Count one finished task. `timed_out` means that the shutdown deadline stopped it."""
         if outcome == "completed":
             self.completed += 1
         elif outcome == "cancelled":
@@ -99,7 +99,7 @@ class OutcomeCounts:
             self.timed_out += 1
 
     def merge(self, other: OutcomeCounts | Outcomes) -> None:
-        """Take over the counts of something that has ended and is about to be forgotten."""
+        """Add the counts of `other`."""
         self.completed += other.completed
         self.cancelled += other.cancelled
         self.failed += other.failed
@@ -109,5 +109,5 @@ class OutcomeCounts:
         self.leaked += other.leaked
 
     def is_healthy(self) -> bool:
-        """Nothing failed, panicked, timed out or leaked so far."""
+        """Return whether no task failed, panicked, timed out or leaked."""
         return not (self.failed or self.panicked or self.timed_out or self.leaked)

@@ -1,4 +1,4 @@
-"""Making a shutdown report known, and ending a process that does not end by itself."""
+"""Publish the shutdown report and force the process to exit."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _log = logging.getLogger("tenure.lifecycle")
 
 
 def publish(report: ShutdownReport, sink: Callable[[ShutdownReport], None] | None) -> None:
-    """Log the report and hand it to the sink. Never raises an `Exception`: what the sink raises is logged."""
+    """Log the report and pass it to `sink`. An exception from the sink is logged."""
     extra = {
         "runtime": report.name,
         "reason": report.reason,
@@ -39,7 +39,7 @@ def publish(report: ShutdownReport, sink: Callable[[ShutdownReport], None] | Non
 
 
 def say_still_running(runtime: str, paths: list[str], late: float) -> None:
-    """Say again that the runtime has not ended, `late` seconds after its end."""
+    """Log that the runtime is still running `late` seconds after its deadline."""
     _log.critical(
         "runtime %s is %.0f s past its shutdown deadline and still waiting for %s",
         runtime,
@@ -50,7 +50,7 @@ def say_still_running(runtime: str, paths: list[str], late: float) -> None:
 
 
 def end_process(status: int) -> NoReturn:
-    """Flush what can be flushed and end the process at once, past everything that still runs in it."""
+    """Flush logs and standard streams, then exit immediately without cleanup."""
     for handler in logging.getLogger().handlers + _log.handlers:
         with suppress(Exception):
             handler.flush()

@@ -1,4 +1,4 @@
-"""The shutdown report as a text for people."""
+"""Human-readable formatting of shutdown reports."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from ._outcomes import Outcomes
 from ._report import RemainingTask, ShutdownReport
 
 MAX_INDENT = 24
-"""Levels that are drawn by indentation; deeper ones stand at this level and name their depth."""
+"""Maximum indentation levels. Deeper nodes show their depth as a number."""
 
 MAX_TEXT = 400
-"""Characters shown of a name, detail or line of a stack."""
+"""Maximum characters of a name, detail or stack line."""
 
 MAX_FRAMES = 40
-"""Lines shown of one stack: the innermost ones."""
+"""Maximum frames per stack. The innermost are kept."""
 
 
 def render_report(report: ShutdownReport, max_lines: int) -> str:
-    """The verdict, what was still running and where, then the tree, in about `max_lines` lines at most."""
+    """Format the summary, the unfinished tasks and the tree in about `max_lines` lines or fewer."""
     lines = [_verdict(report), f"  total: {_counts(report.totals())}"]
     lines += [f"  note: {_clean(note)}" for note in report.annotations]
-    # What was still running is what people look for: it gets up to three quarters of the room.
+    # Unfinished tasks matter most, so they get up to three quarters of the lines.
     running = itertools.chain(_remaining_lines(report), _blocking_lines(report))
     lines += _bounded(running, max(8, max_lines * 3 // 4), "running tasks")
     lines.append("")
@@ -88,14 +88,14 @@ class _Place:
 
 
 def _tree_lines(report: ShutdownReport, max_lines: int) -> Iterator[str]:
-    # A long tree leaves out healthy parts as long as there are unhealthy ones to show.
+    # If an unhealthy tree is too long, omit its healthy parts.
     brief = not report.is_healthy() and _longer_than(report, max_lines)
     todo = [_Place(report, "", "", 0)]
     while todo:
         place = todo.pop()
         node = place.node
         if brief and place.depth > MAX_INDENT and node.outcomes.is_healthy():
-            # One of thousands of levels, on the way to what went wrong.
+            # Skip healthy intermediate levels of a very deep tree.
             todo.extend(_below(place, child, last=True) for child in reversed(node.children) if not child.is_healthy())
             continue
         yield place.lead + _node_line(node)
@@ -145,7 +145,7 @@ def _bounded(lines: Iterator[str], most: int, of_what: str) -> list[str]:
 
 
 def _clean(text: str) -> str:
-    # Names and details may hold anything; none of it may steer the reader's terminal or break the tree.
+    # Escape control characters, which could manipulate the terminal or break the layout.
     if len(text) > MAX_TEXT:
         text = text[:MAX_TEXT] + "…"
     return text if text.isprintable() else "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text)

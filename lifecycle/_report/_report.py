@@ -1,8 +1,4 @@
-"""The shutdown report: one tree, with the totals rolled up.
-
-Trees may be thousands of levels deep, so nothing here recurses: totals are summed as nodes are made, and every walk
-keeps its own stack.
-"""
+"""The shutdown report tree. Totals are computed at construction, so reading them needs no recursion."""
 
 from __future__ import annotations
 
@@ -19,18 +15,18 @@ MAX_REMAINING = 64
 
 @attrs.frozen
 class RemainingTask:
-    """A task that still ran when the report was made."""
+    """A task that was still running when the report was created."""
 
     path: str
-    """Where in the tree, like `/system/till/worker`."""
+    """The task's path in the tree, such as `/system/orders/worker`."""
     detail: str = ""
-    """What it was doing, in a few words; for an actor the message in hand. May be empty."""
+    """A short description of its activity, such as an actor's current message. May be empty."""
     stack: tuple[str, ...] = ()
-    """Where it stood: one line for each frame, the innermost last. Empty if it could not be seen."""
+    """The stack, one line per frame with the innermost last. Empty if unavailable."""
 
 
 BlockingState = Literal["queued", "running", "timed_out_still_running"]
-"""Where a blocking call is; after the last of these nobody waits for it any more, and it runs on all the same."""
+"""The state of a lane call. `timed_out_still_running` means that its caller has stopped waiting."""
 
 BLOCKING_STATES: tuple[BlockingState, ...] = ("queued", "running", "timed_out_still_running")
 
@@ -45,33 +41,33 @@ class BlockingTask:
     elapsed: float
     """Seconds since the call was made."""
     stack: tuple[str, ...] = ()
-    """Where its thread stood: one line for each frame, the innermost last. Empty if it has none."""
+    """The stack, one line per frame with the innermost last. Empty if unavailable."""
 
 
 @attrs.frozen(eq=False, repr=False)
 class ShutdownReport:
-    """How a part of the tree ended. Compares by content; immutable."""
+    """An immutable report on the shutdown of a component and its descendants. Compares by value."""
 
     name: str
     reason: str | None = None
-    """Why the shutdown was asked for; None below the node that was asked."""
+    """The reason for the shutdown. None for descendants of the component that was shut down."""
     outcome: str = "completed"
-    """How the component itself ended, in a word."""
+    """The component's own final state."""
     elapsed: float = 0.0
-    """Seconds from the request to stop until its end, or until the report if it had not ended."""
+    """Seconds from the stop request until the component finished, or until the report was created."""
     outcomes: Outcomes = NO_OUTCOMES
-    """How its own tasks ended, and those of components that ended before the shutdown or are omitted here."""
+    """Outcomes of its own tasks and of children that finished earlier or were omitted."""
     children: tuple[ShutdownReport, ...] = ()
     children_omitted: int = 0
-    """Further children, without a node of their own; what their tasks did is in `outcomes`."""
+    """The number of children without their own node. Their tasks are counted in `outcomes`."""
     remaining: tuple[RemainingTask, ...] = ()
-    """Its own tasks that still ran, at most 64 of them."""
+    """Up to 64 of its own tasks that were still running."""
     remaining_omitted: int = 0
     blocking: tuple[BlockingTask, ...] = ()
     """Blocking calls that had not returned, at most 64 of them."""
     blocking_omitted: int = 0
     annotations: tuple[str, ...] = ()
-    """Remarks for people."""
+    """Human-readable notes."""
     _totals: Outcomes = attrs.field(init=False, default=NO_OUTCOMES)
     _still_blocking: int = attrs.field(init=False, default=0)
 
@@ -93,20 +89,21 @@ class ShutdownReport:
         object.__setattr__(self, "_still_blocking", blocking)
 
     def totals(self) -> Outcomes:
-        """The outcomes of this node and of everything below it."""
+        """Return the combined outcomes of this node and its descendants."""
         return self._totals
 
     @property
     def blocking_still_running(self) -> int:
-        """Blocking calls that had not returned, of this node and of everything below it."""
+        """The number of unfinished lane calls in this node and its descendants."""
         return self._still_blocking
 
     def is_healthy(self) -> bool:
-        """Whether nothing failed, panicked, timed out, leaked or blocks a thread, here or anywhere below."""
+        """Return whether the subtree has no failed, panicked, timed-out or leaked tasks and no unfinished lane
+        calls."""
         return self._totals.is_healthy() and not self._still_blocking
 
     def walk(self) -> Iterator[ShutdownReport]:
-        """This node and all nodes below it, parents before their children, children in order."""
+        """Yield this node and its descendants in preorder."""
         todo: list[ShutdownReport] = [self]
         while todo:
             node = todo.pop()
@@ -114,13 +111,13 @@ class ShutdownReport:
             todo.extend(reversed(node.children))
 
     def still_running(self) -> tuple[RemainingTask, ...]:
-        """The remaining tasks of the whole tree, as far as they are listed."""
+        """Return the listed unfinished tasks of the whole tree."""
         return tuple(task for node in self.walk() for task in node.remaining)
 
     def to_json(self) -> str:
-        """The report as a JSON text: `format`, `healthy`, `totals` and the flat list `nodes`, in the order of `walk`.
+        """Serialize the report to JSON with the keys `format`, `healthy`, `totals` and `nodes`.
 
-        The `parent` of a node is its parent's place in that list, null for the first.
+        `nodes` is a flat list in `walk` order. Each node's `parent` is an index into it, or null for the root.
         """
         from ._json import report_to_json
 
@@ -128,15 +125,15 @@ class ShutdownReport:
 
     @staticmethod
     def from_json(text: str | bytes) -> ShutdownReport:
-        """Read what `to_json` wrote. Raises `FormatTooNew` for a later format, `ReportMalformed` for anything else."""
+        """Parse the output of `to_json`. Raises `FormatTooNew` or `ReportMalformed`."""
         from ._json import report_from_json
 
         return report_from_json(text)
 
     def render(self, *, max_lines: int = 400) -> str:
-        """The report for people: the verdict, what was still running and where, then the tree.
+        """Format the report as text: a summary, unfinished tasks with their stacks, and the tree.
 
-        A tree that is too long shows the unhealthy parts first and says how much it leaves out.
+        If the tree exceeds about `max_lines`, unhealthy parts take priority and omissions are marked.
         """
         from ._render import render_report
 

@@ -1,4 +1,4 @@
-"""Configuration of a runtime and the plan made from it: both pure, nothing here reads a clock or the machine."""
+"""Runtime configuration and its validation, which does no I/O."""
 
 from __future__ import annotations
 
@@ -28,27 +28,33 @@ OnOverrun = Literal["exit", "wait"]
 
 @attrs.frozen
 class RuntimeConfig:
-    """What a runtime is told. Constructing one checks nothing; `Runtime.plan` names every mistake at once."""
+    """The settings of a runtime. The constructor does not validate; `Runtime.plan` reports all errors together."""
 
     name: str = "tenure"
     """The runtime's name in logs and in the report."""
 
     shutdown_within: float = 30.0
-    """Seconds from the first request to stop until the end of everything, clean-up included."""
+    """The graceful shutdown timeout in seconds, from the first stop request through cleanup."""
 
     signals: bool = True
-    """Take SIGINT and SIGTERM as requests to stop: the first drains, the second ends at once."""
+    """Handle SIGINT and SIGTERM. The first signal starts a graceful shutdown, and the second forces it."""
 
     on_poison: OnPoison = "shutdown"
-    """What an unhandled failure of an unsupervised task does beside being logged and raised at the end:
-    `shutdown` requests shutdown with reason "internal", `degrade` lets the rest go on."""
+    """The response to an unhandled exception in an unsupervised task.
+
+    `shutdown` shuts down with reason "internal"; `degrade` keeps other tasks running. Either way the exception is
+    logged, and raised when the runtime exits.
+    """
 
     on_overrun: OnOverrun | None = None
-    """What happens at the end when tasks still run, after the report was published: `exit` ends the process,
-    `wait` waits on and says so again. None means `exit` for `Runtime.run` and `wait` for `open_runtime`.
+    """The response to tasks that outlast the shutdown deadline, after the report is published.
+
+    `exit` terminates the process; `wait` keeps waiting and logs reminders. None means `exit` for `Runtime.run` and
+    `wait` for `open_runtime`.
 
     With `signals`, a watchdog thread exits the process if the event loop is blocked past the deadline. An explicit
-    `wait` disables the watchdog."""
+    `wait` disables the watchdog.
+    """
 
     overrun_status: int = 70
     """Exit status of a process ended by `on_overrun="exit"`; 1 to 255."""
@@ -58,27 +64,28 @@ class RuntimeConfig:
     loop is blocked past the deadline, it is called from another thread and has one second to return."""
 
     parallelism: int | None = None
-    """How many threads the machine runs at once, from which the limits of the lanes follow. None: `build` finds out,
-    from the processors that this process may use and the control group's quota of them."""
+    """The CPU count used to size the lanes. By default it is detected from CPU affinity and cgroup quotas."""
 
     lanes: LaneSettings | None = None
-    """The limits of the blocking lanes. None: those for the parallelism."""
+    """The lane limits. By default they are derived from `parallelism`."""
 
     memory_limit: int | None = None
-    """Bytes of memory that this process may use. None: `build` finds out, from the variable
-    TENURE_PROCESS_MEMORY_LIMIT_BYTES, else the smaller of the control group's limit and the machine's memory."""
+    """The process memory limit in bytes.
+
+    Defaults to TENURE_PROCESS_MEMORY_LIMIT_BYTES if set, otherwise the smaller of the cgroup limit and physical memory.
+    """
 
     memory: MemoryPolicy = WHOLE_MEMORY
-    """How much of that limit the root budget hands out."""
+    """The part of the memory limit given to the root budget."""
 
     detect_memory: Callable[[], MemoryLimit] = detect_memory_limit
-    """What `build` calls, once, if there is no `memory_limit`."""
+    """The function that `build` calls once if `memory_limit` is None."""
 
     budget_keys: int = 4096
-    """How many dynamic keys may be registered in the budget tree at a time."""
+    """Maximum registered budget keys."""
 
     metadata_targets: int = 4096
-    """How many resources the registry of metadata targets knows at a time."""
+    """Maximum registered metadata resources."""
 
     drain_delay: float = 0.0
     """Seconds between the first signal (or `POST /drainz`) and the start of the drain. Readiness is false during the
@@ -87,17 +94,17 @@ class RuntimeConfig:
 
     @staticmethod
     def for_parallelism(name: str, parallelism: int) -> RuntimeConfig:
-        """A configuration for a machine that runs so many threads at once; less than 1 counts as 1. Pure."""
+        """Return a configuration for `parallelism` CPUs. Values below 1 count as 1."""
         return RuntimeConfig(name, parallelism=max(1, parallelism))
 
     def mistakes(self) -> tuple[str, ...]:
-        """Every rule that this configuration breaks, each a sentence naming its field; empty if it is valid."""
+        """Return all validation errors, each naming its field, or an empty tuple if there are none."""
         return tuple(_mistakes(self))
 
 
 @attrs.frozen
 class RuntimePlan:
-    """A configuration that was found valid. Constructing one with mistakes raises `ConfigInvalid`."""
+    """A validated configuration. The constructor raises `ConfigInvalid`."""
 
     config: RuntimeConfig
 
@@ -107,10 +114,10 @@ class RuntimePlan:
             raise ConfigInvalid(mistakes)
 
     def build(self, *, clock: trio.abc.Clock | None = None) -> Runtime:
-        """Make a runtime, which runs once: find the memory limit, make the budget and the lanes.
+        """Detect resource limits and create a single-use runtime.
 
-        A plan builds as many as are wanted; tests may give a virtual clock. Raises `MemoryVariableInvalid`,
-        `MemoryUndetected` and `MemoryTooSmall`.
+        A plan can build any number of runtimes. Tests can pass a virtual `clock`. Raises `MemoryVariableInvalid`,
+        `MemoryUndetected` or `MemoryTooSmall`.
         """
         from ._runtime import Runtime
 
@@ -118,7 +125,7 @@ class RuntimePlan:
 
 
 def _mistakes(config: RuntimeConfig) -> Iterator[str]:
-    # The types are checked too: a configuration often comes from a file or from the environment. Hence `object`.
+    # Check types too, because settings often come from a file or the environment.
     values: dict[str, object] = {field.name: getattr(config, field.name) for field in attrs.fields(RuntimeConfig)}
     name, sink = values["name"], values["report_sink"]
     if not isinstance(name, str) or not name.strip():
@@ -184,5 +191,5 @@ def _overrun_status_mistakes(status: object) -> Iterator[str]:
 
 
 def _kind(value: object) -> str:
-    # Only the type: a value of the wrong type may be anything, also a secret.
+    # Show only the type, because the value could be a secret.
     return type(value).__name__

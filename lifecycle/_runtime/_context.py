@@ -1,4 +1,4 @@
-"""A service context: a component's place in the tree, and all that it may do there."""
+"""The context through which a component uses the runtime."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 
 @final
 class ServiceContext:
-    """A component's place in the tree. Made by the runtime and by `component`, never by hand.
+    """A component's access to its task group and the runtime's resources.
 
-    Copies of the reference share everything; a child has its own gate and its own end. Dropping a context stops
-    nothing: its tasks run until they end or the tree does.
+    Get one from the runtime or from `component`. Each child has its own task group and can be stopped independently.
+    Dropping a context does not stop its tasks.
     """
 
     __slots__ = ("_group", "_lanes", "_runtime")
@@ -50,12 +50,12 @@ class ServiceContext:
 
     @property
     def name(self) -> str:
-        """The component's label. Labels need not be unique."""
+        """The component's name, which need not be unique."""
         return self._group.name
 
     @property
     def path(self) -> str:
-        """The labels from the root to here, like `/system/till`; `/` is the root."""
+        """The path from the root, such as `/system/orders`. The root's path is `/`."""
         return self._group.path
 
     @property
@@ -70,62 +70,67 @@ class ServiceContext:
 
     @property
     def spawner(self) -> TaskSpawner:
-        """The right to start tasks here and nothing else, for code that should not close or cancel the component."""
+        """A restricted handle that can start tasks but cannot close or cancel the component."""
         return TaskSpawner(self._group)
 
     @property
     def resources(self) -> RuntimeResources:
-        """What all components of the runtime share."""
+        """The resources shared by all components of the runtime."""
         return self._runtime.resources
 
     @property
     def lanes(self) -> LaneSet:
-        """The blocking lanes of the runtime, for calls that end with this component: when it is told to stop they take
-        no more of its calls, and those that wait for a slot are refused. What runs goes on."""
+        """The runtime's thread pools, bound to this component.
+
+        When the component stops, its new and queued calls are rejected. Running calls continue.
+        """
         if self._lanes is None:
             self._lanes = self._runtime.resources.lanes.bind(self._group)
         return self._lanes
 
     @property
     def budget(self) -> Budget:
-        """The budget of the process, the root of the budget tree: make children of it for what this component holds.
-
-        It is not this component's: owning a task charges nothing, and belonging here is no share of it."""
+        """The process-wide root budget. Create child budgets for this component's data; tasks are not charged."""
         return self._runtime.resources.budget
 
     def schedules(self, name: str, *, capacity: int | None = None) -> Schedules:
-        """A registry of schedules in a child component of that name. Raises `NameBlank`; below a closed component it
-        takes no schedule."""
+        """Create a schedule registry in a new child component.
+
+        Raises `NameBlank`. If this component is closed, the registry rejects all schedules.
+        """
         from lifecycle._schedules._registry import CAPACITY, Schedules
 
         return Schedules(self.component(name).group, capacity=CAPACITY if capacity is None else capacity)
 
     @property
     def log(self) -> EventLog:
-        """The log of this component: events with its path and the trace they happened in."""
+        """A structured logger that adds the component's path and the current trace ID."""
         return EventLog(self.path)
 
     def diagnostics(
         self, options: DiagnosticsOptions | None = None, sources: DiagnosticsSources | None = None
     ) -> DiagnosticsSnapshot:
-        """What this component and all below it are doing now; see `diagnose`. Sync."""
+        """Return a diagnostics snapshot of this component and its descendants. See `diagnose`."""
         from lifecycle._diagnostics._diagnostics import DEFAULT_OPTIONS, diagnose
 
         return diagnose(self, DEFAULT_OPTIONS if options is None else options, sources)
 
     @property
     def stopping(self) -> trio.Event:
-        """Set when the component is told to stop. Services wait for it and clean up in their own order."""
+        """An event that is set when a stop is requested. Service tasks wait for it and then clean up."""
         return self._group.stopping
 
     @property
     def deadline(self) -> ShutdownDeadline:
-        """The shutdown deadline that holds here. Its times are `inf` until a shutdown is requested."""
+        """The effective shutdown deadline. Its times are `inf` until a shutdown is requested."""
         return self._group.deadline
 
     def component(self, name: str) -> ServiceContext:
-        """A child component. Never fails for a closed parent: the child is then closed already, every spawn on it
-        raises `GroupClosed`, and the request is counted. A blank name raises `NameBlank`."""
+        """Create a child component. Raises `NameBlank`.
+
+        If this component is closed, so is the child: spawning in it raises `GroupClosed`, and the shutdown report
+        counts the request.
+        """
         try:
             return self.try_component(name)
         except (GroupClosed, GroupPoisoned):
@@ -136,12 +141,15 @@ class ServiceContext:
             return ServiceContext(group, self._runtime)
 
     def try_component(self, name: str) -> ServiceContext:
-        """A child component. Raises `GroupClosed` or `GroupPoisoned` if this one is closed, `NameBlank` for no name."""
+        """Create a child component. Raises `NameBlank`, or `GroupClosed` or `GroupPoisoned` if this one is closed."""
         if not name.strip():
             raise NameBlank(self.path)
         return ServiceContext(self._group.child(name), self._runtime)
 
     def cleanup(self, within: float | None = None) -> AbstractContextManager[trio.CancelScope]:
-        """A shielded scope for clean-up that must await. It ends at the shutdown deadline, or after `within` seconds
-        (default: the runtime's `shutdown_within`), whichever is first."""
+        """Return a shielded cancel scope for async cleanup.
+
+        It expires after `within` seconds (by default the runtime's `shutdown_within`) or at the shutdown deadline,
+        whichever is first, even if that deadline is set later.
+        """
         return self._group.tree.cleanup(self._group, within)

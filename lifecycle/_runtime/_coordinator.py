@@ -1,9 +1,11 @@
-"""Drives one tree from its opening to its report.
+"""Run a task tree from startup through graceful shutdown.
 
-body leaves, signal, failure, request_shutdown
-    -> the deadline is fixed, the gate closes, everything is told to drain
-    -> work deadline: what still works is cancelled; the body too, or earlier if the tree has ended
-    -> end: clean-up is cancelled; what runs on is an overrun: reported first, then waited for or ended with the process
+Shutdown starts when the body exits, a signal arrives, a task fails or `request_shutdown` is called:
+
+    1. Fix the deadline, close every group, and ask all tasks to drain.
+    2. At the work deadline, cancel the remaining tasks. Cancel the body then, or when the tree finishes.
+    3. At the final deadline, cancel cleanup and publish the report.
+    4. If anything is still running (an overrun), exit the process or keep waiting.
 """
 
 from __future__ import annotations
@@ -41,10 +43,10 @@ if TYPE_CHECKING:
     from ._resources import RuntimeResources
 
 MAX_FAILURES = 64
-"""How many failures of tasks are kept to be raised at the end; all of them are logged when they happen."""
+"""Maximum task exceptions retained to raise at exit. All are logged when they occur."""
 
 SAY_AGAIN_EVERY = 5.0
-"""Seconds between two reminders that a runtime which should have ended still waits."""
+"""Seconds between log reminders during an overrun."""
 
 REPORT_TIMEOUT = 5.0
 """Seconds that the watchdog allows for building and publishing the shutdown report, even past the deadline."""
@@ -54,7 +56,7 @@ _log = logging.getLogger("tenure.lifecycle")
 
 @final
 class RuntimeHandle:
-    """What a service context may see and ask of its runtime. Use it in the runtime's own thread."""
+    """A handle for inspecting and shutting down a runtime. Use it only in the Trio thread."""
 
     __slots__ = ("_conductor",)
 
@@ -71,17 +73,17 @@ class RuntimeHandle:
 
     @property
     def config(self) -> RuntimeConfig:
-        """What the runtime was told."""
+        """The runtime's configuration."""
         return self._conductor.config
 
     @property
     def resources(self) -> RuntimeResources:
-        """What all components share."""
+        """The resources shared by all components of the runtime."""
         return self._conductor.resources
 
     @property
     def deadline(self) -> ShutdownDeadline:
-        """The one deadline of the whole tree; `inf` until a shutdown is requested."""
+        """The shutdown deadline of the whole tree. Its times are `inf` until a shutdown is requested."""
         return self._conductor.tree.deadline
 
     @property
@@ -95,9 +97,9 @@ class RuntimeHandle:
         return self._conductor.report
 
     def request_shutdown(self, reason: str = "requested", within: float | None = None) -> bool:
-        """Close every gate and tell everything to drain, within the configured time or `within` seconds.
+        """Start a graceful shutdown with a timeout of `within` seconds, by default `shutdown_within`.
 
-        Sync; True if this was the first request. A later one keeps the reason and may only shorten the time.
+        Returns True for the first request. Later requests keep the first reason and can only shorten the deadline.
         """
         return self._conductor.request_shutdown(reason, within)
 
@@ -130,7 +132,7 @@ class _Body:
         return not self.over.is_set()
 
     def outcomes(self) -> Outcomes:
-        """It is not a task of the tree, so it counts only if something was wrong with it."""
+        """Return the body's contribution to the report. It is not a task, so only failures and timeouts count."""
         if self.running:
             return Outcomes(leaked=1, timed_out=1)
         if isinstance(self.error, Exception):
@@ -142,7 +144,7 @@ class _Body:
 
 @final
 class RuntimeCoordinator:
-    """Owns the tree of one runtime and its way from `opened` to `report`."""
+    """The owner of a runtime's task tree and shutdown sequence."""
 
     def __init__(self, config: RuntimeConfig, on_overrun: OnOverrun, resources: RuntimeResources) -> None:
         self.config = config
@@ -205,7 +207,7 @@ class RuntimeCoordinator:
             _log.info(text, self.config.name, reason, delay - elapsed, extra=place("/"))
 
     def _deadline_moved(self) -> None:
-        # A bound that was set before anybody has asked for the end is no request.
+        # Tightening an unfrozen deadline does not request a shutdown.
         if self.tree.deadline.frozen:
             self._requested.set()
             self._enforce(self.tree.deadline.end)
@@ -241,10 +243,10 @@ class RuntimeCoordinator:
 
     @asynccontextmanager
     async def opened(self) -> AsyncGenerator[ServiceContext, None]:
-        """Open the tree, give its root to the block, and end the tree after it.
+        """Yield the root context, then shut the tree down.
 
-        Leaving the block normally drains the tree, by an exception cancels it. What the block raises leaves as it
-        is; failures of tasks leave as one flat exception group, as from a nursery. Either has the report at `report`.
+        A normal exit drains the tree, and an exception cancels it. The body's exception propagates unwrapped; task
+        failures are raised in one flat exception group. Both carry a `report` attribute.
         """
         stray: BaseException | None = None
         self.resources.attach()
@@ -272,7 +274,7 @@ class RuntimeCoordinator:
                     with trio.CancelScope(shield=True):
                         await self._ended.wait()
                     if cancelled is not None:
-                        # The scope that it belongs to is outside, and is the one to take it.
+                        # Let the outer cancel scope catch its own cancellation.
                         raise cancelled
                 outer.cancel_scope.cancel()
         except BaseException as exc:  # noqa: ASYNC103 (raised below, with what else there is)
@@ -282,7 +284,7 @@ class RuntimeCoordinator:
             raise leaving
 
     def _body_raised(self, exc: BaseException) -> BaseException | None:
-        """Keep what the body raised, and return the part of it that is a cancellation from outside."""
+        """Record the body's exception and return any external cancellation in it."""
         cancelled, error = split_cancelled(exc)
         self._body.error = error
         self.request_shutdown("failed" if error is not None else "cancelled")
@@ -294,7 +296,7 @@ class RuntimeCoordinator:
         self.request_shutdown("finished")
 
     def _leaving(self, stray: BaseException | None) -> BaseException | None:
-        """The exception that leaves the block, if any, with the report attached."""
+        """Return the exception to raise from the block, if any, with the report attached."""
         errors = [] if self._body.error is None else [self._body.error]
         if stray is not None:
             errors.extend(leaves(stray))
@@ -313,13 +315,13 @@ class RuntimeCoordinator:
             group.add_note(f"and {self._failed - len(self._failures)} more task failures; see the log")
         return group
 
-    # -- the way to the end
+    # -- shutdown
 
     async def _conduct(self) -> None:
         try:
             await self._to_the_end()
         finally:
-            # Also when an exit or an interrupt comes up in here, from the report sink say: the block waits for it.
+            # The block waits for this event, so set it even on SystemExit or KeyboardInterrupt from the report sink.
             self._ended.set()
 
     async def _to_the_end(self) -> None:
@@ -332,7 +334,7 @@ class RuntimeCoordinator:
             self.root.close("drain")
             await self._wait_until(lambda: deadline.work, self.root.wait_over)
             if not self.root.over:
-                # What a kill cuts short is cancelled, and not overtaken by the deadline.
+                # A kill counts as cancellation, not as a timeout.
                 self._body.timed_out = self._body.running and deadline.is_past_work(trio.current_time())
                 self.root.close("kill")
             self._body.scope.cancel()
@@ -368,7 +370,10 @@ class RuntimeCoordinator:
         return () if lanes is None else lanes.running_closures()
 
     async def _overrun(self, report: ShutdownReport) -> None:
-        """The report is out. End the process, or wait on and say so again until everything has ended after all."""
+        """Exit the process, or wait for the remaining tasks while logging reminders.
+
+        The report is already published.
+        """
         if self._on_overrun == "exit":
             end_process(self.config.overrun_status)
         end = self.tree.deadline.end

@@ -1,4 +1,4 @@
-"""What all components of one runtime share: memory, the budget of the process, the blocking lanes, metadata targets."""
+"""Resources shared by all components of a runtime."""
 
 from __future__ import annotations
 
@@ -20,10 +20,9 @@ if TYPE_CHECKING:
 
 @final
 class RuntimeResources:
-    """Made by `RuntimePlan.build` and `open_runtime`. Reached as `context.resources`; the same for every context.
+    """The runtime's memory limit, root budget, lanes and metadata registry, available as `context.resources`.
 
-    The limits are fixed when it is made. What keeps to them is made at its first use, so that a program which uses no
-    lanes loads none.
+    Limits are fixed at construction. The objects are created on first use, so unused features are not imported.
     """
 
     __slots__ = (
@@ -41,9 +40,9 @@ class RuntimeResources:
     def __init__(self, config: RuntimeConfig, /) -> None:
         limit = config.memory_limit
         self.memory: MemoryLimit = config.detect_memory() if limit is None else MemoryLimit(limit)
-        """How much memory the process may use, and who said so."""
+        """The process memory limit and its source."""
         self.managed: int = config.memory.managed(self.memory)
-        """How much of that, in bytes, the root budget hands out."""
+        """The size of the root budget in bytes."""
         lanes = config.lanes
         if lanes is None:
             parallelism = available_parallelism() if config.parallelism is None else config.parallelism
@@ -61,13 +60,12 @@ class RuntimeResources:
         return f"<RuntimeResources memory={self.memory.bytes} ({self.memory.source})>"
 
     def attach(self) -> None:
-        """Belong to the Trio program that runs in this thread. The runtime calls this at its opening, so that also a
-        thread may be the first to ask for a lane."""
+        """Bind to the current Trio run. Called at startup, so that the first lane call can come from another thread."""
         self._owner = trio.lowlevel.current_trio_token()
 
     @property
     def budget(self) -> Budget:
-        """The root of the budget tree, "process": no limit on counts, and the managed part of the memory in bytes."""
+        """The root budget, named "process". It is limited to `managed` bytes and has no count limit."""
         if self._budget is None:
             from lifecycle._budgets._budget import Budget
 
@@ -76,7 +74,7 @@ class RuntimeResources:
 
     @property
     def lanes(self) -> Lanes:
-        """The blocking lanes, bounded together. A component calls them as `context.lanes`."""
+        """The shared thread pools. Components use them through `context.lanes`."""
         if self._lanes is None:
             from lifecycle._lanes._lane_set import Lanes
 
@@ -87,12 +85,12 @@ class RuntimeResources:
 
     @property
     def lanes_in_use(self) -> Lanes | None:
-        """The blocking lanes; None if nobody has asked for them."""
+        """The lanes, or None if they have not been created."""
         return self._lanes
 
     @property
     def targets(self) -> MetadataTargets:
-        """Which resource has which file; for every `MetadataWriter` of this runtime."""
+        """The registry shared by the runtime's metadata writers."""
         if self._targets is None:
             from lifecycle._metadata._targets import MetadataTargets
 

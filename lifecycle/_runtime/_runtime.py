@@ -1,4 +1,4 @@
-"""The two ways to open a runtime: a process's own, and one inside a Trio program that already runs."""
+"""Entry points: `Runtime.run` for a whole process and `open_runtime` inside an existing Trio program."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ _log = logging.getLogger("tenure.lifecycle")
 
 @final
 class Runtime:
-    """Owns one `trio.run`. Made by `Runtime.plan(config).build()`, runs once."""
+    """A single-use runtime that calls `trio.run`. Create it with `Runtime.plan(config).build()`."""
 
     def __init__(self, plan: RuntimePlan, clock: trio.abc.Clock | None = None) -> None:
-        self._ran = True  # until it is whole
+        self._ran = True  # suppress the __del__ warning if construction fails
         self._config = plan.config
         self._resources = RuntimeResources(plan.config)
         self._clock = clock
@@ -41,20 +41,20 @@ class Runtime:
 
     @staticmethod
     def plan(config: RuntimeConfig | None = None) -> RuntimePlan:
-        """Check a configuration. Pure: reads no clock and no machine. Raises `ConfigInvalid` with every mistake."""
+        """Validate a configuration without any I/O. Raises `ConfigInvalid`, listing every problem."""
         return RuntimePlan(RuntimeConfig() if config is None else config)
 
     def run(self, main: Callable[[ServiceContext, *Ts], Awaitable[object]], *args: *Ts) -> ShutdownReport:
-        """Run `main(context, *args)` with the root context and return the report when the whole tree has ended.
+        """Run `main(context, *args)` with the root context, shut down, and return the report.
 
-        The tree is told to drain when `main` returns, at the first SIGINT or SIGTERM, at an unhandled failure of a
-        task, or on request. `main` itself is cancelled when the tree has ended, or at the work deadline.
+        Graceful shutdown starts when `main` returns, on SIGINT or SIGTERM, on an unhandled task exception, or on
+        request. `main` is cancelled when all tasks have finished or at the work deadline.
 
-        If `main` raises, the tree is cancelled and the exception leaves when it has ended; unhandled failures of
-        tasks leave in one flat exception group. Either has the report at its attribute `report`.
+        If `main` raises, all tasks are cancelled and the exception propagates once they finish. Unhandled task
+        exceptions are raised in one flat exception group. Both carry a `report` attribute.
 
-        What still runs at the end is reported; then, unless `on_overrun` is "wait", the process ends with
-        `overrun_status`. Raises `AlreadyInTrio` inside a Trio program, `AlreadyRun` the second time.
+        If tasks outlast the deadline, they are reported and the process exits with `overrun_status`, unless
+        `on_overrun` is "wait". Raises `AlreadyInTrio` inside Trio and `AlreadyRun` on a second call.
         """
         if trio.lowlevel.in_trio_run():
             raise AlreadyInTrio
@@ -72,7 +72,7 @@ class Runtime:
         return trio.run(program, clock=self._clock)
 
     def __del__(self) -> None:
-        # Planned and built but never run: easy to overlook, so it says so once.
+        # Forgetting to call run() would otherwise be silent.
         if not getattr(self, "_ran", True):
             name = self._config.name
             _log.warning("runtime %s was built and never run", name)
@@ -81,14 +81,14 @@ class Runtime:
 
 @asynccontextmanager
 async def open_runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[ServiceContext, None]:
-    """A runtime inside a Trio program that already runs; gives the root context to the block.
+    """Open a runtime inside an existing Trio program and yield its root context.
 
-    Leaving the block normally drains the tree, by an exception cancels it; either way the block ends when the tree
-    has, and `context.runtime.report` is there. A shutdown that something else requested cancels the block when the
-    tree has ended, or at the work deadline, and leaves it without an exception. Exceptions are those of `Runtime.run`.
+    A normal exit drains all tasks, and an exception cancels them. The block waits for them, after which
+    `context.runtime.report` is set. Any other shutdown request cancels the block, without raising, when the tasks
+    finish or at the work deadline. Exceptions propagate as in `Runtime.run`.
 
-    Signals are the host's: without a configuration none are taken. An overrun waits on unless the configuration says
-    "exit". Raises `ConfigInvalid`, and what `RuntimePlan.build` raises.
+    Without a `config`, no signal handlers are installed. `on_overrun` defaults to "wait". Raises `ConfigInvalid` or the
+    errors of `RuntimePlan.build`.
     """
     plan = Runtime.plan(RuntimeConfig(signals=False) if config is None else config)
     conductor = RuntimeCoordinator(plan.config, plan.config.on_overrun or "wait", RuntimeResources(plan.config))

@@ -1,4 +1,4 @@
-"""SIGINT and SIGTERM as requests to stop: the first drains, each further one ends everything at once."""
+"""SIGINT and SIGTERM handling: the first signal starts a graceful shutdown, and later ones force it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class SignalPolicy:
-    """Decides what a signal means. Knows no clock and no tree."""
+    """The sans-I/O policy that maps signals to shutdown actions."""
 
     __slots__ = ("_received",)
 
@@ -24,7 +24,7 @@ class SignalPolicy:
         self._received = 0
 
     def receive(self) -> Literal["drain", "now"]:
-        """What the signal that has just come asks for. Both signals count alike."""
+        """Return the action for a new signal. SIGINT and SIGTERM are equivalent."""
         self._received += 1
         return "drain" if self._received == 1 else "now"
 
@@ -51,9 +51,9 @@ async def watch_signals(
     *,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Call `drain` at the first signal and `now` at each further one, until cancelled.
+    """Call `drain` on the first signal and `now` on each later one, until cancelled.
 
-    Reports itself started when the signals are taken over; raises `SignalsUnavailable` when they cannot be.
+    Calls `task_status.started` once the handlers are installed. Raises `SignalsUnavailable`.
     """
     policy = SignalPolicy()
     with ExitStack() as stack:

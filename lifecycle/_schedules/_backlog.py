@@ -1,4 +1,4 @@
-"""Which ticks become runs: slots, and what happens to ticks that find none free. Knows no clock and starts nothing."""
+"""The sans-I/O policy for overlapping runs and missed ticks."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from lifecycle._util._validation import is_integer
 from ._errors import InvalidSchedule
 
 MOST_PENDING = 10_000
-"""Runs that a catch-up policy may keep waiting, at most."""
+"""The upper limit for queued catch-up runs and for `max_active`."""
 
 
 @attrs.frozen
 class BoundedCatchUp:
-    """Make up for missed ticks, for `runs` of them at most at a time."""
+    """A missed-tick policy that queues up to `runs` catch-up runs."""
 
     runs: int
 
@@ -27,23 +27,23 @@ class BoundedCatchUp:
 
 
 def bounded_catch_up(runs: int) -> BoundedCatchUp:
-    """The policy that makes up for missed ticks later, for `runs` (1 to 10,000) of them at most at a time."""
+    """Return a missed-tick policy that queues up to `runs` (1 to 10,000) catch-up runs."""
     return BoundedCatchUp(runs)
 
 
 MissedTicks: TypeAlias = Literal["skip", "coalesce_latest"] | BoundedCatchUp
-"""What becomes of ticks for which no slot is free: none is run, one run for all of them, or up to n runs."""
+"""The policy for ticks that find no free slot: skip them, run once for all of them, or queue a bounded number."""
 
 RunNowAnswer = Literal["started", "queued", "already_queued"]
-"""The run starts now; or as soon as a slot is free; or one that was asked for before is still waiting for a slot."""
+"""The result of `run_now`: started, waiting for a slot, or merged with an earlier request that is still waiting."""
 
 
 @final
 class Backlog:
-    """The slots of one schedule and the runs that wait for one.
+    """The run slots and queued runs of one schedule.
 
-    `tick` and `take` reserve a slot for each start that they answer with; `ended` gives one back. Every tick ends up
-    in exactly one place: `ticks == started by ticks + skips + pending`.
+    `tick` and `take` reserve a slot for each run they return, and `ended` releases it. Every tick is counted once:
+    `ticks == started by ticks + skips + pending`.
     """
 
     __slots__ = ("_asked", "_pending", "active", "limit", "missed", "overlaps", "skips", "slots")
@@ -60,24 +60,26 @@ class Backlog:
 
     @property
     def pending(self) -> int:
-        """Runs for missed ticks that wait for a slot."""
+        """The number of catch-up runs waiting for a slot."""
         return len(self._pending)
 
     @property
     def asked(self) -> bool:
-        """Whether a run that was asked for waits for a slot."""
+        """Whether a manual run is waiting for a slot."""
         return self._asked is not None
 
     def tick(self, count: int, due: float) -> int:
-        """`count` ticks have come due, the latest at `due`. Returns how many runs to start now, for the latest of them;
-        the others wait or are skipped, by the policy."""
+        """Handle `count` ticks, the latest due at `due`, and return how many runs to start now.
+
+        The policy queues or skips the rest.
+        """
         starts = max(0, min(count, self.slots - self.active))
         self._reserve(starts)
         rest = count - starts
         if rest:
             kept = self.pending
             if self.limit and self.missed == "coalesce_latest":
-                self._pending.clear()  # one run says all; it is for the latest
+                self._pending.clear()  # one run, for the latest tick, covers them all
                 self._pending.append(due)
                 self.skips += rest - 1 + kept
             else:
@@ -87,14 +89,14 @@ class Backlog:
         return starts
 
     def ask(self, now: float) -> RunNowAnswer:
-        """A run is wanted beside the ticks. One at most waits; `take` hands it out."""
+        """Queue a manual run for `take`. At most one can be queued."""
         if self._asked is not None:
             return "already_queued"
         self._asked = now
         return "started" if self.active < self.slots else "queued"
 
     def take(self) -> list[float]:
-        """The waiting runs for which slots are free, each as the time at which it was due: start them."""
+        """Reserve slots for queued runs and return their due times. The caller must start them."""
         due: list[float] = []
         free = self.slots - self.active
         if free > 0 and self._asked is not None:
@@ -106,22 +108,22 @@ class Backlog:
         return due
 
     def ended(self) -> None:
-        """A run has ended, or could not be started: its slot is free."""
+        """Release the slot of a finished or rejected run."""
         assert self.active > 0, "a slot was released twice"
         self.active -= 1
 
     def drop_pending(self) -> None:
-        """No missed tick waits any more; those that did are skipped."""
+        """Discard queued catch-up runs, counting them as skipped."""
         self.skips += len(self._pending)
         self._pending.clear()
 
     def drop(self) -> None:
-        """Nothing waits any more, neither a missed tick nor a run that was asked for."""
+        """Discard all queued runs, including a manual one."""
         self.drop_pending()
         self._asked = None
 
     def change(self, slots: int, missed: MissedTicks) -> None:
-        """Other limits from now on. Active runs stay; of those waiting, the oldest beyond the new limit are skipped."""
+        """Apply new limits. Active runs continue, and the oldest queued runs beyond the limit are skipped."""
         self.slots, self.missed, self.limit = slots, missed, _limit(missed)
         while len(self._pending) > self.limit:
             self._pending.popleft()
@@ -134,7 +136,7 @@ class Backlog:
 
 
 def check_limits(slots: object, missed: object) -> None:
-    """Raise `InvalidSchedule` unless a `Backlog` can be made of these."""
+    """Raise `InvalidSchedule` if `slots` or `missed` is invalid."""
     if not is_integer(slots, 1, MOST_PENDING):
         raise InvalidSchedule("schedule", f"max_active must be an integer from 1 to {MOST_PENDING}")
     if not isinstance(missed, BoundedCatchUp) and missed not in ("skip", "coalesce_latest"):

@@ -1,7 +1,7 @@
-"""The cron trigger: instants of the wall clock, in a time zone.
+"""The cron trigger, with time zone and daylight saving time (DST) handling.
 
-The expressions are read by `cronsim`. What it is given here is time without a zone, or time in UTC where that is what
-counts; the meeting of expressions and clock changes is decided in this module, in one way for all expressions.
+`cronsim` parses expressions and is given only naive or UTC times. This module handles clock changes itself, so that
+they are treated consistently.
 """
 
 from __future__ import annotations
@@ -21,40 +21,39 @@ from ._errors import CronUnavailable, InvalidSchedule
 from ._trigger import Now, Tick, TriggerResult, TriggerState, offset
 
 RECHECK = 30.0
-"""Seconds of Trio's clock after which the wall clock is looked at again, at the latest: it may have been set."""
+"""Maximum seconds between reads of the wall clock, which can be adjusted at any time."""
 
 MOST_COUNTED = 1000
-"""Ticks that are counted in one look. Beyond them the clock was set, and those that are left are passed over."""
+"""Maximum ticks counted per poll. More imply a clock jump, and the excess is ignored."""
 
 SET_BACK_FIXED = 3 * 3600.0
-"""Seconds by which the wall clock may be set back before a job with a fixed time of day is run again for it."""
+"""The largest backward clock jump, in seconds, that does not repeat a fixed-time job."""
 
 SET_BACK_REPEATING = 60.0
-"""The same for a job that repeats within the hour or hourly: it soon follows the new time."""
+"""The corresponding limit for jobs with a wildcard minute or hour."""
 
 SECOND = timedelta(seconds=1)
 HOUR = timedelta(hours=1)
 LONGEST_CHANGE = timedelta(hours=26)
-"""Of a clock by its zone: over the date line and an hour of summer time."""
+"""The largest UTC offset change: a move across the date line plus DST."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @attrs.frozen
 class Cron:
-    """Due when the wall clock in `zone` matches a cron expression of five fields, or of six with seconds first.
+    """A trigger that fires when the time in `zone` matches a cron expression: five fields, or six with seconds first.
 
-    A job with fixed minutes and hours runs once for each of its local times: a time that a clock change leaves out is
-    made up for at the first instant after the gap, a time that comes twice counts the first time. A job whose minute or
-    hour begins with `*` follows real time: none is left out or doubled.
+    Across daylight saving time changes, a job with a fixed minute and hour runs once: a skipped time runs right after
+    the gap, and a repeated time runs on its first occurrence. A job whose minute or hour starts with `*` follows
+    elapsed time.
 
-    When the wall clock is set forward, the ticks that it jumped over have been missed: one is run at once (where a slot
-    is free) and the schedule's policy decides about the others. When it is set back, no tick is run again, unless it
-    would have to wait for more than three hours (a minute for jobs that follow real time): then the schedule goes on
-    from the new time. Steps are noticed within 30 seconds.
+    If the wall clock jumps forward, one missed tick runs immediately (given a free slot) and the `missed` policy
+    handles the rest. If it jumps backward, ticks are not repeated unless the jump exceeds three hours (one minute for
+    wildcard jobs); then the schedule restarts from the new time. Jumps are detected within 30 seconds.
 
-    `jitter` delays each run by up to that many seconds, and must not exceed the shortest interval between two ticks.
-    Raises `InvalidSchedule`, and `CronUnavailable` if the package `cronsim` (extra `cron`) is not installed.
+    `jitter` delays each run by up to that many seconds, and must not exceed the shortest interval between ticks. Raises
+    `InvalidSchedule`, or `CronUnavailable` without the `cron` extra.
     """
 
     expression: str
@@ -82,7 +81,7 @@ class Cron:
             raise InvalidSchedule("Cron", problem)
 
     def look(self, last: TriggerState, now: Now, name: str, active: int) -> TriggerResult:
-        """See `TriggerResult`."""
+        """Return the ticks that are due since `last`, and when to poll again."""
         tick = last.tick
         number, mark = (-1, last.begun.wall) if tick is None else (tick.number, tick.wall)
         if mark - now.wall > (SET_BACK_FIXED if self._fixed else SET_BACK_REPEATING):
@@ -101,15 +100,15 @@ class Cron:
             tick = Tick(number + due, now.time - (now.wall - mark), wall=mark)
         expected = now.time - (now.wall - self._start(mark, name))
         left = self._start(upcoming, name) - now.wall
-        # A millisecond at least: the two clocks do not agree to the last digit.
+        # Sleep at least a millisecond, because the two clocks differ slightly.
         return TriggerResult(due, tick, expected, now.time + left, now.time + min(max(left, 0.001), RECHECK))
 
     def take_over(self, last: TriggerState, now: Now) -> TriggerState:
-        """What to go on from where this trigger replaces another: the time that it is."""
+        """Return the state to use when this trigger replaces another. It counts from now."""
         return TriggerState(now, None, last.ended)
 
     def after(self, wall: float) -> float:
-        """The first tick after an instant, both in seconds since 1970; `inf` when there is none in fifty years."""
+        """Return the Unix time of the first tick after Unix time `wall`, or `inf` if there is none within 50 years."""
         if self._known and self._known[0][0] == wall:
             return self._known[0][1]
         found = self._after(wall)
@@ -130,7 +129,7 @@ class Cron:
         return math.inf
 
     def _after_in_real_time(self, since: datetime) -> float:
-        """Search at one distance of local time from UTC, and again from where that changes."""
+        """Search at a constant UTC offset, restarting wherever the offset changes."""
         distance = _distance(since, self._tz)
         while True:
             local = next(_matches(self.expression, since.replace(tzinfo=None) + distance), None)
@@ -157,7 +156,7 @@ def _zone(zone: object) -> tzinfo:
 
 
 def _matches(expression: object, since: datetime) -> Iterator[datetime]:
-    """The matching times after `since`; both have no zone, or UTC."""
+    """Iterate over the matching naive or UTC times after `since`."""
     try:
         from cronsim import CronSim, CronSimError
     except ImportError as exc:
@@ -167,7 +166,7 @@ def _matches(expression: object, since: datetime) -> Iterator[datetime]:
     try:
         return CronSim(expression, since)
     except CronSimError as exc:
-        # What is wrong is one of a few fixed texts: the name of a field, or that their number is not 5 or 6.
+        # Safe to include: cronsim's messages name a field and never quote the input.
         raise InvalidSchedule("Cron", f"cannot parse the expression: {str(exc).lower()}") from exc
 
 
@@ -205,12 +204,11 @@ def _posix(instant: datetime) -> float:
 
 
 def _distance(instant: datetime, tz: tzinfo) -> timedelta:
-    """Of local time from UTC."""
     return instant.astimezone(tz).utcoffset() or timedelta()
 
 
 def _instant(local: datetime, tz: tzinfo) -> datetime:
-    """The instant of a local time: the first of two, and for a time that there is not, the end of the gap."""
+    """Convert a local time to UTC: the first occurrence if ambiguous, or the end of the gap if nonexistent."""
     instant = local.replace(tzinfo=tz, fold=0).astimezone(UTC)
     if instant.astimezone(tz).replace(tzinfo=None) == local:
         return instant
@@ -219,10 +217,10 @@ def _instant(local: datetime, tz: tzinfo) -> datetime:
 
 
 def _departure(since: datetime, until: datetime, distance: timedelta, tz: tzinfo) -> datetime | None:
-    """An instant after `since` and not after `until` with another distance, or None if there is none that matters.
+    """Return a time in (`since`, `until`] with a different UTC offset, or None if no change is relevant.
 
-    A change back soon after `since` repeats local times before it, so it is looked for by the hour. Later ones repeat
-    only local times that come after the one that was found.
+    A backward change soon after `since` repeats earlier local times, so that range is probed hourly. Later changes
+    repeat only times after the match.
     """
     at = since + HOUR
     soon = min(until, since + LONGEST_CHANGE)
@@ -234,7 +232,7 @@ def _departure(since: datetime, until: datetime, distance: timedelta, tz: tzinfo
 
 
 def _change(since: datetime, until: datetime, distance: timedelta, tz: tzinfo) -> datetime:
-    """The first second after `since` at another distance, which `until` has."""
+    """Bisect for the first second after `since` with a different UTC offset. `until` must have one."""
     low, high = 0, math.ceil((until - since).total_seconds())
     while high - low > 1:
         middle = (low + high) // 2

@@ -1,4 +1,4 @@
-"""What can go wrong with schedules."""
+"""Errors raised by schedules."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ from lifecycle._errors import ContractViolation, OperationalError
 
 
 class InvalidSchedule(ContractViolation):
-    """A schedule was refused before anything was registered or changed. `what` is its kind of part, such as
-    `FixedRate` or `schedule`; `mistake` names the field and the rule."""
+    """A schedule setting is invalid, and nothing was changed.
+
+    `what` is the object, such as `FixedRate`, and `mistake` names the field and rule.
+    """
 
     def __init__(self, what: str, mistake: str) -> None:
         super().__init__(what, mistake)
@@ -19,7 +21,7 @@ class InvalidSchedule(ContractViolation):
 
 
 class ScheduleInUse(ContractViolation):
-    """A schedule was to be run while it is running already. `schedule` is its name."""
+    """The schedule named `schedule` is already running."""
 
     def __init__(self, schedule: str) -> None:
         super().__init__(schedule)
@@ -30,7 +32,7 @@ class ScheduleInUse(ContractViolation):
 
 
 class ScheduleNotRunning(OperationalError):
-    """A run was asked of a schedule that nothing drives, or that is ending. It has the name `schedule`."""
+    """`run_now` was called on a schedule that is idle or stopping. `schedule` is its name."""
 
     def __init__(self, schedule: str, state: str) -> None:
         super().__init__(schedule, state)
@@ -45,10 +47,7 @@ class ScheduleNotRunning(OperationalError):
 
 
 class SchedulesActive(OperationalError):
-    """`clear_completed` was called while schedules are driven or runs of theirs are in hand.
-
-    `group` is the path of their group, `count` how many they are, `active` has the first of their names.
-    """
+    """`clear_completed` was called while `count` schedules of `group` were active. `active` has the first few names."""
 
     def __init__(self, group: str, active: tuple[str, ...], count: int) -> None:
         super().__init__(group, active, count)
@@ -65,7 +64,7 @@ class SchedulesActive(OperationalError):
 
 
 class TooManySchedules(OperationalError):
-    """A registry of schedules is full. `group` is the path of its group, `capacity` the number it takes."""
+    """The schedule registry of `group` already has `capacity` schedules."""
 
     def __init__(self, group: str, capacity: int) -> None:
         super().__init__(group, capacity)
@@ -80,7 +79,7 @@ class TooManySchedules(OperationalError):
 
 
 class CronUnavailable(OperationalError):
-    """A `Cron` was made where the package that reads its expressions is not installed."""
+    """`Cron` requires `cronsim`, which is not installed."""
 
     def __str__(self) -> str:
         return "Cron requires cronsim. Install it with: pip install cronsim tzdata"

@@ -1,4 +1,4 @@
-"""The registry of a component's schedules: who drives them, under which names, and what they count."""
+"""The registry that runs a component's schedules by name."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
 Registered = Literal["scheduled", "already_present"]
 
 CAPACITY = 1024
-"""Schedules that one registry takes unless it is told otherwise."""
+"""The default maximum number of schedules per registry."""
 
 MOST_NAMED = 5
-"""Names that an error lists."""
+"""Maximum names listed in an error message."""
 
 
 @attrs.frozen
@@ -41,11 +41,10 @@ class _Entry:
 
 @final
 class Schedules:
-    """Schedules by name, driven by tasks of one group: the kinds *scheduled_driver* and *scheduled_run*.
+    """A registry that runs named schedules as `scheduled_driver` and `scheduled_run` tasks of one group.
 
-    They end with the group: told to stop, each starts no more runs, and those in hand may go on until the work
-    deadline. A name stays taken, and its counts are kept, when its schedule has ended, until `remove` or
-    `clear_completed`. Dropping the registry stops nothing.
+    When the group stops, no new runs start, and active runs continue until the work deadline. A finished schedule keeps
+    its name and counters until `remove` or `clear_completed`. Dropping the registry does not stop its schedules.
     """
 
     __slots__ = ("__weakref__", "_capacity", "_entries", "_group")
@@ -65,17 +64,17 @@ class Schedules:
 
     @property
     def group(self) -> TaskGroup:
-        """The group that the drivers and the runs are tasks of."""
+        """The task group that owns the drivers and runs."""
         return self._group
 
     def add(self, schedule: Schedule, *, operation: Operation | None = None) -> Registered:
-        """Drive `schedule` from now on. Sync. For a name that is taken nothing changes: "already_present".
+        """Register and start `schedule`. If its name is taken, do nothing and return "already_present".
 
-        With an `operation`, its cancel, its deadline and the group's stop cancel the driver together with its runs,
-        which are then children of the driver and no tasks of the group.
+        With `operation`, runs are children of the driver instead of tasks of the group. They are cancelled with the
+        driver when the operation is cancelled or expires, or the group stops.
 
-        Raises `GroupClosed`, `GroupPoisoned`, `OperationClosed`, `OperationBound`, `TooManySchedules` and
-        `ScheduleInUse`; nothing is registered then.
+        Raises `GroupClosed`, `GroupPoisoned`, `OperationClosed`, `OperationBound`, `TooManySchedules` or
+        `ScheduleInUse`, registering nothing.
         """
         name = schedule.name
         if name in self._entries:
@@ -95,15 +94,15 @@ class Schedules:
         return "scheduled"
 
     def find(self, name: str) -> Schedule | None:
-        """The schedule of that name, to ask something of it; None if there is none."""
+        """Return the schedule called `name`, or None."""
         entry = self._entries.get(name)
         return None if entry is None else entry.schedule
 
     async def remove(self, name: str) -> bool:
-        """Stop a schedule, wait for its end, and forget its name and counts. False if there is none.
+        """Stop a schedule, wait for it to finish, and unregister it. Return False if it does not exist.
 
-        A checkpoint. Cancelling ends only the wait: the schedule stays told to stop and keeps its name.
-        Raises `ContractViolation` when called from the schedule's own job.
+        If the wait is cancelled, the schedule still stops but stays registered. Raises `ContractViolation` when called
+        from the schedule's own job.
         """
         entry = self._entries.get(name)
         if entry is None:
@@ -113,7 +112,7 @@ class Schedules:
                 f"Deadlock: job {name!r} cannot remove its own schedule. Return ScheduleControl.STOP."
             )
         if entry.schedule.state == "idle":
-            entry.driver.cancel()  # it has not had its first turn
+            entry.driver.cancel()  # it has not started yet
         entry.schedule.stop()
         await entry.driver.wait()
         if self._entries.get(name) is entry:
@@ -121,9 +120,9 @@ class Schedules:
         return True
 
     def clear_completed(self) -> int:
-        """Forget all names and counts, once all schedules have ended. Returns how many there were. Sync.
+        """Unregister all schedules and return their number.
 
-        Raises `SchedulesActive` while a driver or a run of one has not ended; then nothing is forgotten.
+        Raises `SchedulesActive`, changing nothing, if any driver or run is still active.
         """
         active = [name for name, entry in self._entries.items() if not entry.is_over()]
         if active:
@@ -133,17 +132,17 @@ class Schedules:
         return cleared
 
     def snapshot(self) -> tuple[ScheduleSnapshot, ...]:
-        """All schedules, in the order of their registration."""
+        """Return a snapshot of each schedule, in registration order."""
         return tuple(entry.schedule.snapshot() for entry in self._entries.values())
 
     def observer(self, names: Iterable[str]) -> ScheduleObserver:
-        """A view of the schedules of these names, for diagnostics. It does not keep the registry alive."""
+        """Return a read-only view of the named schedules. It does not keep the registry alive."""
         return ScheduleObserver(self, names)
 
 
 @final
 class ScheduleObserver:
-    """A view of some schedules by name, without any power over them. Made by `Schedules.observer`."""
+    """A read-only view of named schedules, for diagnostics. Created by `Schedules.observer`."""
 
     __slots__ = ("_names", "_schedules")
 
@@ -153,11 +152,14 @@ class ScheduleObserver:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names that it was made for, each once."""
+        """The observed names, without duplicates."""
         return self._names
 
     def snapshot(self) -> tuple[ScheduleSnapshot, ...]:
-        """Those that there are at the moment, in the order of the names; none when the registry is gone."""
+        """Return snapshots of the schedules that exist, in `names` order.
+
+        Empty if the registry was garbage collected.
+        """
         schedules = self._schedules()
         if schedules is None:
             return ()

@@ -1,4 +1,4 @@
-"""One run of a schedule, from the reserved slot to the one moment in which its end is counted."""
+"""Execution and accounting of one scheduled run."""
 
 from __future__ import annotations
 
@@ -24,17 +24,16 @@ _log = logging.getLogger("tenure.lifecycle")
 
 
 class ScheduleControl(Enum):
-    """What a job may return to its schedule; anything else counts as `CONTINUE`."""
+    """A job's instruction to its schedule. Any other return value means `CONTINUE`."""
 
     CONTINUE = "continue"
     STOP = "stop"
-    """Start no more runs. Those in hand finish, then the schedule ends."""
+    """Start no more runs, and stop the schedule when the active ones finish."""
 
 
 @final
 class ScheduledRun:
-    """One run. Its slot is reserved before it is made, and given back by `close`, which whoever starts it calls once,
-    when nothing of the run is left; also for one that never got its first step."""
+    """One run, holding a slot. Its owner must call `close` exactly once, even if the run never starts."""
 
     __slots__ = ("_job", "_limit", "_settle", "due", "end", "failure", "logs", "name", "started", "stop", "task")
 
@@ -50,7 +49,7 @@ class ScheduledRun:
         self.name: str = name
         self.due: float = due
         self.started: float | None = None
-        self.end: RunEnd = "cancelled"  # until something else is known
+        self.end: RunEnd = "cancelled"  # unless perform() or reject() sets another result
         self.failure: Exception | None = None
         self.stop: bool = False
         self.logs: bool = logs
@@ -60,7 +59,7 @@ class ScheduledRun:
         self._settle = settle
 
     async def perform(self) -> None:
-        """Do the job. Lets nothing leave but `Cancelled` and what is no `Exception`."""
+        """Run the job and record its result. Only non-`Exception` errors, such as `Cancelled`, propagate."""
         self.task = trio.lowlevel.current_task()
         self.started = trio.current_time()
         try:
@@ -85,14 +84,14 @@ class ScheduledRun:
             raise
 
     async def perform_alone(self) -> None:
-        """The same, for a run that is no task of a group."""
+        """Run the job outside a task group, then close the run."""
         try:
             await self.perform()
         finally:
             self.close()
 
     def reject(self, cause: Exception) -> None:
-        """The run cannot be started."""
+        """Record that the run could not start."""
         self.end = "rejected"
         _log.warning("run of schedule %s was rejected: %s", self.name, cause, extra=self._where())
         self.close()
@@ -101,11 +100,11 @@ class ScheduledRun:
         return {"schedule": self.name, "trace_id": current_trace_id()}
 
     def close(self) -> None:
-        """Count the end."""
+        """Count the result and release the slot."""
         self._settle(self)
 
     def close_task(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:
-        """The same for the task that the run is; the answer is what the task counts as."""
+        """Close the run and return the outcome to record for its task."""
         self.close()
         return "failed" if self.end in ("failed", "timed_out") else outcome
 

@@ -1,4 +1,4 @@
-"""A schedule: a job, when it is due, and the driver that starts its runs."""
+"""The driver that runs a job when its trigger fires."""
 
 from __future__ import annotations
 
@@ -34,16 +34,15 @@ _log = logging.getLogger("tenure.lifecycle")
 
 
 def utc_now() -> datetime:
-    """The wall clock of the machine."""
     return datetime.now(UTC)
 
 
 @final
 class Schedule:
-    """A job that is run when its trigger says so, while `run` is running. Lives in one Trio program.
+    """A recurring job, driven by `run` or by a `Schedules` registry within one Trio run.
 
-    What it counts and where it stands on its grid are kept when `run` has ended, so a further `run` goes on from there:
-    ticks that came in between have been missed, and `missed` decides about them. A pause outlives it too.
+    Counters, tick position and pause state persist across calls to `run`. The `missed` policy handles ticks that
+    occurred in between.
     """
 
     __slots__ = (
@@ -79,8 +78,10 @@ class Schedule:
         on_failure: OnFailure = "continue",
         wall_clock: Callable[[], datetime] = utc_now,
     ) -> None:
-        """See `ScheduleSettings` for the options. `job()` is called for each run and what it returns is awaited.
-        `wall_clock` gives the time with its zone; only `Cron` goes by it. Raises `InvalidSchedule`."""
+        """Create a schedule that awaits `job()` for each run. See `ScheduleSettings` for the options.
+
+        `wall_clock` returns a timezone-aware time and affects only `Cron`. Raises `InvalidSchedule`.
+        """
         _check_name_and_job(name, job)
         self.name: str = name
         self._job = job
@@ -104,16 +105,16 @@ class Schedule:
     def __repr__(self) -> str:
         return f"<Schedule {self.name} {self.state}, {self._backlog.active} active>"
 
-    # -- what it is
+    # -- inspection
 
     @property
     def settings(self) -> ScheduleSettings:
-        """What it was told last. `reconfigure(attrs.evolve(schedule.settings, ...))` changes it."""
+        """The current settings. Change them with `reconfigure(attrs.evolve(schedule.settings, ...))`."""
         return self._settings
 
     @property
     def state(self) -> ScheduleState:
-        """What the driver is doing."""
+        """The state of the driver."""
         if not self._driven:
             return "idle"
         if self._stopping or self._failure is not None:
@@ -122,12 +123,12 @@ class Schedule:
 
     @property
     def paused(self) -> bool:
-        """Whether ticks are passed over until `resume`."""
+        """Whether ticks are ignored until `resume`."""
         return self._paused
 
     @property
     def active(self) -> int:
-        """Runs in hand."""
+        """The number of runs in progress."""
         return self._backlog.active
 
     def is_current_job_(self) -> bool:
@@ -135,18 +136,18 @@ class Schedule:
         return not set(enclosing_tasks()).isdisjoint(run.task for run in self._runs)
 
     def snapshot(self) -> ScheduleSnapshot:
-        """The counts as they stand. Sync; to be called in Trio."""
+        """Return the current state and counters. Call this in the Trio thread."""
         due = self._upcoming if self.state == "running" else inf
         next_due = max(0.0, due - trio.current_time()) if isfinite(due) else None
         return self._accounts.snapshot(self.name, self._settings.trigger.mode, self.state, self._backlog, next_due)
 
-    # -- what may be asked of it; all of these are sync
+    # -- control
 
     def run_now(self) -> RunNowAnswer:
-        """Start a run now, beside the ticks, also during a pause. The grid of the trigger stays; a fixed delay counts
-        from the end of this run. With no slot free, one such run waits for a slot.
+        """Start an extra run, even while paused. If no slot is free, at most one such run is queued.
 
-        Raises `ScheduleNotRunning` when nothing drives the schedule, or it is ending.
+        Fixed-rate and cron ticks are unaffected; a fixed delay counts from the end of this run. Raises
+        `ScheduleNotRunning` if the schedule is idle or stopping.
         """
         if self.state in ("idle", "stopping"):
             raise ScheduleNotRunning(self.name, self.state)
@@ -155,8 +156,10 @@ class Schedule:
         return answer
 
     def pause(self) -> bool:
-        """Start no runs for ticks until `resume`; those in hand go on, those that wait are skipped. False if it was
-        paused already."""
+        """Ignore ticks until `resume`. Return False if already paused.
+
+        Active runs continue, and queued catch-up runs are skipped.
+        """
         if self._paused:
             return False
         self._paused = True
@@ -165,8 +168,11 @@ class Schedule:
         return True
 
     def resume(self) -> bool:
-        """Start runs again. Ticks of a grid that came meanwhile are passed over, and the grid is where it was; a fixed
-        delay that is over by now is due at once. False if it was not paused."""
+        """Resume a paused schedule. Return False if it was not paused.
+
+        Fixed-rate and cron ticks from the pause are not run, and later ticks keep their times. An elapsed fixed delay
+        fires immediately.
+        """
         if not self._paused:
             return False
         self._paused = False
@@ -179,10 +185,10 @@ class Schedule:
         return True
 
     def reconfigure(self, settings: ScheduleSettings) -> None:
-        """Go by other settings from now on. Runs in hand keep their `max_run_time`.
+        """Apply new settings. Active runs keep their `max_run_time`.
 
-        A new `FixedRate` is due one of its periods after the last tick, or now if that is past, and its grid goes on
-        from there; a new `FixedDelay` counts from the end of the last run; a new `Cron` from now.
+        A new `FixedRate` starts one period after the last tick, or now if that has passed. A new `FixedDelay` counts
+        from the end of the last run, and a new `Cron` from now.
         """
         if self._last is not None and settings.trigger != self._settings.trigger:
             self._last = settings.trigger.take_over(self._last, self._now())
@@ -191,7 +197,7 @@ class Schedule:
         self._poke()
 
     def stop(self) -> None:
-        """Start no more runs: `run` returns when those in hand have ended. No effect where nothing drives it."""
+        """Start no more runs, so that `run` returns when the active ones finish. Has no effect on an idle schedule."""
         if self._driven:
             self._stopping = True
             self._poke()
@@ -199,13 +205,14 @@ class Schedule:
     # -- the driver
 
     async def run(self, group: TaskGroup | None = None) -> None:
-        """Start a run whenever one is due, until `stop`, or until a job returns `ScheduleControl.STOP`.
+        """Start runs as they become due, until `stop` is called or a job returns `ScheduleControl.STOP`.
 
-        The runs are tasks of the kind *scheduled_run* in `group`: when that is told to stop, no more are started, and
-        those in hand may go on until its work deadline. Without a group they are children of this call.
+        With `group`, runs are `scheduled_run` tasks of that group. Stopping the group stops the schedule, and active
+        runs continue until its work deadline, even if this call is cancelled. Without `group`, runs are children of
+        this call and are cancelled with it.
 
-        By `on_failure="raise"` it ends with what a run raised. Cancelling it cancels the runs of its own; those in a
-        group are the group's. Raises `ScheduleInUse` if it is running already. A checkpoint.
+        With `on_failure="raise"`, a job's exception propagates. Raises `ScheduleInUse` if already running. This is a
+        checkpoint.
         """
         if self._driven:
             raise ScheduleInUse(self.name)
@@ -217,7 +224,7 @@ class Schedule:
                 async with trio.open_nursery() as nursery:
                     try:
                         await self._drive(lambda run: nursery.start_soon(run.perform_alone, name=_task_name(run)))
-                    except Exception as exc:  # of the wall clock: it leaves as it is, in no group
+                    except Exception as exc:  # from the wall clock; raise it without an exception group
                         self._failure = exc
                     if self._failure is not None:
                         nursery.cancel_scope.cancel()
@@ -245,7 +252,7 @@ class Schedule:
         if self._last is None:
             self._last = TriggerState(self._now())
         while True:
-            # Before each turn: whoever is cancelled and due at the same instant starts nothing.
+            # Check first, so that cancellation wins over a tick at the same instant.
             await trio.lowlevel.checkpoint_if_cancelled()
             if self._stopping or self._failure is not None:
                 break
@@ -254,7 +261,7 @@ class Schedule:
             await self._sleep_until(inf)
 
     def _turn(self, start: Start) -> float:
-        """Start what is due, and say when to look again."""
+        """Start the due runs and return the time of the next poll."""
         for due in self._backlog.take():
             self._start_run(start, due)
         if self._paused:
@@ -269,14 +276,14 @@ class Schedule:
         return look.wake
 
     def _start_run(self, start: Start, due: float) -> None:
-        """The slot is reserved. Whatever happens, it is given back in `_settle`, and there only."""
+        """Start a run in an already reserved slot, which only `_settle` releases."""
         settings = self._settings
         logs = settings.on_failure == "continue"
         run = ScheduledRun(self.name, self._job, due, settings.max_run_time, logs, self._settle)
         self._runs.add(run)
         try:
             start(run)
-        except OperationalError as exc:  # the gate of the group is closed
+        except OperationalError as exc:  # the group is closed
             self._backlog.drop_pending()  # nothing else could be started either
             run.reject(exc)
 
@@ -297,7 +304,7 @@ class Schedule:
         self._poke()
 
     def _poke(self) -> None:
-        """Let the driver take a turn. One that comes before it sleeps is kept."""
+        """Wake the driver, or make its next sleep return immediately."""
         self._poked = True
         if self._sleep is not None:
             self._sleep.set()

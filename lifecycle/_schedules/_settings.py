@@ -1,4 +1,4 @@
-"""What a schedule is told, all of which can be changed while it runs."""
+"""Schedule settings, all of which can be changed at run time."""
 
 from __future__ import annotations
 
@@ -14,29 +14,29 @@ from ._errors import InvalidSchedule
 from ._trigger import FixedDelay, FixedRate
 
 Trigger: TypeAlias = FixedDelay | FixedRate | Cron
-"""When a schedule is due."""
+"""A rule that determines when a schedule is due."""
 
 OnFailure = Literal["continue", "raise"]
-"""What a failed run means: it is counted and logged and the schedule goes on, or this ends with what it raised."""
+"""The response to a job's exception: log it and continue, or raise it from `Schedule.run`."""
 
 
 @attrs.frozen
 class ScheduleSettings:
-    """When a schedule is due and what it does then. Raises `InvalidSchedule` where these contradict each other."""
+    """The trigger and run policy of a schedule. Raises `InvalidSchedule` for invalid or conflicting values."""
 
     trigger: Trigger
 
     max_active: int = 1
-    """Runs at a time, at most. More than one needs a trigger with a grid, `FixedRate` or `Cron`."""
+    """Maximum concurrent runs. Values above 1 require `FixedRate` or `Cron`."""
 
     missed: MissedTicks = "skip"
-    """What becomes of ticks that find no slot free. `FixedDelay` misses none, so it takes `skip` only."""
+    """The policy for ticks that find no free slot. `FixedDelay` accepts only `skip`."""
 
     max_run_time: float | None = None
-    """Seconds after which a run is cancelled and counted as timed out. A thread that it started goes on."""
+    """The timeout for each run, in seconds. It does not stop threads that the run started."""
 
     on_failure: OnFailure = "continue"
-    """What an exception that leaves a run means for the schedule. A run that timed out is no reason to end."""
+    """The response to an exception from the job. A timeout never stops the schedule."""
 
     def __attrs_post_init__(self) -> None:
         trigger = self.trigger

@@ -1,4 +1,4 @@
-"""What a schedule counts, and the picture of it that it gives."""
+"""Schedule statistics."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ if TYPE_CHECKING:
 
 
 ScheduleState = Literal["idle", "running", "paused", "stopping"]
-"""Nothing drives it; it starts runs; it starts none until resumed; it waits for the end of those in hand."""
+"""The state of a schedule: not started, starting runs, paused, or waiting for its last runs."""
 
 RunEnd = Literal["completed", "failed", "timed_out", "cancelled", "rejected"]
-"""How a run ended. A *rejected* one could not be started."""
+"""The result of a run. `rejected` means that it could not start."""
 
 
 @attrs.frozen
 class ScheduleSnapshot:
-    """A schedule as it stood at one instant. Durations are in seconds of Trio's clock.
+    """A schedule's state and counters at one instant. Durations are in seconds on Trio's clock.
 
-    Every run is counted once: started ones are `active`, `runs` or `failures`; rejected ones are `failures` too. Every
-    tick became a run, or is in `skips`, `pending` or `passed_over`.
+    Each run is counted once, in `active`, `runs` or `failures`. Each tick either became a run or is counted in `skips`,
+    `pending` or `passed_over`.
     """
 
     name: str
@@ -33,43 +33,43 @@ class ScheduleSnapshot:
     """`fixed_delay`, `fixed_rate` or `cron`."""
     state: ScheduleState
     active: int
-    """Runs in hand."""
+    """The number of runs in progress."""
     pending: int
-    """Runs for missed ticks that wait for a slot."""
+    """The number of catch-up runs waiting for a slot."""
     runs: int
     """Runs that completed."""
     failures: int
-    """Runs that did not: the sum of the next four."""
+    """The sum of `failed`, `timed_out`, `cancelled` and `rejected`."""
     failed: int
     timed_out: int
     cancelled: int
     rejected: int
     skips: int
-    """Ticks that were not run because no slot was free, or that still waited for one at a pause or at the end."""
+    """Ticks dropped because no slot was free, or still queued when the schedule paused or stopped."""
     passed_over: int
     """Ticks that came during a pause."""
     overlaps: int
     """Runs that started while another was active."""
     next_due: float | None
-    """Seconds until the next run is due, at least 0; None when that is not known: paused, or a run has to end first."""
+    """Seconds until the next run, at least 0. None if paused or if that depends on an active run."""
     last_start_delay: float | None
-    """How long after its time the last run started."""
+    """The delay between the last run's due time and its start."""
     last_elapsed: float | None
-    """How long the last run that ended took."""
+    """The duration of the last finished run."""
     max_elapsed: float | None
     start_delays: Histogram
     run_times: Histogram
-    """Of all runs that were started, however they ended."""
+    """Durations of finished runs, whatever their result."""
 
     @property
     def running(self) -> bool:
-        """Whether a run is in hand."""
+        """Whether a run is in progress."""
         return self.active > 0
 
 
 @final
 class ScheduleCounters:
-    """What a schedule counts beside its backlog."""
+    """Run results and timing statistics of a schedule."""
 
     __slots__ = ("ends", "passed_over", "run_times", "start_delays")
 
@@ -80,7 +80,7 @@ class ScheduleCounters:
         self.run_times: Durations = Durations()
 
     def ended(self, run: ScheduledRun, now: float) -> None:
-        """Count the end of a run, which is now."""
+        """Record a run that finished at `now`."""
         self.ends[run.end] = self.ends.get(run.end, 0) + 1
         if run.started is not None:
             self.start_delays.add(run.started - run.due)
@@ -89,7 +89,6 @@ class ScheduleCounters:
     def snapshot(
         self, name: str, mode: str, state: ScheduleState, backlog: Backlog, next_due: float | None
     ) -> ScheduleSnapshot:
-        """The picture of now."""
         ends = self.ends
         return ScheduleSnapshot(
             name=name,

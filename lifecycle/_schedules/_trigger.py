@@ -1,7 +1,7 @@
-"""Triggers: when a schedule is due, as pure functions of what was last and of the clock.
+"""Fixed-delay and fixed-rate triggers.
 
-A trigger keeps nothing. It is given what it said last time (the `TriggerState`, with the tick that was taken then) and
-what the clocks say now, and answers with a `TriggerResult`: how many ticks have come due since, and when to ask again.
+Triggers are pure functions. Given the previous `TriggerState` and the current time, they return a `TriggerResult` with
+the due ticks and the time of the next poll.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from lifecycle._util._validation import is_number
 from ._errors import InvalidSchedule
 
 SHORTEST = 0.001
-"""Seconds: a shorter period is refused, it would be a hot loop."""
+"""The minimum period in seconds, which prevents a busy loop."""
 
 
 @attrs.frozen
 class Now:
-    """What the clocks say: Trio's, and the wall's as seconds since 1970."""
+    """The current Trio time and Unix time."""
 
     time: float
     wall: float
@@ -33,49 +33,49 @@ class Tick:
     """One instant at which a schedule was due."""
 
     number: int
-    """Counted from 0 at the beginning of its grid."""
+    """The tick's index, starting at 0."""
     time: float
-    """On Trio's clock, without jitter."""
+    """The due time on Trio's clock, without jitter."""
     anchor: float = 0.0
-    """The time of tick 0. Times are computed from here, never by adding up, so a grid does not drift."""
+    """The time of tick 0. Computing each tick from it avoids drift."""
     wall: float = 0.0
-    """The instant by the wall clock; for triggers that go by it."""
+    """The Unix time, for cron triggers."""
 
 
 @attrs.frozen
 class TriggerState:
-    """What a trigger needs to know of the past."""
+    """The history that a trigger needs to compute the next tick."""
 
     begun: Now
-    """When the schedule began, or when this trigger took over."""
+    """The time at which the schedule started or this trigger was installed."""
     tick: Tick | None = None
-    """The last tick that was taken."""
+    """The last consumed tick."""
     ended: float | None = None
-    """When a run last ended, on Trio's clock."""
+    """The end of the last run, on Trio's clock."""
 
 
 @attrs.frozen
 class TriggerResult:
-    """What a trigger says."""
+    """The result of polling a trigger."""
 
     due: int
-    """Ticks that have come due since the last look."""
+    """The number of ticks since the last poll."""
     tick: Tick | None
-    """The latest tick that has been taken now, to be handed in with the next look."""
+    """The latest consumed tick, to pass to the next poll."""
     expected: float
-    """When a run for that tick was to start, on Trio's clock, jitter included."""
+    """The intended start time for that tick, on Trio's clock and including jitter."""
     upcoming: float
-    """When the next run is to start; `inf` if that is not known, or never."""
+    """The start time of the next run, or `inf` if unknown or never."""
     wake: float
-    """When to look again; `inf`: not before a run has ended."""
+    """The time of the next poll, or `inf` to wait until a run finishes."""
 
 
 @attrs.frozen
 class FixedDelay:
-    """Due `initial_delay` seconds after the beginning, and then `period` seconds after each run has ended.
+    """A trigger that fires after `initial_delay` seconds, and then `period` seconds after each run finishes.
 
-    `jitter` adds up to so many seconds to each wait, drawn from the schedule's name and the number of the run, so that
-    it is the same each time. Raises `InvalidSchedule` for a period below a millisecond.
+    Each wait is extended by up to `jitter` seconds, derived deterministically from the schedule's name and the run
+    number. Raises `InvalidSchedule` for a period below one millisecond.
     """
 
     period: float
@@ -89,7 +89,7 @@ class FixedDelay:
         _check_times(self)
 
     def look(self, last: TriggerState, now: Now, name: str, active: int) -> TriggerResult:
-        """See `TriggerResult`. While a run is active nothing is due."""
+        """Return whether a tick is due, and when to poll again. No tick is due while a run is active."""
         number = 0 if last.tick is None else last.tick.number + 1
         start = last.begun.time + self.initial_delay if last.ended is None else last.ended + self.period
         start += offset(name, number, self.jitter)
@@ -100,17 +100,17 @@ class FixedDelay:
         return TriggerResult(1, Tick(number, start), start, math.inf, math.inf)
 
     def take_over(self, last: TriggerState, now: Now) -> TriggerState:
-        """What to go on from where this trigger replaces another: the end of the last run, or the beginning."""
+        """Return the state to use when this trigger replaces another. It counts from the last run, if any."""
         return attrs.evolve(last, tick=None)
 
 
 @attrs.frozen
 class FixedRate:
-    """Due on a grid: `initial_delay` seconds after the beginning and every `period` seconds from there, whatever the
-    runs take. A late start shifts nothing.
+    """A trigger that fires after `initial_delay` seconds and then every `period` seconds, without drift.
 
-    `jitter` lets each run start up to so many seconds (at most a period) after its tick, drawn from the schedule's name
-    and the number of the tick; the grid stays where it is. Raises `InvalidSchedule` for a period below a millisecond.
+    Slow or late runs do not shift later ticks. Each run is delayed by up to `jitter` seconds (at most `period`),
+    derived deterministically from the schedule's name and the tick number. Raises `InvalidSchedule` for a period below
+    one millisecond.
     """
 
     period: float
@@ -126,12 +126,12 @@ class FixedRate:
             raise InvalidSchedule(self.__class__.__name__, "jitter must not exceed period")
 
     def look(self, last: TriggerState, now: Now, name: str, active: int) -> TriggerResult:
-        """See `TriggerResult`."""
+        """Return the ticks that are due since `last`, and when to poll again."""
         tick = last.tick
         anchor, number = (last.begun.time + self.initial_delay, -1) if tick is None else (tick.anchor, tick.number)
         reached = max(number, self._reached(anchor, now.time))
         if reached > number and self._start(anchor, reached, name) > now.time:
-            reached -= 1  # its jitter is not over; that of the one before is, being a period at most
+            reached -= 1  # still in its jitter; the previous tick is due because jitter <= period
         upcoming = self._start(anchor, reached + 1, name)
         if reached == number:
             return TriggerResult(0, tick, upcoming, upcoming, upcoming)
@@ -139,7 +139,7 @@ class FixedRate:
         return TriggerResult(reached - number, taken, self._start(anchor, reached, name), upcoming, upcoming)
 
     def take_over(self, last: TriggerState, now: Now) -> TriggerState:
-        """What to go on from where this trigger replaces another: a period after the last tick, or now."""
+        """Return the state to use when this trigger replaces another: due a period after the last tick, or now."""
         if last.tick is None:
             first = last.begun.time + self.initial_delay
         else:
@@ -148,7 +148,7 @@ class FixedRate:
         return TriggerState(begun, None, last.ended)
 
     def _reached(self, anchor: float, now: float) -> int:
-        """The number of the last point of the grid that is not after `now`; below 0 before the first."""
+        """Return the index of the last tick at or before `now`, which is negative before the first tick."""
         number = math.floor((now - anchor) / self.period)
         while anchor + number * self.period > now:
             number -= 1
@@ -161,7 +161,7 @@ class FixedRate:
 
 
 def offset(name: str, number: int, jitter: float) -> float:
-    """From 0 to `jitter` seconds, the same for the same name and number, spread evenly over numbers and names."""
+    """Return a uniform, deterministic delay from 0 to `jitter` seconds for this name and tick number."""
     if not jitter:
         return 0.0
     digest = blake2b(f"{number}:{name}".encode("utf-8", "surrogatepass"), digest_size=8).digest()

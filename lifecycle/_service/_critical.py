@@ -1,4 +1,4 @@
-"""Critical failures: tasks without which a service is not whole, and the record of how the first of them was lost."""
+"""Critical tasks, their failure records and their monitors."""
 
 from __future__ import annotations
 
@@ -26,36 +26,36 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 CriticalKind = Literal["panicked", "exited_unexpectedly", "unrecoverable"]
-"""An exception left the task; a critical service returned before it was told to stop; recorded by hand."""
+"""The kind of failure: an unhandled exception, a service that returned early, or a manually recorded failure."""
 
 MAX_SUBSCRIBERS = 64
-"""How many receivers of notices one `CriticalFailures` keeps."""
+"""Maximum subscribers per `CriticalFailures`."""
 
 _log = logging.getLogger("tenure.lifecycle")
 
 
 @attrs.frozen
 class CriticalFailure:
-    """The first failure since the last one was taken."""
+    """A record of a critical task's failure."""
 
     task: str
     """The path of the task."""
     kind: CriticalKind
     exception: Exception | None
-    """What left the task; None for an early return."""
+    """The task's exception, or None if it returned early."""
     at: float
-    """When, on Trio's clock."""
+    """The time of the failure, on Trio's clock."""
     sequence: int
-    """Grows with each failure recorded; 1 is the first."""
+    """The sequence number of the failure, starting at 1."""
     occurrences: int = 1
-    """How many failures were recorded since, this one included. Only the first is kept."""
+    """The number of failures merged into this record, including the first."""
 
 
 @final
 class CriticalFailures:
-    """The failures of a set of critical tasks: the first that nobody has taken is kept, later ones are counted.
+    """A failure tracker for critical tasks. It retains the first unhandled failure and counts later ones.
 
-    A failure is here before anybody who waits for its task is woken.
+    A failure is recorded before the task's waiters wake.
     """
 
     __slots__ = ("_arrived", "_monitors", "_pending", "_sequence", "_subscribers", "_watched")
@@ -73,21 +73,21 @@ class CriticalFailures:
 
     @property
     def pending(self) -> CriticalFailure | None:
-        """The first failure that nobody has taken; None if there is none."""
+        """The first failure since the last `take`, or None."""
         return self._pending
 
     @property
     def occurrences(self) -> int:
-        """How many failures have come since the last one was taken."""
+        """The number of failures since the last `take`."""
         return 0 if self._pending is None else self._pending.occurrences
 
     @property
     def sequence(self) -> int:
-        """How many failures were ever recorded."""
+        """The total number of recorded failures."""
         return self._sequence
 
     def record(self, task: str, kind: CriticalKind = "unrecoverable", exception: Exception | None = None) -> None:
-        """Record a failure, by hand or by the end of a critical task. Sync; never raises and never waits."""
+        """Record a failure of the task at path `task`. Never blocks or raises."""
         self._sequence += 1
         failure = CriticalFailure(task, kind, exception, trio.current_time(), self._sequence)
         _log.error("critical task %s: %s", task, kind, exc_info=exception, extra=place(task))
@@ -102,13 +102,13 @@ class CriticalFailures:
             try:
                 subscriber.send_nowait(failure)
             except trio.WouldBlock:
-                pass  # a notice is lost, the record is not
+                pass  # only the notification is dropped; `pending` counts the failure
             except trio.BrokenResourceError:
                 del self._subscribers[subscriber]
                 subscriber.close()
 
     def take(self) -> CriticalFailure | None:
-        """Take the pending failure: the caller handles it, nobody else will get it. None if there is none."""
+        """Remove and return the pending failure, or None. The caller is responsible for handling it."""
         failure, self._pending = self._pending, None
         return failure
 
@@ -122,9 +122,11 @@ class CriticalFailures:
         return self._pending
 
     def subscribe(self, capacity: int) -> trio.MemoryReceiveChannel[CriticalFailure]:
-        """A channel that gets each failure as it is recorded. When `capacity` of them wait there, further notices are
-        dropped: `pending` is what counts. Close it to end it. Raises `ContractViolation` for a capacity under 1 and
-        `SubscribersExhausted` beyond 64 open channels."""
+        """Return a channel that receives each failure. Close it to unsubscribe.
+
+        Notifications are dropped while `capacity` are buffered; `pending` is authoritative. Raises `ContractViolation`
+        if `capacity` is below 1, and `SubscribersExhausted` beyond 64 subscribers.
+        """
         if capacity < 1:
             raise ContractViolation(f"Subscription capacity must be at least 1 (got {capacity})")
         for subscriber in tuple(self._subscribers):
@@ -172,7 +174,7 @@ class CriticalFailures:
             while True:
                 await self.wait()
                 if group.stop_requested:
-                    return  # what is pending stays so
+                    return  # leave the failure pending
                 failure = self.take()
                 if failure is not None:
                     callback(failure)
@@ -190,8 +192,10 @@ class CriticalFailures:
 
 @final
 class _Monitor(TaskHandle[None]):
-    """Cancelled by the stop of its group. Nothing is lost by that: it takes and handles a failure without a checkpoint
-    in between."""
+    """A monitor task, cancelled when its group stops.
+
+    No failure is lost, because there is no checkpoint between taking one and handling it.
+    """
 
     __slots__ = ("_settle",)
 
@@ -199,7 +203,7 @@ class _Monitor(TaskHandle[None]):
         super().__init__(name, group, "service")
         self._settle = settle
         if group.stop_requested:
-            self._scope.cancel()  # told already, with the gate left open
+            self._scope.cancel()  # spawned after group.cancel()
 
     def request_stop(self, mode: StopMode) -> None:
         self._scope.cancel()
@@ -223,8 +227,10 @@ def spawn_critical(
     name: str | None = None,
     kind: TaskKind = "worker",
 ) -> TaskHandle[T]:
-    """Start a task that must not fail: an exception that leaves it is recorded in `failures`. A return is fine, and so
-    is being cancelled or aborted. Sync; raises when the gate is closed, `MonitorMisplaced` in a monitor's group."""
+    """Start a task whose unhandled exception is recorded in `failures`. Returning or being cancelled is not a failure.
+
+    Raises `MonitorMisplaced` if `group` has a monitor, and `GroupClosed` or `GroupPoisoned` if it is closed.
+    """
     return failures.watch(group, name or name_of(fn), kind, fn, args, service=False)
 
 
@@ -236,8 +242,10 @@ def spawn_critical_service(
     *args: *Ts,
     name: str | None = None,
 ) -> TaskHandle[T]:
-    """Start a service that must not end by itself: an exception, and a return before the group was told to stop, are
-    recorded in `failures`. Such a return counts as failed in the group's outcomes. Sync, raises like `spawn_critical`.
+    """Start a service task that must run until its group stops.
+
+    An exception or an early return is recorded in `failures`, and an early return counts as `failed` in the group's
+    outcomes. Raises the same errors as `spawn_critical`.
     """
     return failures.watch(group, name or name_of(fn), "service", fn, args, service=True)
 
@@ -249,9 +257,9 @@ def spawn_monitor(
     *,
     name: str = "critical-monitor",
 ) -> TaskHandle[None]:
-    """Start a task that takes each pending failure and calls `callback(failure)`; several share the work.
+    """Start a task that takes each pending failure and calls `callback(failure)`. Each goes to only one monitor.
 
-    It needs a group of its own, outside of those it watches (`MonitorMisplaced`): a failed task poisons its group. It
-    ends when that group is told to stop, and what is pending then stays. What the callback raises poisons it.
+    Raises `MonitorMisplaced` if `group` contains the critical tasks, because their failure would poison it. The monitor
+    exits when its group stops, leaving any failure pending. An exception from `callback` poisons the monitor's group.
     """
     return failures.monitor(group, name, callback)

@@ -6,9 +6,9 @@ from lifecycle._errors import ContractViolation, OperationalError
 
 
 class TransitionRefused(OperationalError):
-    """A service cannot go where it was sent from the state that it is in. `state` is that state, `call` what was asked.
+    """The method `call` is not allowed in the service's current `state`, and changed nothing.
 
-    Nothing has changed. A correct program meets this when a shutdown overtakes it.
+    A correct program can get this error when it races with a shutdown.
     """
 
     def __init__(self, state: str, call: str) -> None:
@@ -24,7 +24,7 @@ class TransitionRefused(OperationalError):
 
 
 class ServiceStarted(ContractViolation):
-    """`start` was called a second time, or while a first call was under way. `component` is the path it runs at."""
+    """`ServiceLifecycle.start` was called twice. `component` is the path used by the first call."""
 
     def __init__(self, component: str) -> None:
         super().__init__(component)
@@ -48,7 +48,7 @@ class ServiceObserverRefused(ContractViolation):
 
 
 class DependenciesExhausted(OperationalError):
-    """More dependencies of a service are degraded than it keeps by name. `limit` is how many that is."""
+    """A service already tracks the maximum of `limit` degraded dependencies."""
 
     def __init__(self, limit: int) -> None:
         super().__init__(limit)
@@ -59,7 +59,7 @@ class DependenciesExhausted(OperationalError):
 
 
 class MonitorMisplaced(ContractViolation):
-    """A monitor would stand in a group whose critical tasks it watches. `group` is the path of that group."""
+    """A monitor and its critical tasks were placed in the same task group, `group`."""
 
     def __init__(self, group: str) -> None:
         super().__init__(group)
@@ -73,7 +73,7 @@ class MonitorMisplaced(ContractViolation):
 
 
 class SubscribersExhausted(OperationalError):
-    """More receivers want notices of critical failures than are kept. `limit` is how many that is."""
+    """A `CriticalFailures` already has the maximum of `limit` subscribers."""
 
     def __init__(self, limit: int) -> None:
         super().__init__(limit)

@@ -1,4 +1,4 @@
-"""The lifecycle of a service: whether it is ready, whether it is live, and the one request to shut it down."""
+"""Service health (readiness and liveness) and shutdown requests."""
 
 from __future__ import annotations
 
@@ -33,36 +33,37 @@ if TYPE_CHECKING:
     from ._tasks import ServiceServer
 
 RecoveryPolicy = Literal["revoke_readiness", "fail", "fail_and_shutdown"]
-"""What a critical failure does to its service: it is not ready; it has failed; it has failed and all is to end."""
+"""The response to a critical failure: become unready, also mark the service failed, or also shut down."""
 
 CRITICAL = "critical"
-"""The dependency that a critical failure degrades. Restore it when the service is whole again."""
+"""The dependency that a critical failure degrades. Restore it after recovery."""
 
 _log = logging.getLogger("tenure.lifecycle")
 
 
 @attrs.frozen
 class ShutdownRequest:
-    """The first request to shut down, frozen. All who ask later get this same object."""
+    """The first shutdown request. Later requests return the same object."""
 
     reason: str
-    """Why: "pre_stop" for a drain asked by a probe, "signal", "internal", or whatever the caller gave."""
+    """The reason: "pre_stop" for a drain through the probe server, "signal", "internal", or a custom string."""
     at: float
-    """When it came, on Trio's clock."""
+    """The time of the request, on Trio's clock."""
     end: float
-    """The end of everything, on Trio's clock, as fixed then. The runtime's deadline may have moved earlier since."""
+    """The deadline at the time of the request, on Trio's clock. The runtime's deadline can move earlier."""
 
     def remaining(self, now: float) -> float:
-        """Seconds from `now` until the end; 0.0 once it has passed."""
+        """Return the seconds from `now` until `end`, at least 0."""
         return max(0.0, self.end - now)
 
 
 @final
 class ServiceLifecycle:
-    """Where one service is between its start and its end. Make it and use it in the runtime's own thread.
+    """The state machine behind a service's readiness and liveness checks.
 
-    Readiness says whether work may be sent here, liveness whether the process is worth keeping: a service that drains
-    is not ready and is live. Every change is sync, and is complete when the call returns.
+    Readiness says whether the service should receive traffic; liveness says whether it should be left running. A
+    draining service is live but not ready. Transitions are synchronous. Create and use this object only in the Trio
+    thread.
     """
 
     def __init__(
@@ -82,66 +83,64 @@ class ServiceLifecycle:
     def __repr__(self) -> str:
         return f"<ServiceLifecycle {self.state}>"
 
-    # -- what it is
+    # -- inspection
 
     @property
     def state(self) -> ServiceState:
-        """Where the service is."""
+        """The current state."""
         return self._states.state
 
     @property
     def is_ready(self) -> bool:
-        """Whether work may be sent here: marked ready, not in maintenance, no dependency degraded, and nothing wrong
-        in the runtime."""
+        """Whether the state is `ready`, no dependency is degraded, and the runtime is ready."""
         return self._states.is_ready and (self._runtime is None or self._runtime.ready)
 
     @property
     def is_live(self) -> bool:
-        """Whether the service is worth leaving alone: it has neither stopped nor failed, and its last progress is
-        not older than `ServiceSettings.stale_after`. A service that drains is live."""
+        """Whether the service has not stopped or failed, and made progress within `ServiceSettings.stale_after`."""
         return self._states.is_live(self._clock())
 
     @property
     def degraded(self) -> tuple[str, ...]:
-        """The names of the dependencies that do not serve now."""
+        """The names of the degraded dependencies."""
         return self._states.degraded
 
     @property
     def failure(self) -> str | None:
-        """What the failure was declared with; None unless the state is `failed`."""
+        """The reason passed to `mark_failed`, or None unless the state is `failed`."""
         return self._states.failure
 
     @property
     def shutdown_request(self) -> ShutdownRequest | None:
-        """The frozen request; None until there is one."""
+        """The first shutdown request, or None."""
         return self._request
 
     @property
     def entered(self) -> Mapping[ServiceState, int]:
-        """How often each state has been entered, those never entered absent."""
+        """The number of transitions into each state. States never entered are omitted."""
         return MappingProxyType(self._states.counts)
 
     def observe(self, observer: Callable[[ServiceTransition], object]) -> None:
-        """Call `observer(transition)` after each transition, in order, when it is complete.
+        """Call `observer(transition)` after each transition, in order.
 
-        Once only, and while the state is `starting`: raises `ServiceObserverRefused`. The observer may call back; what
-        that changes is told after it returns. What it raises is logged and changes nothing.
+        The observer may cause further transitions, which are delivered after it returns. Its exceptions are logged.
+        Raises `ServiceObserverRefused` if there is already an observer or the state is not `starting`.
         """
         if self._observer is not None or self.state != "starting":
             raise ServiceObserverRefused(self.state, self._observer is not None)
         self._observer = observer
 
-    # -- the start
+    # -- startup
 
     async def start(self, context: ServiceContext, *servers: ServiceServer) -> None:
-        """Run the heartbeat and the servers in a component of `context`, and follow its runtime's shutdown.
+        """Start the heartbeat and `servers` in a child of `context`, and follow the runtime's shutdown.
 
-        Servers are bound first. When one of them raises, or the call is cancelled, nothing is left: no task, no port,
-        state and gate as before, and `start` may be called again. After it went well, it raises `ServiceStarted`. Also
-        raises `GroupClosed` or `GroupPoisoned`, and `TransitionRefused` once a shutdown was requested.
+        Servers are bound first. On failure or cancellation, all tasks and ports are released and the call can be
+        retried. Raises `ServiceStarted` on a second start, `TransitionRefused` after a shutdown request, and
+        `GroupClosed` or `GroupPoisoned` if `context` is closed.
 
-        In a shutdown they go on answering until everything else in `context` has ended (then the state is `stopped`)
-        or the work deadline comes. A server that fails fails the service, and poisons the component.
+        During shutdown, the servers run until the work deadline, or until all other tasks under `context` finish and
+        the state becomes `stopped`. A server failure marks the service failed and poisons the child component.
         """
         if self._component is not None:
             raise ServiceStarted(self._component)
@@ -161,44 +160,51 @@ class ServiceLifecycle:
         self.record_progress()
 
     def _follow(self, deadline: ShutdownDeadline, stopped: bool = False) -> None:
-        """Somebody has shut down the runtime, or the component that this runs in."""
+        """Record a shutdown that was requested on the runtime or the enclosing component."""
         if self._request is None and (stopped or deadline.frozen):
             self._freeze(deadline.reason or "stopped", deadline.end)
 
     # -- transitions
 
     def mark_ready(self) -> bool:
-        """Work may be sent here from now on; True if that is new. Never after a shutdown was requested:
-        `TransitionRefused`."""
+        """Finish startup and return whether the state changed. Raises `TransitionRefused` after a shutdown request."""
         return self._step("mark_ready")
 
     def begin_maintenance(self) -> bool:
-        """Take no work for a while; True if that is new. Only from `ready`: `TransitionRefused`."""
+        """Enter `maintenance` and return whether the state changed.
+
+        Raises `TransitionRefused` unless `ready` or already in maintenance.
+        """
         return self._step("begin_maintenance")
 
     def end_maintenance(self) -> bool:
-        """Be ready again; True if that is new. Raises `TransitionRefused` once a shutdown was requested."""
+        """Leave `maintenance` and return whether the state changed.
+
+        Raises `TransitionRefused` after a shutdown request.
+        """
         return self._step("end_maintenance")
 
     def mark_stopped(self) -> bool:
-        """The service has ended; True if that is new. A service that has failed stays failed."""
+        """Enter `stopped` and return whether the state changed. A failed service stays failed."""
         return self._step("mark_stopped")
 
     def mark_failed(self, why: str = "") -> bool:
-        """The service has failed for good; True if that is new. One that has stopped stays stopped."""
+        """Enter `failed` permanently and return whether the state changed. A stopped service stays stopped."""
         return self._step("mark_failed", why)
 
     def record_progress(self) -> None:
-        """Something has moved. The heartbeat calls it each second."""
+        """Reset the liveness timer. The heartbeat calls this every second."""
         self._states.record_progress(self._clock())
 
     def degrade(self, dependency: str) -> bool:
-        """A dependency does not serve, so the service is not ready; True if that is new. Raises
-        `DependenciesExhausted` beyond 64 names."""
+        """Mark `dependency` as unavailable, which fails readiness. Return False if it already was.
+
+        Raises `DependenciesExhausted` beyond 64 names.
+        """
         return self._states.degrade(dependency)
 
     def restore(self, dependency: str) -> bool:
-        """A dependency serves again; True if that is new."""
+        """Mark `dependency` as available. Return False if it was not degraded."""
         return self._states.restore(dependency)
 
     def _step(self, call: ServiceCall, why: str = "") -> bool:
@@ -212,7 +218,7 @@ class ServiceLifecycle:
         return True
 
     def _tell(self) -> None:
-        """Deliver in order, one at a time, never from the middle of a change."""
+        """Deliver transitions to the observer in order, without reentrancy."""
         if self._held:
             return
         self._held = True
@@ -227,14 +233,14 @@ class ServiceLifecycle:
         finally:
             self._held = False
 
-    # -- the shutdown
+    # -- shutdown
 
     def request_shutdown(self, reason: str = "requested", within: float | None = None) -> ShutdownRequest:
-        """Drain the service, and shut down the runtime that it was started in.
+        """Drain the service and shut down its runtime.
 
-        Sync. The first request, made here or to the runtime, is frozen with its reason and its end: a later one gets
-        the same object and changes nothing. A service that has stopped or failed stays so, and has a request all the
-        same. The time is `within`, else the settings', else the runtime's `shutdown_within`.
+        The timeout is `within` seconds, or `shutdown_within` from the service's settings or else the runtime's. The
+        first request, here or on the runtime, fixes the reason and deadline; later calls only return it. A stopped or
+        failed service keeps its state but still records the request.
         """
         if self._request is None:
             if within is None:
@@ -268,17 +274,17 @@ class ServiceLifecycle:
         self._step("request_shutdown", reason)
 
     async def wait_for_shutdown(self) -> ShutdownRequest:
-        """Wait for the request to shut down, at most until it is there already. A checkpoint."""
+        """Wait for a shutdown request and return it. This is a checkpoint."""
         await self._requested.wait()
         assert self._request is not None
         return self._request
 
     async def wait_for_shutdown_signal(self) -> ShutdownRequest:
-        """Wait for SIGINT, SIGTERM or another request to shut down, and return the request; at once if there is one.
+        """Wait for SIGINT, SIGTERM or any other shutdown request, and return the request.
 
-        A runtime that takes signals goes on doing so, and a second one ends everything at once. Otherwise signals
-        are taken over for the time of this call, and the first is a request with reason "signal". Raises
-        `SignalsUnavailable` where they cannot be; never makes one up. A checkpoint; cancelling ends only the wait.
+        If the runtime handles signals, it continues to, and a second signal forces shutdown. Otherwise handlers are
+        installed for the duration of this call, and the first signal requests a shutdown with reason "signal". Raises
+        `SignalsUnavailable` outside the main thread. This is a checkpoint; cancellation affects only the wait.
         """
         taken = self._runtime is not None and self._runtime.config.signals
         if taken or self._request is not None:
@@ -303,8 +309,10 @@ class ServiceLifecycle:
     # -- critical failures
 
     def recovery(self, policy: RecoveryPolicy) -> Callable[[CriticalFailure], None]:
-        """The function for `spawn_monitor` that carries out `policy`. Each degrades the dependency "critical" first;
-        "fail_and_shutdown" requests the shutdown with reason "internal"."""
+        """Return a `spawn_monitor` callback that applies `policy`.
+
+        Every policy degrades the dependency "critical". "fail_and_shutdown" uses the shutdown reason "internal".
+        """
 
         def recover(failure: CriticalFailure) -> None:
             self._states.degrade_always(CRITICAL)

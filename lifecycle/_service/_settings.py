@@ -1,4 +1,4 @@
-"""What a service lifecycle is told, by hand or by the environment."""
+"""Service lifecycle settings and their environment variables."""
 
 from __future__ import annotations
 
@@ -15,14 +15,16 @@ MIN_SHUTDOWN, MAX_SHUTDOWN = 1.0, 300.0
 
 @attrs.frozen
 class ServiceSettings:
-    """Limits of a `ServiceLifecycle`. Raises `ConfigInvalid` with every mistake at once."""
+    """The timeouts of a `ServiceLifecycle`. Raises `ConfigInvalid`, listing every problem."""
 
     stale_after: float = 30.0
-    """Seconds without progress after which the service is not live; 2 to 300. The heartbeat records progress each
-    second, so what makes it stale is a loop that does not turn."""
+    """Seconds without progress before liveness fails, from 2 to 300.
+
+    The heartbeat records progress every second, so this detects a blocked event loop.
+    """
 
     shutdown_within: float | None = None
-    """Seconds that a shutdown requested here gets, 1 to 300; None: the runtime's `shutdown_within`."""
+    """The timeout for shutdowns requested through the service, from 1 to 300 seconds. Defaults to the runtime's."""
 
     def __attrs_post_init__(self) -> None:
         mistakes = tuple(_mistakes(self))
@@ -31,8 +33,11 @@ class ServiceSettings:
 
     @classmethod
     def from_environment(cls, environ: Mapping[str, str]) -> ServiceSettings:
-        """Read TENURE_LIVENESS_STALE_SECONDS and TENURE_SHUTDOWN_TIMEOUT_SECONDS from `environ`, the defaults where
-        they are absent or blank. Pure; raises `ConfigInvalid`, whose text names the variables and not their values."""
+        """Read TENURE_LIVENESS_STALE_SECONDS and TENURE_SHUTDOWN_TIMEOUT_SECONDS from `environ`.
+
+        Missing or blank variables use the defaults. Raises `ConfigInvalid`, which names the variables but not their
+        values.
+        """
         mistakes: list[str] = []
         stale = _seconds(environ, "TENURE_LIVENESS_STALE_SECONDS", MIN_STALE, MAX_STALE, mistakes)
         within = _seconds(environ, "TENURE_SHUTDOWN_TIMEOUT_SECONDS", MIN_SHUTDOWN, MAX_SHUTDOWN, mistakes)

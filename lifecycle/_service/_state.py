@@ -1,6 +1,8 @@
-"""The states of a service and the ways between them. Knows no task and no clock: the time is passed in.
+"""The sans-I/O service state machine.
 
-starting -> ready <-> maintenance -> draining -> stopped, or failed from any of them but stopped
+    starting -> ready <-> maintenance -> draining -> stopped
+
+Every state except `stopped` can also move to `failed`.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ import attrs
 from ._errors import DependenciesExhausted, TransitionRefused
 
 ServiceState = Literal["starting", "ready", "maintenance", "draining", "stopped", "failed"]
-"""Where a service is on its way. `stopped` and `failed` are ends: whichever comes first stays."""
+"""The state of a service. `stopped` and `failed` are terminal."""
 
 ServiceCall = Literal[
     "mark_ready", "begin_maintenance", "end_maintenance", "request_shutdown", "mark_stopped", "mark_failed"
@@ -21,9 +23,9 @@ ServiceCall = Literal[
 SERVICE_STATES: tuple[ServiceState, ...] = ("starting", "ready", "maintenance", "draining", "stopped", "failed")
 
 MAX_DEGRADED = 64
-"""How many degraded dependencies a service keeps by name."""
+"""Maximum degraded dependencies per service."""
 
-# The state that a call leads to. The state itself: nothing to do. None: refused.
+# Maps a call and the current state to the next state. A missing entry rejects the call.
 _TABLE: dict[ServiceCall, dict[ServiceState, ServiceState]] = {
     "mark_ready": {"starting": "ready", "ready": "ready", "maintenance": "maintenance"},
     "begin_maintenance": {"ready": "maintenance", "maintenance": "maintenance"},
@@ -45,19 +47,19 @@ _TABLE: dict[ServiceCall, dict[ServiceState, ServiceState]] = {
 
 @attrs.frozen
 class ServiceTransition:
-    """One step of a service, as its observer sees it: the `next` of each is the `previous` of the one after it."""
+    """A state change. Observers see every one, so each `previous` equals the preceding `next`."""
 
     previous: ServiceState
     next: ServiceState
     at: float
-    """When, on Trio's clock."""
+    """The time of the transition, on Trio's clock."""
     why: str = ""
-    """The reason of a shutdown, or what a failure was declared with."""
+    """The reason for a shutdown or failure."""
 
 
 @final
 class ServiceStates:
-    """Where one service is, when it last made progress, and which of its dependencies are degraded."""
+    """A service's state, last progress time and degraded dependencies."""
 
     __slots__ = ("_degraded", "counts", "failure", "progress_at", "stale_after", "state")
 
@@ -70,7 +72,7 @@ class ServiceStates:
         self._degraded: dict[str, None] = {}
 
     def apply(self, call: ServiceCall, now: float, why: str = "") -> ServiceTransition | None:
-        """Take one step; None if there was none to take. Raises `TransitionRefused`, with nothing changed."""
+        """Apply `call` and return the transition, or None if the state is unchanged. Raises `TransitionRefused`."""
         previous = self.state
         following = _TABLE[call].get(previous)
         if following is None:
@@ -85,30 +87,26 @@ class ServiceStates:
         return ServiceTransition(previous, following, now, why)
 
     def check_startable(self) -> None:
-        """Raise `TransitionRefused` if there is nothing left to start for."""
+        """Raise `TransitionRefused` if the service is draining, stopped or failed."""
         if self.state not in ("starting", "ready", "maintenance"):
             raise TransitionRefused(self.state, "start")
 
     @property
     def terminal(self) -> bool:
-        """Whether this is an end."""
         return self.state in ("stopped", "failed")
 
     # -- liveness
 
     def record_progress(self, now: float) -> None:
-        """Something has moved."""
         self.progress_at = max(self.progress_at, now)
 
     def is_live(self, now: float) -> bool:
-        """Whether the service is worth leaving alone: no end is reached, and progress is not stale."""
         return not self.terminal and now - self.progress_at <= self.stale_after
 
     # -- readiness
 
     @property
     def is_ready(self) -> bool:
-        """Whether work may be sent here."""
         return self.state == "ready" and not self._degraded
 
     @property
@@ -117,7 +115,10 @@ class ServiceStates:
         return tuple(self._degraded)
 
     def degrade(self, dependency: str) -> bool:
-        """A dependency does not serve; True if it did before. Raises `DependenciesExhausted`."""
+        """Mark `dependency` as unavailable, which fails readiness. Return False if it already was.
+
+        Raises `DependenciesExhausted` beyond 64 names.
+        """
         if dependency in self._degraded:
             return False
         if len(self._degraded) >= MAX_DEGRADED:
@@ -126,11 +127,11 @@ class ServiceStates:
         return True
 
     def degrade_always(self, dependency: str) -> None:
-        """`degrade` for the one name that has a place of its own, whatever the others take."""
+        """Degrade a built-in dependency, bypassing the limit."""
         self._degraded[dependency] = None
 
     def restore(self, dependency: str) -> bool:
-        """A dependency serves again; True if it did not before."""
+        """Mark `dependency` as available. Return False if it was not degraded."""
         if dependency not in self._degraded:
             return False
         del self._degraded[dependency]

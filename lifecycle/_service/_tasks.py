@@ -1,4 +1,4 @@
-"""The tasks of a service lifecycle: its heartbeat and its servers, which go on in a drain until the rest is over."""
+"""The heartbeat and server tasks of a service, which keep running until all other tasks have drained."""
 
 from __future__ import annotations
 
@@ -20,23 +20,22 @@ if TYPE_CHECKING:
 
 COMPONENT = "service-lifecycle"
 HEARTBEAT_EVERY = 1.0
-"""Seconds between two records of progress."""
+"""Seconds between heartbeats."""
 
 STALL = 1.0
-"""Seconds that a heartbeat may be late before the log says so."""
+"""Log a warning when a heartbeat is this many seconds late."""
 
 ROLL_BACK_WITHIN = 5.0
-"""Seconds that a start which failed waits for its tasks at most."""
+"""The timeout for rolling back a failed start, in seconds."""
 
 LEAST_PAUSE, MOST_PAUSE = 0.001, 0.05
-"""Seconds between two looks, while draining, at whether the rest is over."""
+"""Bounds of the polling interval while other tasks drain, in seconds."""
 
 _log = logging.getLogger("tenure.lifecycle")
 
 
 class ServiceServer(Protocol):
-    """Something that answers for a service while it lives, such as a probe server. It is given to
-    `ServiceLifecycle.start`, which binds it before any task runs."""
+    """A server, such as a probe server, that `ServiceLifecycle.start` binds and then runs through shutdown."""
 
     @property
     def name(self) -> str:
@@ -44,22 +43,24 @@ class ServiceServer(Protocol):
         ...
 
     async def bind(self) -> None:
-        """Take what may be refused: the port, the files. Raises, and is then given `close`; may be called again."""
+        """Acquire ports or files. If this raises, `close` is called, and `bind` may be retried."""
         ...
 
     async def serve(self) -> None:
-        """Answer until `close`, then finish the answers in hand and return; at once if `close` came first. Cancelling
-        it ends it at once. However it ends, nothing of it is left open."""
+        """Serve until `close`, then finish the requests in flight. Return immediately if already closed.
+
+        Cancellation stops the server immediately. It must release its resources however it exits.
+        """
         ...
 
     def close(self) -> None:
-        """Stop taking requests and let go of what `bind` took. Sync; may be called at any time and repeatedly."""
+        """Stop accepting requests and release what `bind` acquired. Must be idempotent and safe at any time."""
         ...
 
 
 @final
 class _ServingTask(TaskHandle[None]):
-    """A task that a drain does not wait for: it ends when everything else has."""
+    """A heartbeat or server task, which exits after all other tasks have drained."""
 
     __slots__ = ("_at_end",)
 
@@ -68,7 +69,7 @@ class _ServingTask(TaskHandle[None]):
         self._at_end = at_end
 
     def settled(self, outcome: Outcome) -> Outcome:
-        # Also for a task that was cancelled before its first step: a server that never served has a port to give back.
+        # This runs even if the task was cancelled before it started, so a bound port is always released.
         self._at_end()
         return outcome
 
@@ -85,7 +86,7 @@ class ServiceTasks:
         rest_over: Callable[[], object],
         failed: Callable[[str], object],
     ) -> None:
-        """Raises `GroupClosed` or `GroupPoisoned` if `context` takes no component."""
+        """Create the component. Raises `GroupClosed` or `GroupPoisoned` if `context` is closed."""
         self.context: ServiceContext = context.try_component(COMPONENT)
         self._above = context.group
         self._servers = servers
@@ -95,8 +96,10 @@ class ServiceTasks:
         self._rest_is_over = trio.Event()
 
     async def start(self, at_end: Callable[[], object]) -> None:
-        """Bind every server, then start all tasks in one step. Whatever goes wrong, also a cancellation, leaves
-        nothing: no task, no component, no port. `at_end` is called once if it went well, when the heartbeat ends."""
+        """Bind every server, then start all tasks without yielding.
+
+        Failure or cancellation rolls everything back. On success, `at_end` is called once when the heartbeat exits.
+        """
         group = self.context.group
         try:
             await trio.lowlevel.checkpoint()
@@ -110,7 +113,7 @@ class ServiceTasks:
                 server.close()
             group.close("kill")
             with trio.move_on_after(ROLL_BACK_WITHIN, shield=True):
-                await group.wait_over()  # what was cancelled before its first step ends in a turn or two
+                await group.wait_over()  # quick, because these tasks never started
             raise
 
     # -- the tasks
@@ -134,7 +137,7 @@ class ServiceTasks:
         self._rest_is_over.set()
 
     def _alone(self) -> bool:
-        """Whether of everything under the component that was given to `start` only such tasks as these still run."""
+        """Return whether only heartbeat and server tasks remain under the parent component."""
         for group in self._above.walk():
             if group.task_count and any(not isinstance(record, _ServingTask) for record in group.records()):
                 return False

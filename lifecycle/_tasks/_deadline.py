@@ -1,4 +1,4 @@
-"""The shutdown deadline: fixed once, then it only moves earlier."""
+"""The shutdown deadline, which can only move earlier."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ from math import inf, isnan
 from lifecycle._errors import ContractViolation
 
 RESERVE_MOST = 1.0
-"""Seconds kept for clean-up between the work deadline and the end, at most."""
+"""Maximum seconds reserved for cleanup after the work deadline."""
 
 RESERVE_SHARE = 0.1
-"""Share of the time given that is kept for clean-up, at most."""
+"""Maximum fraction of the shutdown timeout reserved for cleanup."""
 
 _log = logging.getLogger("tenure.lifecycle")
 
 
 def reserve(within: float) -> float:
-    """Seconds of `within` that belong to clean-up: 10 % of it, and never more than one second."""
+    """Return the seconds of `within` reserved for cleanup: 10%, up to one second."""
     return min(RESERVE_MOST, RESERVE_SHARE * max(0.0, within))
 
 
 class ShutdownDeadline:
-    """When work ends (`work`) and when everything ends, clean-up included (`end`).
+    """The two deadlines of a graceful shutdown: `work` cancels tasks, and `end` cancels cleanup.
 
-    Both are times on Trio's clock and infinite until the first `freeze`. Whatever is called later, each of them only
-    moves earlier and `work <= end` holds. The object reads no clock: callers pass the current time as `now`.
+    Both are on Trio's clock and start at infinity. They can only move earlier, and `work <= end` always holds. Callers
+    pass the current time as `now`.
     """
 
     __slots__ = ("_end", "_killed", "_next", "_reason", "_subscribers", "_work")
@@ -41,40 +41,40 @@ class ShutdownDeadline:
 
     @property
     def end(self) -> float:
-        """The end of everything; infinite until fixed."""
+        """The final deadline, including cleanup. Infinite until set."""
         return self._end
 
     @property
     def work(self) -> float:
-        """The time at which what still works is cancelled; infinite until fixed."""
+        """The time at which remaining tasks are cancelled. Infinite until set."""
         return self._work
 
     @property
     def reason(self) -> str | None:
-        """Why the first `freeze` was called; None until then, and never another afterwards."""
+        """The reason passed to the first `freeze`, or None."""
         return self._reason
 
     @property
     def frozen(self) -> bool:
-        """True once a reason is fixed."""
+        """Whether `freeze` has been called."""
         return self._reason is not None
 
     def remaining(self, now: float) -> float:
-        """Seconds until the end, 0.0 once it has passed, infinite until it is fixed."""
+        """Return the seconds from `now` until `end`, at least 0. Infinite until set."""
         return max(0.0, self._end - now)
 
     def is_past_work(self, now: float) -> bool:
-        """Whether the time for work has run out. Work that a `kill` cut short was cancelled, it did not time out."""
+        """Return whether work has timed out. A `kill` does not count as a timeout."""
         return now >= self._end or (now >= self._work and not self._killed)
 
     def is_past_end(self, now: float) -> bool:
-        """Whether the end has come."""
+        """Return whether the final deadline has passed."""
         return now >= self._end
 
     def freeze(self, now: float, within: float, reason: str) -> bool:
-        """Fix the reason and an end `within` seconds from `now`; True if this call fixed the reason.
+        """Set the reason and a final deadline `within` seconds from `now`. Return True on the first call.
 
-        A later call keeps the first reason and may only move the deadline earlier. A negative `within` counts as 0.
+        Later calls keep the first reason and can only move the deadline earlier. A negative `within` counts as 0.
         """
         end = now + max(0.0, within)
         _refuse_nan(now, within, end)
@@ -85,35 +85,35 @@ class ShutdownDeadline:
         return first
 
     def tighten(self, work: float, end: float) -> bool:
-        """Move both earlier, each to the given time if that is earlier than its own; True if something moved.
+        """Move each deadline to the given time if that is earlier. Return whether either moved.
 
-        Fixes no reason: a part of the tree may have a bound before anybody has asked it to stop.
+        This sets no reason, so a subtree can have a deadline before it is asked to stop.
         """
         _refuse_nan(work, end)
         return self._move(work, end)
 
     def follow(self, other: ShutdownDeadline) -> bool:
-        """Be no later than `other` is now; work that this cuts short was killed if it was killed there."""
+        """Tighten to the current deadlines of `other`, inheriting a `kill`. Return whether either moved."""
         if other._killed and other._work < self._work:
             self._killed = True
         return self._move(other._work, other._end)
 
     def kill(self, now: float) -> bool:
-        """End work at `now`: what is in hand is cancelled and clean-up keeps its time. True if something moved."""
+        """Move the work deadline to `now`, leaving the time for cleanup. Return whether it moved."""
         _refuse_nan(now)
         if now < self._work:
             self._killed = True
         return self._move(now, inf)
 
     def expire(self, now: float) -> bool:
-        """End everything at `now`, clean-up included. True if something moved."""
+        """Move both deadlines to `now`. Return whether either moved."""
         _refuse_nan(now)
         return self._move(now, now)
 
     def subscribe(self, callback: Callable[[], object]) -> Callable[[], None]:
-        """Call `callback` after each move, with both values in place; returns the function that ends this.
+        """Call `callback` after each change, and return an unsubscribe function.
 
-        Callbacks run in the order of subscription inside the call that moved the deadline. Their exceptions are logged.
+        Callbacks run synchronously, in subscription order, after both times are updated. Their exceptions are logged.
         """
         token = self._next
         self._next += 1

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @contextmanager
 def scope_until(deadline: ShutdownDeadline, limit: Callable[[], float]) -> Generator[trio.CancelScope, None, None]:
-    """A scope whose deadline is `limit()`, looked up again each time that `deadline` moves."""
+    """Open a cancel scope whose deadline is `limit()`, reevaluated whenever `deadline` moves."""
     with trio.CancelScope(deadline=limit()) as scope:
 
         def move() -> None:

@@ -1,12 +1,10 @@
-"""A task group: a nursery with a gate, a registry and exact accounting.
+"""Task groups: nurseries with admission control and outcome accounting.
 
-The group decides who may start (the gate), knows who runs (the registry) and counts how each ended (the outcomes).
-Trio's nursery below it only carries the tasks. It is made at the first spawn, by a companion task in the parent's
-nursery, so a group that never spawns costs no nursery, and no nursery is ever entered in somebody else's frame.
+A group's nursery is opened on the first spawn by a host task in the parent's nursery. An unused group therefore costs
+no nursery, and no nursery is entered in the caller's frame.
 
-Trio nests nurseries by recursion and fails at a few hundred levels. Real nesting therefore ends at
-`REAL_LEVELS`; deeper groups put their tasks into the nursery of their ancestor at that level, each under a scope of
-its own. Everything that walks the tree here is iterative.
+Trio recurses through nested nurseries and fails at a few hundred levels. Groups deeper than `MAX_NURSERY_DEPTH` share
+their ancestor's nursery and use separate cancel scopes. All tree traversal here is iterative.
 """
 
 from __future__ import annotations
@@ -45,14 +43,18 @@ REAL_LEVELS = 100
 """Groups nested deeper than this share the nursery of their ancestor at this level."""
 
 LAST_TURNS = 512
-"""Turns of the scheduler that cancelled tasks get to end at the end of a shutdown."""
+"""Scheduler turns that cancelled tasks get to finish after the final deadline."""
 
 _log = logging.getLogger("tenure.lifecycle")
 
 
 @final
 class TaskGroup:
-    """The tasks that one component owns. Made by `ServiceContext.component`, never by hand."""
+    """The tasks owned by one component. Get one from `ServiceContext.group`.
+
+    Methods that start a task are synchronous. They raise `GroupClosed` or `GroupPoisoned` if the group no longer
+    accepts tasks.
+    """
 
     __slots__ = (
         "_at_stop",
@@ -113,14 +115,14 @@ class TaskGroup:
         if parent is not None:
             parent._children[self] = None
 
-    # -- what it is
+    # -- inspection
 
     def __repr__(self) -> str:
         return f"<TaskGroup {self.path} {self.state}, {len(self._members)} tasks>"
 
     @property
     def path(self) -> str:
-        """The names from the root to here, like `/system/till`."""
+        """The path from the root, such as `/system/orders`. The root's path is `/`."""
         names: list[str] = []
         group: TaskGroup = self
         while group.parent is not None:
@@ -130,39 +132,39 @@ class TaskGroup:
 
     @property
     def task_count(self) -> int:
-        """How many tasks of this group itself are not yet settled."""
+        """The number of unfinished tasks, excluding those of child groups."""
         return len(self._members)
 
     def records(self) -> Iterator[TaskRecord]:
-        """The tasks of this group itself that are not yet settled, in start order."""
+        """Iterate over a copy of this group's own unfinished tasks, in start order."""
         return iter(tuple(self._members))
 
     def scan_tasks(self) -> Iterator[TaskRecord]:
-        """Like `records`, one at a time and without a copy: use it without a checkpoint and without ending a task."""
+        """Iterate like `records`, but without copying. Do not await or finish a task during the iteration."""
         return iter(self._members)
 
     def scan_components(self) -> Iterator[TaskGroup]:
-        """The child groups that are not yet over, one at a time and without a copy, as `scan_tasks`."""
+        """Iterate over the unfinished child groups, with the same restrictions as `scan_tasks`."""
         return iter(self._children)
 
     @property
     def component_count(self) -> int:
-        """How many child groups are not yet over."""
+        """The number of unfinished child groups."""
         return len(self._children)
 
     @property
     def outcomes(self) -> Outcomes:
-        """How the tasks of this group have ended so far, those of ended children included."""
+        """The outcomes of finished tasks, including those of finished child groups."""
         return self.ended.outcomes()
 
     @property
     def over(self) -> bool:
-        """Whether the group is closed and nothing of it runs any more."""
+        """Whether the group is closed and all its tasks have finished."""
         return self._over
 
     @property
     def stopping(self) -> trio.Event:
-        """Set when the group is told to stop; services wait for it and clean up in their own order."""
+        """An event that is set when a stop is requested. Service tasks wait for it and then clean up."""
         if self._stopping is None:
             self._stopping = trio.Event()
             if self.stop_requested:
@@ -180,14 +182,14 @@ class TaskGroup:
         return self.tree.deadline
 
     def walk(self) -> Iterator[TaskGroup]:
-        """This group and every group below it, parents first."""
+        """Yield this group and its descendants, parents first."""
         todo: list[TaskGroup] = [self]
         while todo:
             group = todo.pop()
             yield group
             todo.extend(group._children)
 
-    # -- the gate
+    # -- starting tasks
 
     def check_open(self) -> None:
         """Raise `GroupClosed` or `GroupPoisoned` unless a task may be started here now."""
@@ -197,15 +199,17 @@ class TaskGroup:
             raise GroupClosed(self.path, self.state)
 
     def child(self, name: str, owner: TaskRecord | None = None) -> TaskGroup:
-        """A new group below this one. Raises `GroupClosed` or `GroupPoisoned` when the gate is closed."""
+        """Create a child group. Raises `GroupClosed` or `GroupPoisoned`."""
         self.check_open()
         return TaskGroup(name, self, self.tree, owner)
 
     def start_soon(
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None, kind: TaskKind = "worker"
     ) -> None:
-        """Start a task without a handle, as in a nursery, but counted: the cheapest way. It ends by itself, or is
-        cancelled with the group at the work deadline. Sync; raises when the gate is closed."""
+        """Start `fn(*args)` without a handle, which is the cheapest way to start a task.
+
+        It runs until it returns or the work deadline cancels it. Raises `GroupClosed` or `GroupPoisoned`.
+        """
         self.check_open()
         task = GroupTask(name or name_of(fn), self, kind)
         self._members[task] = None
@@ -218,40 +222,39 @@ class TaskGroup:
     def spawn(
         self, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None, kind: TaskKind = "worker"
     ) -> TaskHandle[T]:
-        """Start a task that ends by itself. Sync; raises `GroupClosed` or `GroupPoisoned` when the gate is closed."""
+        """Start `fn(*args)` and return its handle. Raises `GroupClosed` or `GroupPoisoned`."""
         self.check_open()
         return self._start_task(TaskHandle(name or name_of(fn), self, kind), fn, args)
 
     def spawn_service(self, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None) -> TaskHandle[T]:
-        """Start a task that watches `stopping` and cleans up in its own order. Sync; raises when the gate is closed."""
+        """Start a task that is expected to watch `stopping` and clean up. Raises `GroupClosed` or `GroupPoisoned`."""
         self.check_open()
         return self._start_task(TaskHandle(name or name_of(fn), self, "service"), fn, args)
 
     def spawn_cancellable(
         self, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None
     ) -> TaskHandle[T]:
-        """Start a task that is cancelled as soon as the group is told to stop. Sync; raises when the gate is closed."""
+        """Start a task that is cancelled as soon as the group stops. Raises `GroupClosed` or `GroupPoisoned`."""
         self.check_open()
         return self._start_task(CancellableTask(name or name_of(fn), self, "service"), fn, args)
 
     def spawn_operation(
         self, operation: Operation, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None
     ) -> TaskHandle[T]:
-        """Start a task of `operation`: cancelled by the group's stop, by the operation's `cancel` and at its deadline.
+        """Start a task that is cancelled when the group stops or `operation` is cancelled or expires.
 
-        Sync. Raises `OperationClosed` or `OperationBound` beside the gate's errors; then nothing is counted.
+        Raises `OperationClosed`, `OperationBound`, `GroupClosed` or `GroupPoisoned`. A rejected task is not counted.
         """
         return operation.spawn_into(self, fn, args, name or name_of(fn), draining=False)
 
     def spawn_draining_operation(
         self, operation: Operation, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None
     ) -> TaskHandle[T]:
-        """Like `spawn_operation`, but the group's stop does not cancel the task: it may go on until the work deadline
-        of a shutdown."""
+        """Start a task like `spawn_operation`, but let it run until the work deadline when the group stops."""
         return operation.spawn_into(self, fn, args, name or name_of(fn), draining=True)
 
     def launch(self, task: TaskHandle[T], fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts) -> TaskHandle[T]:
-        """Start `fn(*args)` as `task`, which was made for this group. Sync; raises when the gate is closed."""
+        """Start `fn(*args)` with a handle created for this group. Raises `GroupClosed` or `GroupPoisoned`."""
         self.check_open()
         return self._start_task(task, fn, args)
 
@@ -260,8 +263,10 @@ class TaskGroup:
         return task
 
     def adopt(self, record: TaskRecord, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts) -> None:
-        """Register `record` and start `fn(*args)` for it. `fn` calls `settle` once at its end and lets only
-        `Cancelled` and non-`Exception`s leave. The caller has looked at the gate."""
+        """Register `record` and start `fn(*args)` for it. The caller must have called `check_open`.
+
+        `fn` must call `settle` exactly once, and may raise only non-`Exception` errors such as `Cancelled`.
+        """
         self._members[record] = None
         nursery = self._nursery
         if nursery is not None:
@@ -278,7 +283,7 @@ class TaskGroup:
         own: TaskGroup | None = None,
         end: str = "",
     ) -> None:
-        """Count how a task ended, once, and forget it. `own` is the group that the task itself had."""
+        """Count a task's outcome and unregister it. `own` is the child group that the task owned, if any."""
         del self._members[record]
         if self.state == "open" and not (record.kind == "actor" and (timed_out or outcome == "failed")):
             self.ended.counts.add(outcome, timed_out)
@@ -293,20 +298,21 @@ class TaskGroup:
     # -- single tasks
 
     def contains(self, task: TaskRecord) -> bool:
-        """Whether `task` is one of this group's own that has not ended. Another group's never is."""
+        """Return whether `task` is an unfinished task of this group."""
         return task in self._members
 
     def abort(self, task: TaskHandle[T]) -> bool:
-        """Cancel one task of this group; it counts as aborted once its frame is gone. False for a task that has ended
-        or is another group's."""
+        """Cancel `task`, which counts as aborted once it exits. Return False if it is finished or in another group."""
         if task not in self._members:
             return False
         task.cancel()
         return True
 
     async def wait_task(self, task: TaskHandle[T], within: float) -> bool:
-        """Wait at most `within` seconds for the end of a task of this group, 0 or less only looks; True if it has
-        ended. False at once for another group's task. A checkpoint."""
+        """Wait up to `within` seconds for `task`, and return whether it has finished.
+
+        A timeout of 0 or less only polls. Returns False immediately for another group's task. This is a checkpoint.
+        """
         if task.group is not self:
             await trio.lowlevel.checkpoint()
             return False
@@ -315,8 +321,10 @@ class TaskGroup:
         return task.ended
 
     async def abort_and_wait(self, task: TaskHandle[T], within: float) -> bool:
-        """Abort a task of this group and wait at most `within` seconds for its end; True if it ended in that time.
-        False at once for one that had ended before, or is another group's. A checkpoint."""
+        """Abort `task` and return whether it finished within `within` seconds.
+
+        Returns False immediately if it had already finished or is in another group. This is a checkpoint.
+        """
         if not self.abort(task):
             await trio.lowlevel.checkpoint()
             return False
@@ -344,7 +352,7 @@ class TaskGroup:
             self._launch(fn, args)
 
     async def _keep_nursery(self) -> None:
-        """The companion: holds the nursery open until the group is closed and empty."""
+        """Hold the nursery open until the group is closed and empty."""
         done = self._companion = trio.Event()
         try:
             async with trio.open_nursery() as nursery:
@@ -353,23 +361,23 @@ class TaskGroup:
                     self._maybe_over()
                     await done.wait()
                 finally:
-                    # From here on the nursery closes with its last task. Who comes later needs another one.
+                    # The nursery now closes with its last task, so later spawns need a new one.
                     self._nursery = None
         finally:
-            # Also when the host cancels everything, or a task lets an exit through: the group must still end.
+            # The group must finish even after external cancellation or SystemExit from a task.
             if self._companion is done:
                 self._companion = None
                 self._maybe_over()
 
     def open_with(self, nursery: trio.Nursery) -> None:
-        """Take `nursery` as the group's own and start what has been waiting for it."""
+        """Use `nursery` for this group and start the tasks that were waiting for it."""
         self._nursery = nursery
         pending, self._pending = self._pending, None
         for fn, args, context in pending or ():
-            context.run(nursery.start_soon, fn, *args)  # with the context variables of whoever spawned it
+            context.run(nursery.start_soon, fn, *args)  # preserve the spawner's context variables
 
     def _maybe_over(self) -> None:
-        """End iteratively upwards: an empty closed group is over, and may be the last that its parent waited for."""
+        """Complete this group if it is closed and empty, then do the same for its ancestors."""
         group: TaskGroup | None = self
         while group is not None and not group._over:
             if group._members or group._children or group.state in ("open", "poisoned"):
@@ -399,32 +407,32 @@ class TaskGroup:
             self.ended.note_group(child.name, child.ended, self.closing_for())
 
     def closing_for(self) -> float:
-        """Seconds since everything here was told to end; 0.0 until then."""
+        """Return the seconds since the group was closed, or 0.0 if it was not."""
         if self.state in ("open", "poisoned"):
             return 0.0
         return max(0.0, trio.current_time() - self._closing_at)
 
     def absorb(self, other: TaskGroup) -> None:
-        """Take over the totals of a group that has ended, and the lines that name its failures."""
+        """Merge the totals and failure entries of a finished group."""
         self.ended.absorb(other.ended)
 
     # -- failure
 
     def poison(self, record: TaskRecord, cause: Exception) -> None:
-        """An exception left an unsupervised task: log it, close the gate, and tell the runtime."""
+        """Handle an unsupervised task's exception: log it, reject new tasks, and notify the runtime."""
         _log.error("task %s failed: %r", record.path, cause, exc_info=cause, extra=place(self.path))
         if self.state == "open":
             self.state = "poisoned"
             self.cause = cause
         self.tree.task_failed(record, cause)
 
-    # -- the end
+    # -- shutdown
 
     def at_stop(self, callback: Callable[[], object]) -> Callable[[], None]:
-        """Call `callback` once, in the call that tells this group to stop; at once if it has been told already.
+        """Call `callback` once, synchronously, when the group is asked to stop, or now if it already was.
 
-        Returns the function that takes it back. An exception from a deferred callback fails the group like one from a
-        task, and does not interrupt the shutdown.
+        Returns an unsubscribe function. An exception from a deferred callback fails the group like one from a task, and
+        does not interrupt the shutdown.
         """
         if self.stop_requested:
             callback()
@@ -441,9 +449,10 @@ class TaskGroup:
         return take_back
 
     def cancel(self) -> None:
-        """Tell everything in the subtree to stop, and leave the gates open: more may be spawned, and is told at once.
+        """Ask every task in the subtree to stop, without closing the groups.
 
-        What ends by this is counted as at a shutdown. Sync; groups that a task owns are told by that task.
+        New tasks are accepted and immediately asked to stop. Outcomes are counted as in a shutdown. A group owned by a
+        task is stopped by that task.
         """
         todo: list[TaskGroup] = [self]
         while todo:
@@ -456,8 +465,10 @@ class TaskGroup:
             todo.extend(child for child in group._children if child.owner is None)
 
     def close(self, mode: StopMode = "stop") -> None:
-        """Close the gate of the whole subtree, then tell everything in it to end. Sync; may be called again with a
-        stronger mode. Groups that a task owns are closed by that task."""
+        """Reject new tasks throughout the subtree, then ask its tasks to stop. Does not wait.
+
+        Can be called again with a stronger `mode`. A group owned by a task is closed by that task.
+        """
         now = trio.current_time()
         todo: list[TaskGroup] = [self]
         while todo:
@@ -465,7 +476,7 @@ class TaskGroup:
             for group in sealed:
                 group._tell_stop()
                 if group.state == "closing":
-                    # Closed is said only now: whoever reads it has been told to stop.
+                    # Set this only now, so that "closed" implies `stop_requested`.
                     group.state = "closed"
                 for record in list(group._members):
                     own = record.request_stop(mode)
@@ -480,7 +491,7 @@ class TaskGroup:
 
     @staticmethod
     def _seal(top: TaskGroup, now: float) -> list[TaskGroup]:
-        """Close every gate of the subtree before anything in it hears of the end."""
+        """Close the whole subtree to new tasks before any task or callback is notified."""
         sealed = [top]
         for group in sealed:
             if group.state in ("open", "poisoned"):
@@ -497,7 +508,7 @@ class TaskGroup:
             callbacks, self._at_stop = self._at_stop, None
             if callbacks is not None:
                 for token in list(callbacks):
-                    callback = callbacks.pop(token, None)  # one may have taken back another
+                    callback = callbacks.pop(token, None)  # an earlier callback may have unsubscribed it
                     if callback is not None:
                         try:
                             callback()
@@ -519,9 +530,10 @@ class TaskGroup:
                     )
 
     async def wait_over(self) -> None:
-        """Wait until the group is over. A checkpoint; cancelling it cancels only the wait.
+        """Wait until the group is closed and all its tasks have finished.
 
-        Raises `ContractViolation` in a task that the group would wait for.
+        Raises `ContractViolation` in a task that the group would wait for. This is a checkpoint; cancellation affects
+        only the wait.
         """
         if self._over:
             await trio.lowlevel.checkpoint()
@@ -532,10 +544,10 @@ class TaskGroup:
             await self._empty.wait()
 
     async def shutdown(self, within: float, *, mode: StopMode = "drain", reason: str = "shutdown") -> ShutdownReport:
-        """Close the subtree and wait for its end, at most `within` seconds, and not past an ancestor's deadline.
+        """Close the subtree, wait up to `within` seconds for it to finish, and return the report.
 
-        Returns the report, with what still runs at the end in it. A second call returns the same report. Cancelling
-        the call cancels only the wait: the subtree stays told to stop, and a further call resumes.
+        An ancestor's earlier deadline takes precedence. The report lists unfinished tasks, and later calls return the
+        same report. If this call is cancelled, the subtree stays closed and another call resumes the wait.
 
         Raises `ContractViolation`, and stops nothing, in a task that the group would wait for. Use `close` there.
         """
@@ -555,9 +567,11 @@ class TaskGroup:
         return self._report
 
     def shutdown_now(self, reason: str = "shutdown") -> ShutdownReport:
-        """Close the subtree, cancel everything in it, and report at once. Sync: nothing has had a turn to end yet, so
-        what runs is in the report as *leaked*. `shutdown` afterwards waits and gives the report that counts, which is
-        also what this returns once there is one."""
+        """Close the subtree, cancel its tasks, and return a report without waiting.
+
+        Running tasks have had no chance to exit, so they appear as leaked. Call `shutdown` afterward for the final
+        report. Once that exists, this method returns it too.
+        """
         if self._report is not None:
             return self._report
         self.freeze(0.0, reason)
@@ -565,7 +579,7 @@ class TaskGroup:
         return self.report(reason)
 
     def freeze(self, within: float, reason: str) -> ShutdownDeadline:
-        """Fix the subtree's deadline, never later than the ones above it. Those below it move along. Sync."""
+        """Set the subtree's deadline, no later than its ancestors', and tighten those of its descendants."""
         if self._own_deadline is None:
             self._own_deadline = self._deadline_below(self.deadline)
         own = self._own_deadline
@@ -592,12 +606,12 @@ class TaskGroup:
             await self.wait_over()
 
     def report(self, reason: str | None = None) -> ShutdownReport:
-        """The report of this subtree as it stands now. Whatever still runs is *leaked*, with its stack."""
+        """Return a report of the subtree's current state. Running tasks appear as leaked, with their stacks."""
         return build_report(self, reason)
 
 
 def name_of(fn: object) -> str:
-    """What a task is called whose spawner gave no name."""
+    """Return the default task name for `fn`."""
     return str(getattr(fn, "__name__", "task"))
 
 
@@ -606,7 +620,7 @@ def _nothing() -> None:
 
 
 async def last_turns(ended: Callable[[], bool]) -> None:
-    """Let what has just been cancelled end before it counts as still running. Takes no time, only scheduler turns."""
+    """Yield to the scheduler, without sleeping, so that newly cancelled tasks are not reported as leaked."""
     for _ in range(LAST_TURNS):
         if ended():
             return

@@ -1,4 +1,4 @@
-"""The shutdown report of a subtree of groups, as it stands. Iterative: trees may be deep."""
+"""Build the shutdown report of a task group and its descendants, without recursion."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _node(group: TaskGroup, below: list[ShutdownReport], reason: str | None) -> 
     counts = group.ended.counts.snapshot()
     children = [*group.ended.notes, *below]
     if len(children) > 2 * MAX_NOTES:
-        children.sort(key=ShutdownReport.is_healthy)  # what is wrong is shown
+        children.sort(key=ShutdownReport.is_healthy)  # keep the unhealthy ones
     for omitted in children[2 * MAX_NOTES :]:
         counts += omitted.totals()
     return ShutdownReport(

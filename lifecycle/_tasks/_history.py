@@ -1,4 +1,4 @@
-"""What a group remembers of tasks and groups that have ended: totals, and a bounded number of lines for the report."""
+"""Outcome totals and bounded report entries for finished tasks and groups."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from lifecycle._report._outcomes import Outcome, OutcomeCounts, Outcomes
 from lifecycle._report._report import MAX_REMAINING, ShutdownReport
 
 MAX_NOTES = 256
-"""How many ended children a shutdown report lists one by one; the others are in the totals."""
+"""Maximum finished children listed in a report. The rest appear only in the totals."""
 
 
 @final
 class CompletionHistory:
-    """The accounts of one group. While it is open, only totals and a bounded number of failures are kept."""
+    """The finished work of one group. While the group is open, only totals and a bounded list of failures are kept."""
 
     __slots__ = ("counts", "notes", "omitted")
 
@@ -23,14 +23,14 @@ class CompletionHistory:
         self.omitted: int = 0
 
     def outcomes(self) -> Outcomes:
-        """The totals, those in the notes included."""
+        """Return the totals, including those of the report entries."""
         outcomes = self.counts.snapshot()
         for note in self.notes:
             outcomes += note.totals()
         return outcomes
 
     def absorb(self, other: CompletionHistory) -> None:
-        """Take over the totals of a group that has ended, and the lines that name its failures."""
+        """Merge the totals and failure entries of a finished group."""
         self.counts.merge(other.counts)
         for note in other.notes:
             if note.is_healthy() or len(self.notes) >= MAX_NOTES:
@@ -39,7 +39,7 @@ class CompletionHistory:
                 self.notes.append(note)
 
     def note_report(self, report: ShutdownReport) -> None:
-        """Keep the report of a process that has ended as a child of its own."""
+        """Add the report of a finished child process."""
         if len(self.notes) < MAX_NOTES + MAX_REMAINING:
             self.notes.append(report)
         else:
@@ -49,17 +49,17 @@ class CompletionHistory:
     def note_task(
         self, name: str, outcome: Outcome, timed_out: bool, own: CompletionHistory | None, end: str, took: float
     ) -> None:
-        """Keep a line for a task that failed or ended during shutdown. `own` are the accounts of the group it had."""
+        """Add an entry for a task that failed or finished during shutdown. `own` is the history of its own group."""
         counts = own.counts if own is not None else OutcomeCounts()
         counts.add(outcome, timed_out)
         self._note(name, counts, own, end, took)
 
     def note_group(self, name: str, ended: CompletionHistory, took: float) -> None:
-        """Keep a line for a child group that ended after the gate was closed."""
+        """Add an entry for a child group that finished during shutdown."""
         self._note(name, ended.counts, ended, "closed", took)
 
     def _note(self, name: str, counts: OutcomeCounts, ended: CompletionHistory | None, end: str, took: float) -> None:
-        # Beyond the bound only the totals are kept; what is wrong finds room for longer.
+        # Past the limit, keep only totals. Unhealthy entries have a higher limit.
         healthy = counts.is_healthy() and (ended is None or all(note.is_healthy() for note in ended.notes))
         room = MAX_NOTES if healthy else MAX_NOTES + MAX_REMAINING
         if len(self.notes) >= room:

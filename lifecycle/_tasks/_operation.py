@@ -1,7 +1,6 @@
-"""An operation: the work done for one request, as a cancel and a deadline over tasks of one existing group.
+"""Operations: a shared deadline and cancellation for the tasks of one request.
 
-It owns nothing and is no group: its tasks are the group's, which follows and ends them. The operation adds what the
-request knows: by when, and whether anybody still wants it.
+An operation does not own its tasks. They belong to a task group, which tracks and stops them.
 """
 
 from __future__ import annotations
@@ -29,28 +28,28 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 OperationOutcome = Literal["completed", "cancelled", "deadline_exceeded", "owner_cancelled", "panicked", "aborted"]
-"""How a task of an operation ended."""
+"""The outcome of one task of an operation."""
 
 CONFIRM_WITHIN = 1.0
-"""Seconds that a wait with a relative limit adds at most, to see the tasks that it aborted end."""
+"""Extra seconds that `Operation.wait` allows for aborted tasks to exit."""
 
 _log = logging.getLogger("tenure.lifecycle")
 
 
 @attrs.frozen
 class OperationOutcomes:
-    """How the tasks of an operation ended, each in exactly one count. Once all have, the sum is the number accepted."""
+    """Counts of an operation's finished tasks. Each task is counted exactly once."""
 
     completed: int = 0
     cancelled: int = 0
-    """By the operation's `cancel`."""
+    """Tasks stopped by `Operation.cancel`."""
     deadline_exceeded: int = 0
-    """By the operation's deadline."""
+    """Tasks stopped by the operation's deadline."""
     owner_cancelled: int = 0
-    """By the stop of the group that owns the task, or with the whole program around it."""
+    """Tasks stopped by their group or by cancellation from outside the runtime."""
     panicked: int = 0
     aborted: int = 0
-    """Singly, by a wait that ran out, or by the end of a shutdown."""
+    """Tasks cancelled individually, by a wait that timed out, or by the shutdown deadline."""
 
     @property
     def total(self) -> int:
@@ -60,17 +59,17 @@ class OperationOutcomes:
 
 @attrs.frozen
 class OperationEnd:
-    """What `Operation.close_and_wait` saw."""
+    """The result of `Operation.close_and_wait`."""
 
     status: Literal["completed", "abort_confirmed", "unconfirmed"]
-    """All ended by themselves; or all ended, some after an abort; or some had not ended when the time was over."""
+    """Whether all tasks finished normally, finished after an abort, or were still running at the deadline."""
     remaining: int = 0
-    """Tasks that had not ended. They stay in their group's records and in its report; a later wait may see them end."""
+    """The number of unfinished tasks. Their group still tracks and reports them, and they can be awaited again."""
 
 
 @final
 class _State:
-    """What all labels of one operation share."""
+    """State shared by all `with_kind` views of an operation."""
 
     __slots__ = ("accepting", "active", "attempted", "cancelled", "counts", "deadline", "idle", "observer", "owner")
 
@@ -109,7 +108,7 @@ class _OperationHandle(TaskHandle[T]):
         return not self._draining
 
     def end_operation(self) -> None:
-        """The operation was cancelled."""
+        """Cancel the task because its operation was cancelled."""
         self._scope.cancel()
 
     def move_deadline(self, deadline: float) -> None:
@@ -127,18 +126,18 @@ class _OperationHandle(TaskHandle[T]):
         state.counts[how] = state.counts.get(how, 0) + 1
         del state.active[self]
         if state.idle is not None and not state.active:
-            state.idle.set()  # wakes nobody before this task has settled with its group too
+            state.idle.set()  # set() does not yield, so the group counts this task before waiters resume
             state.idle = None
         if state.observer is not None:
             try:
                 state.observer(self.kind, how)
-            except Exception:  # the end of this task is still to be counted
+            except Exception:  # the task must still be counted
                 text = "the observer of the operation (%s) failed at the end of task %s"
                 _log.exception(text, self.kind, self.path, extra=place(self.group.path))
         return outcome
 
     def _how(self) -> OperationOutcome:
-        """What counts when several things happened in one turn: the owner before the operation before the clock."""
+        """Return the outcome. Among simultaneous causes, the group's stop wins over `cancel`, then the deadline."""
         if self._aborted:
             return "aborted"
         if self.group.stop_requested and not self._draining:
@@ -149,21 +148,22 @@ class _OperationHandle(TaskHandle[T]):
             return "deadline_exceeded"
         if self._scope.cancel_called:
             return "aborted"
-        return "completed" if self._returned else "owner_cancelled"  # with all around it, from outside the tree
+        return "completed" if self._returned else "owner_cancelled"  # cancelled from outside the tree
 
 
 @final
 class Operation:
-    """A cancel and a deadline over tasks of one group, which is the group of the first task that it accepts.
+    """A shared deadline and cancellation for a set of tasks, typically those of one request.
 
-    Start tasks with `TaskGroup.spawn_operation` and `spawn_draining_operation`. When several things happen at the same
-    instant the task counts as ended by, in this order: the owner's stop, the operation's cancel, its deadline, itself.
+    Start tasks with `TaskGroup.spawn_operation` or `spawn_draining_operation`. The first task binds the operation to
+    its group. For simultaneous events, the outcome is chosen in this order: the group's stop, `cancel`, the deadline,
+    normal completion.
     """
 
     __slots__ = ("_state", "kind")
 
     def __init__(self, deadline: float = inf, kind: TaskKind = "operation") -> None:
-        """`deadline` is a time on Trio's clock (`trio.current_time() + seconds`)."""
+        """Create an operation. `deadline` is an absolute time, such as `trio.current_time() + seconds`."""
         if isnan(deadline):
             raise ContractViolation("Invalid operation deadline: not a number (nan)")
         self._state = _State(deadline)
@@ -174,14 +174,14 @@ class Operation:
         return f"<Operation {self.kind} {gate}, {self.active} active>"
 
     def with_kind(self, kind: TaskKind) -> Operation:
-        """The same operation under another label: cancel, deadline, tasks and outcomes are shared."""
+        """Return a view with another task label. It shares the cancellation, deadline, tasks and outcomes."""
         other = Operation(kind=kind)
         other._state = self._state
         return other
 
     @property
     def deadline(self) -> float:
-        """When its tasks are cancelled, on Trio's clock; `inf` for never."""
+        """The time at which its tasks are cancelled, on Trio's clock, or `inf`."""
         return self._state.deadline
 
     @property
@@ -191,29 +191,31 @@ class Operation:
 
     @property
     def active(self) -> int:
-        """How many of its tasks have not ended."""
+        """The number of unfinished tasks."""
         return len(self._state.active)
 
     @property
     def outcomes(self) -> OperationOutcomes:
-        """How its tasks have ended so far."""
+        """The outcomes of the finished tasks."""
         return OperationOutcomes(**self._state.counts)
 
     def observe(self, callback: Callable[[TaskKind, OperationOutcome], object]) -> None:
-        """Call `callback(kind, outcome)` for each task that ends. Once only, and before the first task is tried:
-        `ObserverRefused` otherwise. The callback runs in the task's last step; what it raises is logged only."""
+        """Call `callback(kind, outcome)` from each task as it finishes. Its exceptions are logged.
+
+        Raises `ObserverRefused` if there is already an observer or a spawn has been attempted.
+        """
         if self._state.observer is not None or self._state.attempted:
             raise ObserverRefused(self.kind, self._state.observer is not None)
         self._state.observer = callback
 
-    # -- the end
+    # -- shutdown
 
     def close_admission(self) -> None:
-        """Accept no more tasks; those accepted go on. Sync."""
+        """Reject new tasks. Running tasks continue."""
         self._state.accepting = False
 
     def cancel(self) -> None:
-        """Accept no more tasks and cancel those accepted, in one step. Sync; the owner and its other tasks go on."""
+        """Reject new tasks and cancel the running ones. The group's other tasks are unaffected."""
         state = self._state
         state.accepting = False
         state.cancelled = True
@@ -221,7 +223,7 @@ class Operation:
             task.end_operation()
 
     def tighten(self, deadline: float) -> bool:
-        """Move the deadline earlier, for the tasks that run too; True if it moved. It never moves later."""
+        """Move the deadline earlier, including for running tasks. Return whether it moved."""
         state = self._state
         if not deadline < state.deadline:
             return False
@@ -233,10 +235,11 @@ class Operation:
     # -- waits: each takes the owner, which must be the group that the operation is bound to
 
     async def wait(self, owner: TaskGroup, within: float) -> bool:
-        """Wait for the end of all its tasks, of those accepted meanwhile too, at most `within` seconds. Then abort what
-        runs and give it at most one second more. True if everything has ended.
+        """Wait up to `within` seconds for all tasks, including ones started meanwhile. Return whether all finished.
 
-        Closes and cancels nothing before. Raises `OperationBound` for another group. Cancelling ends only the wait.
+        On timeout, aborts the remaining tasks and waits up to one more second. Admission stays open. Raises
+        `OperationBound` if `owner` is not the operation's group. This is a checkpoint; cancellation affects only the
+        wait.
         """
         self._check_owner(owner)
         limit = trio.current_time() + within
@@ -246,7 +249,10 @@ class Operation:
         return await self._idle_by(limit + CONFIRM_WITHIN)
 
     async def wait_until(self, owner: TaskGroup, deadline: float) -> bool:
-        """Like `wait` up to a time on Trio's clock. Then what runs is aborted and the answer is False at once."""
+        """Wait like `wait` until `deadline` on Trio's clock.
+
+        On timeout, abort the tasks and return False immediately.
+        """
         self._check_owner(owner)
         if await self._idle_by(deadline):
             return True
@@ -254,22 +260,22 @@ class Operation:
         return False
 
     async def cancel_and_wait(self, owner: TaskGroup, within: float) -> bool:
-        """`cancel`, then `wait`."""
+        """Call `cancel`, then `wait`."""
         self._check_owner(owner)
         self.cancel()
         return await self.wait(owner, within)
 
     async def cancel_and_wait_until(self, owner: TaskGroup, deadline: float) -> bool:
-        """`cancel`, then `wait_until`."""
+        """Call `cancel`, then `wait_until`."""
         self._check_owner(owner)
         self.cancel()
         return await self.wait_until(owner, deadline)
 
     async def close_and_wait(self, owner: TaskGroup, graceful: float, confirmation: float) -> OperationEnd:
-        """Accept no more tasks, wait for the end of all until `graceful`, abort what runs, and wait for that to end
-        until `confirmation`; both are times on Trio's clock, and the earlier one bounds both.
+        """Reject new tasks, wait until `graceful`, abort the remaining tasks, and wait until `confirmation`.
 
-        Raises `OperationBound` for another group, with admission as it was. Cancelling ends only the wait.
+        Both times are on Trio's clock, and `confirmation` bounds both waits. Raises `OperationBound`, changing nothing,
+        if `owner` is not the operation's group. This is a checkpoint; cancellation affects only the wait.
         """
         self._check_owner(owner)
         self.close_admission()
@@ -281,7 +287,7 @@ class Operation:
         return OperationEnd("unconfirmed", self.active)
 
     async def _idle_by(self, deadline: float) -> bool:
-        """Whether all has ended by then. A checkpoint."""
+        """Wait until `deadline` and return whether all tasks have finished. This is a checkpoint."""
         state = self._state
         if not state.active:
             await trio.lowlevel.checkpoint()
@@ -303,7 +309,7 @@ class Operation:
         if bound is not None and bound is not owner:
             raise OperationBound(self.kind, bound.path, owner.path)
 
-    # -- the gate, called by the group
+    # -- admission, called by the group
 
     def spawn_into(
         self,

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 @final
 class SharedNursery:
-    """Made at a group's first task of that kind. One cancel scope for all of them is what makes them cheap."""
+    """A lazily opened nursery for tasks without handles. Sharing one cancel scope makes them cheap."""
 
     __slots__ = ("_nursery", "_waiting", "done", "over")
 
@@ -24,7 +24,7 @@ class SharedNursery:
         self._waiting: list[tuple[Callable[..., Awaitable[object]], tuple[object, ...], str, Context]] = []
 
     async def keep(self) -> None:
-        """The companion task: holds the nursery open until `done`."""
+        """Hold the nursery open until `done` is set."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             for fn, args, name, context in self._waiting:
@@ -33,19 +33,19 @@ class SharedNursery:
             try:
                 await self.done.wait()
             finally:
-                # Also when the host cancels everything. From here on the nursery closes with its last task: who comes
-                # later needs another crew.
+                # The nursery now closes with its last task, even after external cancellation. Later spawns need a new
+                # one.
                 self._nursery = None
                 self.over = True
 
     def start(self, fn: Callable[..., Awaitable[object]], args: tuple[object, ...], name: str) -> None:
-        """Start a task, or keep it until the nursery is there."""
+        """Start a task, or queue it until the nursery is open."""
         if self._nursery is not None:
             self._nursery.start_soon(fn, *args, name=name)
         else:
             self._waiting.append((fn, args, name, copy_context()))
 
     def kill(self) -> None:
-        """Cancel all that run. Those that wait for the nursery see for themselves that their group is killed."""
+        """Cancel the running tasks. Queued tasks check `group.killed` when they start."""
         if self._nursery is not None:
             self._nursery.cancel_scope.cancel()

@@ -1,4 +1,4 @@
-"""What all groups of one runtime share."""
+"""State shared by all task groups of a runtime."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _log = logging.getLogger("tenure.lifecycle")
 
 @final
 class TaskTreeState:
-    """One deadline, one place for failures to go, one count of things that every group may do wrong."""
+    """The tree's shutdown deadline, failure callback, cleanup scopes and diagnostic counters."""
 
     __slots__ = (
         "_cleanups",
@@ -48,12 +48,11 @@ class TaskTreeState:
         self.deadline.subscribe(self.tighten_cleanups)
 
     def next_id(self) -> int:
-        """A number that no other group of this runtime has."""
         self._last_id += 1
         return self._last_id
 
     def task_failed(self, record: TaskRecord, cause: Exception) -> None:
-        """An exception left an unsupervised task of this tree."""
+        """Report an unsupervised task's exception to the runtime."""
         self.on_failure(record, cause)
 
     def task_cancelled(self, task: TaskRecord | TaskGroup, cancelled: BaseException) -> None:
@@ -69,9 +68,11 @@ class TaskTreeState:
 
     @contextmanager
     def cleanup(self, group: TaskGroup, within: float | None = None) -> Generator[trio.CancelScope, None, None]:
-        """A shielded scope for clean-up of `group` that must await. It ends by itself: `within` seconds from now
-        (default: the runtime's `shutdown_within`), and never later than the group's shutdown deadline, also one set
-        meanwhile."""
+        """Return a shielded cancel scope for async cleanup.
+
+        It expires after `within` seconds (by default the runtime's `shutdown_within`) or at the shutdown deadline,
+        whichever is first, even if that deadline is set later.
+        """
         limit = trio.current_time() + (self.shutdown_within if within is None else within)
         with self.until_end(group, limit) as scope:
             scope.shield = True
@@ -79,7 +80,7 @@ class TaskTreeState:
 
     @contextmanager
     def until_end(self, group: TaskGroup, limit: float = inf) -> Generator[trio.CancelScope, None, None]:
-        """A scope that ends at `limit` and never later than the group's shutdown deadline, also one set meanwhile."""
+        """Open a cancel scope that expires at `limit` or the group's shutdown deadline, even one set later."""
         with trio.CancelScope(deadline=min(limit, group.deadline.end)) as scope:
             self._cleanups[scope] = group
             try:
@@ -88,6 +89,6 @@ class TaskTreeState:
                 del self._cleanups[scope]
 
     def tighten_cleanups(self) -> None:
-        """A deadline somewhere in the tree has moved: let clean-up that is under way end by it."""
+        """Update the active cleanup scopes after any deadline in the tree moves."""
         for scope, group in self._cleanups.items():
             scope.deadline = min(scope.deadline, group.deadline.end)

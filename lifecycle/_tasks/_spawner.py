@@ -1,4 +1,4 @@
-"""The narrow capability: to start tasks in a group and to hear of its stop, and nothing else."""
+"""Restricted handles that can start tasks in a group but cannot stop the group."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Ts = TypeVarTuple("Ts")
 
 @final
 class StopToken:
-    """Set when its group is told to stop, or by its own `cancel`, which reaches only the holders of this token."""
+    """A cancellation token that is set when its group stops or its own `cancel` is called."""
 
     __slots__ = ("_event", "_forget")
 
@@ -33,22 +33,22 @@ class StopToken:
         self._forget()
 
     def is_set(self) -> bool:
-        """Whether to stop."""
+        """Return whether a stop was requested."""
         return self._event.is_set()
 
     async def wait(self) -> None:
-        """Wait until it is set. A checkpoint; cancelling ends only the wait."""
+        """Wait until the token is set. This is a checkpoint; cancellation affects only the wait."""
         await self._event.wait()
 
     def cancel(self) -> None:
-        """Set it for good. The group, its tasks and other tokens go on."""
+        """Set this token permanently, without affecting the group, its tasks or other tokens."""
         self._forget()
         self._event.set()
 
 
 @final
 class SpawnedTask(Generic[T]):
-    """A task that was started through a `TaskSpawner`. Like `TaskHandle`, without the way to the group."""
+    """A handle returned by `TaskSpawner`. Unlike `TaskHandle`, it gives no access to the group."""
 
     __slots__ = ("_task",)
 
@@ -65,12 +65,12 @@ class SpawnedTask(Generic[T]):
 
     @property
     def path(self) -> str:
-        """Where the task is in the tree, for people."""
+        """The task's path in the tree, such as `/system/orders/worker`."""
         return self._task.path
 
     @property
     def outcome(self) -> Outcome | None:
-        """How the task ended; None while it runs."""
+        """The task's outcome, or None while it is running."""
         return self._task.outcome
 
     def cancel(self) -> None:
@@ -88,10 +88,10 @@ class SpawnedTask(Generic[T]):
 
 @final
 class TaskSpawner:
-    """Starts tasks in one component's group. Made by `ServiceContext.spawner`.
+    """A restricted handle for starting tasks in a component. Get one from `ServiceContext.spawner`.
 
-    Whoever holds it can neither close the group nor cancel what others started in it, and reaches no runtime by it.
-    Every method raises `GroupClosed` or `GroupPoisoned` when the gate is closed.
+    It cannot close the group, cancel other tasks or access the runtime. The spawn methods raise `GroupClosed` or
+    `GroupPoisoned` if the group is closed.
     """
 
     __slots__ = ("_group",)
@@ -104,11 +104,11 @@ class TaskSpawner:
 
     @property
     def path(self) -> str:
-        """The path of the component that owns what is started here."""
+        """The path of the component that owns the spawned tasks."""
         return self._group.path
 
     def token(self) -> StopToken:
-        """A new token that is set when the component is told to stop. To be called in the runtime's own thread."""
+        """Return a new token that is set when the component stops. Call this in the Trio thread."""
         return StopToken(self._group)
 
     def spawn(self, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None) -> SpawnedTask[T]:

@@ -1,4 +1,4 @@
-"""Where a task stands: its frames, and those of the worker thread that it waits for."""
+"""Capture stack traces of suspended tasks and their worker threads."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ if TYPE_CHECKING:
     import trio
 
 MAX_FRAMES = 64
-"""How many frames of one stack are kept: the innermost ones."""
+"""Maximum frames per stack. The innermost are kept."""
 
-# Frames of the machinery above and below every task, which say nothing about it.
+# Framework frames that appear in every task's stack.
 _MACHINERY = (os.path.join("lifecycle", "_tasks", "_group.py"), os.path.join("trio", "_core", "_traps.py"))
 
-# The functions that call the work of a thread: Trio's and a lane's.
+# The worker thread entry points of Trio and of lanes.
 _CALLS_OF_WORK = ("worker_fn", "work")
 
 _LANE_CALL = os.path.join("lifecycle", "_lanes", "_call.py")
 
 
 def task_stack(task: trio.lowlevel.Task | None) -> tuple[str, ...]:
-    """One line for each frame of a suspended task, the innermost last. Empty if the task has not begun or has ended.
+    """Return the stack of a suspended task, innermost frame last. Empty if the task is not running.
 
-    If it waits for `trio.to_thread.run_sync` or a lane, the frames of that thread follow, as far as they can be seen.
+    If it is waiting for a lane or `trio.to_thread.run_sync`, the worker's frames are appended where available.
     """
     if task is None:
         return ()
@@ -49,19 +49,19 @@ def task_stack(task: trio.lowlevel.Task | None) -> tuple[str, ...]:
 
 
 def thread_frames(ident: int, frames: dict[int, FrameType] | None = None) -> tuple[str, ...]:
-    """One line for each frame of a thread, the innermost last; `frames` is what `sys._current_frames()` returned."""
+    """Return a thread's stack, innermost frame last. `frames` is a result of `sys._current_frames()`."""
     top = (sys._current_frames() if frames is None else frames).get(ident)  # pyright: ignore[reportPrivateUsage]
     walked = list(traceback.walk_stack(top))
     found = [(frame, lineno) for frame, lineno in walked if not _is_machinery(frame)]
     if not found:
-        # The work itself may be the machinery's, such as a wait for an event: show what lies above the call of it.
+        # The function itself may be filtered out, such as Event.wait. Show the frames inside the entry point.
         calls = [place for place, (frame, _) in enumerate(walked) if frame.f_code.co_name in _CALLS_OF_WORK]
         found = walked[: calls[0]] if calls else []
     return tuple(_line(frame, lineno) for frame, lineno in reversed(found[:MAX_FRAMES]))
 
 
 def _thread_lines(thread_name: str) -> list[str]:
-    # Trio names the worker after its work while it does it. Two with one name cannot be told apart: say nothing then.
+    # Trio names a worker after its function. If the name is ambiguous, show nothing.
     found = [thread.ident for thread in threading.enumerate() if thread.name == thread_name]
     if len(found) != 1 or found[0] is None:
         return []

@@ -1,4 +1,4 @@
-"""A task of a group: what the group knows of it, and the handle that its spawner gets."""
+"""Task records and handles."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 StopMode = Literal["stop", "drain", "kill"]
-"""Finish what is in hand, finish all that is accepted, or be cancelled now."""
+"""A stop mode: finish the current work (`stop`), finish all accepted work (`drain`), or cancel now (`kill`)."""
 
 TaskKind = Literal[
     "service", "worker", "operation", "scheduled_driver", "scheduled_run", "blocking", "actor", "shutdown", "other"
 ]
-"""What a task is for. A label for diagnostics and metrics; it changes nothing in how the task is treated."""
+"""A task label for diagnostics and metrics. It does not affect scheduling or cancellation."""
 
 TASK_KINDS: tuple[TaskKind, ...] = (
     "service", "worker", "operation", "scheduled_driver", "scheduled_run", "blocking", "actor", "shutdown", "other",
@@ -42,13 +42,13 @@ def enclosing_tasks() -> Iterator[trio.lowlevel.Task]:
 
 
 class TaskRecord:
-    """What a group knows of one task in it. Subclassed by whatever runs there."""
+    """Base class for the records by which a group tracks its tasks."""
 
     __slots__ = ("group", "name", "task")
 
     kind: TaskKind = "other"
     started_at: float | None = None
-    """When the task was accepted, on Trio's clock; None where nobody looked."""
+    """The spawn time on Trio's clock, or None if it was not recorded."""
 
     def __init__(self, name: str, group: TaskGroup) -> None:
         self.name: str = name
@@ -57,16 +57,16 @@ class TaskRecord:
 
     @property
     def path(self) -> str:
-        """Where the task is in the tree, for people."""
+        """The task's path in the tree, such as `/system/orders/worker`."""
         return f"{self.group.path.rstrip('/')}/{self.name}"
 
     @property
     def place(self) -> str:
-        """The path for the report, from the root of the runtime. Other than `path` where that begins elsewhere."""
+        """The path from the runtime's root, for reports. Subclasses may root `path` elsewhere."""
         return self.path
 
     def request_stop(self, mode: StopMode) -> TaskGroup | None:
-        """Tell the task to end. Sync, never raises; returns a group that is to be told too, if there is one."""
+        """Ask the task to stop, and return a group that must also be stopped, if any. Must not raise."""
         raise NotImplementedError
 
     @property
@@ -75,12 +75,12 @@ class TaskRecord:
         return False
 
     def describe(self) -> str:
-        """What the task is doing, in a few words, for the report. Empty if there is nothing to say."""
+        """Return a short description of the task's activity for the report, or an empty string."""
         return ""
 
 
 class GroupTask(TaskRecord):
-    """A task that was spawned into a `TaskGroup` without a handle: counted and ended with its group, never singly."""
+    """A task without a handle. It can be cancelled only with its group."""
 
     __slots__ = ("exception", "kind", "outcome", "started_at")
 
@@ -95,15 +95,15 @@ class GroupTask(TaskRecord):
         self.kind = kind
         self.started_at = trio.current_time()
         self.outcome: Outcome | None = None
-        """How the task ended; None while it runs."""
+        """The task's outcome, or None while it is running."""
         self.exception: Exception | None = None
-        """What left the task, if an exception did."""
+        """The task's unhandled exception, if any."""
 
     def request_stop(self, mode: StopMode) -> TaskGroup | None:
-        return None  # its group cancels it with all others of its kind
+        return None  # cancelled through the group's shared nursery
 
     async def run(self, fn: Callable[[*Ts], Awaitable[object]], args: tuple[*Ts]) -> None:
-        """The body of the task: run `fn`, settle exactly once, whatever happens."""
+        """Run `fn` and settle the task exactly once, however it exits."""
         self.task = trio.lowlevel.current_task()
         group = self.group
         outcome: Outcome = "cancelled"
@@ -126,13 +126,13 @@ class GroupTask(TaskRecord):
             outcome, timed_out = self.classify(returned=False)
             raise
         finally:
-            # Everything that a waiter may look at is in place before it is woken: counts, record, outcome.
+            # Update the outcome, counts and registry before waking waiters.
             self.outcome = outcome = self.settled(outcome)
             group.settle(self, outcome, timed_out=timed_out)
             self.woken()
 
     def classify(self, returned: bool) -> tuple[Outcome, bool]:
-        """The outcome of a task that raised nothing, and whether it was the shutdown deadline that overtook it."""
+        """Return the outcome of a task that raised no error, and whether it exceeded the shutdown deadline."""
         if returned:
             return ("cancelled" if self.group.stop_requested else "completed"), False
         if self.group.deadline.is_past_work(trio.current_time()):
@@ -140,11 +140,11 @@ class GroupTask(TaskRecord):
         return "cancelled", False
 
     def settled(self, outcome: Outcome) -> Outcome:
-        """Called once when the task's frame is gone, before its end is counted. May change what it counts as."""
+        """Return the outcome to count. Subclasses override this hook, which runs once after the function exits."""
         return outcome
 
     def woken(self) -> None:
-        """Called once when the end is counted and the record gone: the time to wake whoever waits."""
+        """Wake the task's waiters. Called once, after the task is counted and unregistered."""
 
     def _panicked(self, exc: Exception) -> Outcome:
         self.exception = exc
@@ -153,7 +153,7 @@ class GroupTask(TaskRecord):
 
 
 class TaskHandle(GroupTask, Generic[T]):
-    """A task that was spawned into a `TaskGroup`: it can be cancelled singly, waited for, and has a result."""
+    """A handle for cancelling a task, waiting for it and getting its result."""
 
     __slots__ = ("_aborted", "_ended", "_returned", "_scope", "_value")
 
@@ -170,20 +170,23 @@ class TaskHandle(GroupTask, Generic[T]):
 
     @property
     def ended(self) -> bool:
-        """Whether the task's frame is gone and its end is counted."""
+        """Whether the task has finished and been counted."""
         return self.outcome is not None
 
     def cancel(self) -> None:
-        """Cancel this task alone. It ends at its next checkpoint, unless it is shielded there; before its first
-        step it never runs. It counts as aborted, also if it returns all the same."""
+        """Cancel this task at its next unshielded checkpoint. If it has not started, it never runs.
+
+        It counts as aborted even if it returns normally.
+        """
         if self.outcome is None and not self._scope.cancel_called:
             self._aborted = True
         self._scope.cancel()
 
     async def wait(self) -> Outcome:
-        """Wait until the task's frame is gone and return how it ended. A checkpoint; cancelling ends only the wait.
+        """Wait for the task to finish and return its outcome.
 
-        Raises `ContractViolation` when called from the task itself.
+        Raises `ContractViolation` when called from the task itself. This is a checkpoint; cancellation affects only the
+        wait.
         """
         if self.outcome is None:
             if self.task is not None and not self._scope.cancel_called and self.task in enclosing_tasks():
@@ -197,10 +200,10 @@ class TaskHandle(GroupTask, Generic[T]):
         return self.outcome
 
     async def join(self) -> T:
-        """Wait for the end and return what the task returned, also when it did so after a request to stop.
+        """Wait for the task and return its result, even if it returned after a stop request.
 
-        Raises what the task raised, which has poisoned its group all the same, and `TaskDidNotComplete` when it was
-        cancelled. A checkpoint; cancelling ends only the wait.
+        Re-raises the task's exception, which still poisons its group. Raises `TaskDidNotComplete` if the task was
+        cancelled. This is a checkpoint; cancellation affects only the wait.
         """
         outcome = await self.wait()
         if self.exception is not None:
@@ -215,7 +218,7 @@ class TaskHandle(GroupTask, Generic[T]):
         return None
 
     async def scoped(self, fn: Callable[[*Ts], Awaitable[T]], args: tuple[*Ts]) -> None:
-        """What `run` runs for a task with a handle: `fn` under the scope that ends it alone."""
+        """Run `fn` in the task's own cancel scope and store its result."""
         with self._scope:
             if not self._scope.cancel_called:
                 try:
@@ -247,7 +250,7 @@ class CancellableTask(TaskHandle[T]):
     def __init__(self, name: str, group: TaskGroup, kind: TaskKind) -> None:
         super().__init__(name, group, kind)
         if group.stop_requested:
-            self._scope.cancel()  # told already, with the gate left open
+            self._scope.cancel()  # spawned after group.cancel()
 
     @property
     def cancelled_by_stop_(self) -> bool:
@@ -260,7 +263,7 @@ class CancellableTask(TaskHandle[T]):
 
 @final
 class WatchedTask(TaskHandle[T]):
-    """A task whose end somebody has to hear of before it counts."""
+    """A task with a callback that can inspect or change its outcome before it is counted."""
 
     __slots__ = ("_settle",)
 

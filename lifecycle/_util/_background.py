@@ -1,4 +1,4 @@
-"""Managers and hubs that run for the length of a block."""
+"""Run background tasks for the duration of a block."""
 
 from __future__ import annotations
 
@@ -13,8 +13,10 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def running(*runs: Callable[[], Awaitable[None]]) -> AsyncGenerator[None, None]:
-    """Run these, which never return, beside a block, and cancel them at its end. What the body raises leaves as it is;
-    what one of them raises cancels the body, and leaves in a group."""
+    """Run `runs` concurrently with the block and cancel them when it exits.
+
+    The body's exception propagates unwrapped. A task's exception cancels the body and is raised in an exception group.
+    """
     failure: BaseException | None = None
     async with trio.open_nursery() as nursery:
         for run in runs:
@@ -23,7 +25,7 @@ async def running(*runs: Callable[[], Awaitable[None]]) -> AsyncGenerator[None, 
             yield
         except BaseException as exc:  # noqa: ASYNC103 (raised below, without the nursery's wrapping)
             failure = exc
-        nursery.cancel_scope.shield = True  # only they are left, and they end at once
+        nursery.cancel_scope.shield = True  # safe: the remaining tasks are cancelled next
         nursery.cancel_scope.cancel()
     if failure is not None:
         raise failure

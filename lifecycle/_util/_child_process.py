@@ -1,4 +1,4 @@
-"""A process that this program has started, in a session of its own: killed by its id, and waited for."""
+"""Child processes that run in their own session and are killed as a process group."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @final
 class ChildProcess:
-    """One process, and those that it starts itself in its session."""
+    """A child process and its process group."""
 
     __slots__ = ("_group_killed", "_process")
 
@@ -28,15 +28,17 @@ class ChildProcess:
 
     @staticmethod
     async def start(command: Sequence[str], fds: tuple[int, ...]) -> ChildProcess:
-        """Start a process that gets these files too, and closes their copies here in every case. It reads nothing, and
-        writes where the program does. Raises `OSError`. Cancelling leaves none behind."""
+        """Start `command` with `fds` inherited, and close them in this process even on failure.
+
+        Stdin is `/dev/null`; stdout and stderr are inherited. Raises `OSError`. Cancellation leaves no process behind.
+        """
         try:
-            # Trio cancels this before the process is there, or not at all.
+            # Trio delivers cancellation only before the process is created.
             process = await trio.lowlevel.open_process(
                 command,
                 stdin=subprocess.DEVNULL,
                 pass_fds=fds,
-                start_new_session=True,  # so that a kill takes along what it has started itself
+                start_new_session=True,  # so that kill() also reaches its descendants
             )
         finally:
             for fd in fds:
@@ -50,12 +52,12 @@ class ChildProcess:
 
     @property
     def alive(self) -> bool:
-        """Whether the process runs, as far as is known."""
+        """Whether the process is still running."""
         return self.status is None
 
     @property
     def status(self) -> int | None:
-        """What it has ended with: its exit status, or the number of a signal below 0. None while it runs."""
+        """The exit status or negated signal number, or None while the process is running."""
         status = self._process.poll()
         if status is not None:
             # Kill leftovers as soon as the process is reaped: later its ID could belong to an unrelated group.
@@ -69,7 +71,7 @@ class ChildProcess:
         self.kill()
 
     def kill(self) -> None:
-        """End the process and those that it has started, now. Sync; may be called again."""
+        """Send SIGKILL to the process group. Idempotent."""
         if not self._group_killed:
             self._group_killed = True
             try:
@@ -78,7 +80,7 @@ class ChildProcess:
                 self._process.kill()
 
     async def kill_and_wait(self) -> int | None:
-        """Kill the process, wait until it has ended, and return its status. Not ended by cancellation."""
+        """Kill the process, wait for it to exit, and return its status. Shielded from cancellation."""
         self.kill()
         with trio.CancelScope(shield=True):
             await self.wait()

@@ -1,4 +1,4 @@
-"""Taking exception groups apart."""
+"""Helpers for inspecting exception groups and cancellations."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import trio
 
 
 def split_cancelled(exc: BaseException) -> tuple[BaseException | None, BaseException | None]:
-    """The part of an exception that is Trio's cancellation, and the rest."""
+    """Split an exception into its `trio.Cancelled` part and the rest."""
     if isinstance(exc, trio.Cancelled):
         return exc, None
     if isinstance(exc, BaseExceptionGroup):
@@ -18,7 +18,7 @@ def split_cancelled(exc: BaseException) -> tuple[BaseException | None, BaseExcep
 
 
 def leaves(exc: BaseException) -> list[BaseException]:
-    """The exceptions in a group, in order, however deep it is; the exception itself if it is no group."""
+    """Flatten nested exception groups in order. A plain exception gives a one-element list."""
     found: list[BaseException] = []
     todo = [exc]
     while todo:

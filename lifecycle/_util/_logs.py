@@ -1,8 +1,4 @@
-"""Structured log events: each says which component it is of, and in which trace it happened.
-
-They go to structlog where that is installed and configured, and otherwise to the standard library's `logging`, with the
-fields at the record.
-"""
+"""Structured logging with component paths and trace IDs, through structlog or the standard library."""
 
 from __future__ import annotations
 
@@ -25,10 +21,7 @@ LEVELS: dict[Level, int] = {
 
 
 def current_trace_id() -> str | None:
-    """The id of the OpenTelemetry trace that the caller is in, 32 hexadecimal digits; None outside of one.
-
-    A program that has not imported OpenTelemetry is in none, and this does not import it.
-    """
+    """Return the current OpenTelemetry trace ID as 32 hex digits, or None. Never imports OpenTelemetry."""
     trace: Any = sys.modules.get("opentelemetry.trace")
     if trace is None:
         return None
@@ -37,19 +30,18 @@ def current_trace_id() -> str | None:
 
 
 def place(component: str) -> dict[str, object]:
-    """What every record says of where it comes from: `component`, and `trace_id`, which may be None."""
+    """Return the fields common to all log records: `component` and `trace_id`, which may be None."""
     return {"component": component, "trace_id": current_trace_id()}
 
 
 class EventLog:
-    """The log of one component. `context.log` gives it.
+    """A component's structured logger, available as `context.log`. Thread-safe.
 
-    `log.info("compacted", files=3)` is an event with fields. With structlog (installed, and configured by the program)
-    it is one of structlog's, with `component`, `trace_id` and the fields. Otherwise it is a record of the logger
-    "tenure.events": its message is the event with its fields, and it has the attributes `component`, `trace_id`,
-    `event` and `fields`. Nothing here looks into what the fields hold: keep secrets out of them.
+    `log.info("compacted", files=3)` logs an event with fields, adding `component` and `trace_id`. Events go to
+    structlog if the program has configured it. Otherwise they go to the standard logger "tenure.events", with the
+    fields in the message and the record attributes `component`, `trace_id`, `event` and `fields`.
 
-    Sync, no checkpoint; may be used in any thread.
+    Fields are not redacted, so do not pass secrets.
     """
 
     __slots__ = ("component",)
@@ -58,27 +50,27 @@ class EventLog:
         self.component: str = component
 
     def debug(self, event: str, /, **fields: object) -> None:
-        """For those who look for a fault."""
+        """Log `event` at DEBUG level."""
         self._emit("debug", event, fields)
 
     def info(self, event: str, /, **fields: object) -> None:
-        """Something happened as it should."""
+        """Log `event` at INFO level."""
         self._emit("info", event, fields)
 
     def warning(self, event: str, /, **fields: object) -> None:
-        """Something that somebody should look at some time."""
+        """Log `event` at WARNING level."""
         self._emit("warning", event, fields)
 
     def error(self, event: str, /, *, error: BaseException | None = None, **fields: object) -> None:
-        """Something failed; `error` is logged with its traceback."""
+        """Log `event` at ERROR level, with the traceback of `error` if given."""
         self._emit("error", event, fields, error)
 
     def critical(self, event: str, /, *, error: BaseException | None = None, **fields: object) -> None:
-        """Something that somebody should look at now."""
+        """Log `event` at CRITICAL level, with the traceback of `error` if given."""
         self._emit("critical", event, fields, error)
 
     def where_(self) -> dict[str, object]:
-        """What every event says beside its fields."""
+        """Return the context fields added to every event."""
         return place(self.component)
 
     def _emit(self, level: Level, event: str, fields: Mapping[str, object], error: BaseException | None = None) -> None:

@@ -1,4 +1,4 @@
-"""Records that cost little to make: msgspec's `Struct`, declared so that type checkers know all of it."""
+"""A re-export of msgspec's `Struct` with complete type annotations."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ if TYPE_CHECKING:
     S = TypeVar("S", bound="Struct")
 
     def field(*, default_factory: Callable[[], T]) -> T:
-        """A field whose default is made anew for each record."""
+        """Declare a field whose default is created for each instance."""
         ...
 
     def replace(struct: S, /, **changes: Any) -> S:
-        """The same record with other values in some fields."""
+        """Return a copy with the given fields changed."""
         ...
 
     @dataclass_transform(field_specifiers=(field,))
     class Struct:
-        """A class with fields, as msgspec makes them; see there for the options."""
+        """A fast record type. See `msgspec.Struct` for the options."""
 
         def __init_subclass__(
             cls,
