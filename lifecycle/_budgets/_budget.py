@@ -11,11 +11,21 @@ from trio.lowlevel import checkpoint_if_cancelled
 from ._errors import AmountInvalid, BudgetClosed, BudgetInvalid, BudgetKeyInUse, BudgetKeysExhausted
 from ._key import BudgetKey
 from ._limits import BudgetLimits, Rate, Reserve, check_limits, check_name
-from ._node import BudgetNode, closed_node, commit, give_back, impossible, note_refusal, obstacle, refusal, take_again
+from ._node import (
+    BudgetNode,
+    closed_node,
+    commit,
+    count_rejection,
+    find_obstacle,
+    find_permanent_obstacle,
+    recharge,
+    rejection_error,
+    uncharge,
+)
 from ._permit import Permit
 from ._snapshot import BudgetSnapshot
 from ._tree import BudgetTree
-from ._waiters import Acquirer, CallbackWaiter
+from ._waiters import CallbackWaiter, PermitWaiter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -120,7 +130,7 @@ class Budget:
         name = name.strip()
         path = f"{parent.path}/{name}"
         check_name(path, name)
-        check_limits(path, limits, parent.in_force)
+        check_limits(path, limits, parent.effective_limits)
         found = closed_node(self.chain_)
         if found is not None:
             raise BudgetClosed(path, found[0].path)
@@ -158,7 +168,7 @@ class Budget:
     @property
     def limits_in_force(self) -> BudgetLimits:
         """The effective limits, including inherited ones. The control reserve is never inherited."""
-        return self._node.in_force
+        return self._node.effective_limits
 
     def snapshot(self) -> BudgetSnapshot:
         """Return the current usage and counters."""
@@ -207,7 +217,7 @@ class Budget:
         if count > 0 <= bytes and not control:
             chain = self.chain_
             for node in chain:
-                if node.used + count > node.count_until or node.bytes + bytes > node.bytes_until:
+                if node.used + count > node.fast_count_limit or node.bytes + bytes > node.fast_bytes_limit:
                     break
             else:
                 for node in chain:
@@ -218,7 +228,7 @@ class Budget:
         result = self._reserve(bytes, count, control)
         if isinstance(result, Permit):
             return result
-        raise refusal(self._node, result, count, bytes, control)
+        raise rejection_error(self._node, result, count, bytes, control)
 
     @trio.lowlevel.enable_ki_protection
     def try_reserve(self, bytes: int = 0, *, count: int = 1, control: bool = False) -> Permit | None:
@@ -230,9 +240,9 @@ class Budget:
         self._check(nbytes, count)
         node = self._node
         node.tree.collect()
-        found = obstacle(self.chain_, count, nbytes, control)
+        found = find_obstacle(self.chain_, count, nbytes, control)
         if found is not None:
-            note_refusal(node, found)
+            count_rejection(node, found)
             return found
         commit(self.chain_, count, nbytes, control)
         return Permit(self.chain_, count, nbytes, control)
@@ -251,11 +261,11 @@ class Budget:
         await checkpoint_if_cancelled()
         self._check(bytes, count)
         node = self._node
-        found = closed_node(self.chain_) or impossible(self.chain_, count, bytes, control)
+        found = closed_node(self.chain_) or find_permanent_obstacle(self.chain_, count, bytes, control)
         if found is not None:
-            note_refusal(node, found)
-            raise refusal(node, found, count, bytes, control, "wait")
-        waiter = Acquirer(self.chain_, count, bytes, control, deadline)
+            count_rejection(node, found)
+            raise rejection_error(node, found, count, bytes, control, "wait")
+        waiter = PermitWaiter(self.chain_, count, bytes, control, deadline)
         node.tree.enter(waiter)
         await waiter.wait()
         return waiter.permit
@@ -267,13 +277,13 @@ class Budget:
         node = self._node
         node.tree.collect()
         for permit in instead_of:
-            give_back(self.chain_, permit.count_, permit.bytes_, permit.control_)
-        found = obstacle(self.chain_, 1, nbytes, control)
+            uncharge(self.chain_, permit.count_, permit.bytes_, permit.control_)
+        found = find_obstacle(self.chain_, 1, nbytes, control)
         if found is not None:
             for permit in instead_of:
-                take_again(self.chain_, permit.count_, permit.bytes_, permit.control_)
-            note_refusal(node, found)
-            return refusal(node, found, 1, nbytes, control)
+                recharge(self.chain_, permit.count_, permit.bytes_, permit.control_)
+            count_rejection(node, found)
+            return rejection_error(node, found, 1, nbytes, control)
         commit(self.chain_, 1, nbytes, control)
         for permit in instead_of:
             permit.take_()
@@ -284,16 +294,16 @@ class Budget:
     def fits_(self, nbytes: int, instead_of: Sequence[Permit]) -> bool:
         """Return whether `offer_` would succeed for data work."""
         for permit in instead_of:
-            give_back(self.chain_, permit.count_, permit.bytes_, permit.control_)
-        found = obstacle(self.chain_, 1, nbytes, control=False)
+            uncharge(self.chain_, permit.count_, permit.bytes_, permit.control_)
+        found = find_obstacle(self.chain_, 1, nbytes, control=False)
         for permit in instead_of:
-            take_again(self.chain_, permit.count_, permit.bytes_, permit.control_)
+            recharge(self.chain_, permit.count_, permit.bytes_, permit.control_)
         return found is None
 
     def permanent_error_(self, nbytes: int) -> BudgetRefusal | None:
         """Return the error for a data permit of `nbytes` that can never be granted, or None if waiting can succeed."""
-        found = closed_node(self.chain_) or impossible(self.chain_, 1, nbytes, control=False)
-        return None if found is None else refusal(self._node, found, 1, nbytes, control=False, policy="wait")
+        found = closed_node(self.chain_) or find_permanent_obstacle(self.chain_, 1, nbytes, control=False)
+        return None if found is None else rejection_error(self._node, found, 1, nbytes, control=False, policy="wait")
 
     def wait_(
         self,

@@ -87,16 +87,16 @@ class BudgetKey:
         node.tree.collect()
         await trio.lowlevel.checkpoint()
         if node.used and self._registered:
-            node.tree.idlers += 1
-            node.tree.note_busy()
+            node.tree.idle_waiters += 1
+            node.tree.update_busy()
             node.idle = node.idle or trio.lowlevel.ParkingLot()
             try:
                 with trio.CancelScope(deadline=until):
                     while node.used:
                         await node.idle.park()
             finally:
-                node.tree.idlers -= 1
-                node.tree.note_busy()
+                node.tree.idle_waiters -= 1
+                node.tree.update_busy()
         released = node.used == 0 and self._registered
         if released:
             self._unregister()

@@ -14,7 +14,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Literal, TypeAlias, final
 
 from ._errors import BudgetClosed, BudgetExhausted, BudgetRefusal
-from ._rate import Buckets
+from ._rate import RateLimiter
 
 if TYPE_CHECKING:
     import trio
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from ._errors import Dimension
     from ._limits import BudgetLimits
     from ._tree import BudgetTree
-    from ._waiters import Waiter
+    from ._waiters import BudgetWaiter
 
 UNLIMITED = 1 << 60
 
@@ -32,10 +32,10 @@ class BudgetNode:
     """The limits, usage and wait queues of one budget."""
 
     __slots__ = (
-        "admitted", "bytes", "bytes_limit", "bytes_until", "chain", "children", "closed", "closed_slow", "coalesced",
-        "control_bytes", "control_used", "control_waiters", "count_limit", "count_until", "data_bytes_limit",
-        "data_count_limit", "data_waiters", "dropped", "generation", "idle", "in_force", "leaked", "limits", "name",
-        "parent", "path", "rate", "rejected", "throttled", "tree", "used",
+        "admitted", "bytes", "bytes_limit", "chain", "children", "closed", "closed_slow", "coalesced", "control_bytes",
+        "control_used", "control_waiters", "count_limit", "data_bytes_limit", "data_count_limit", "data_waiters",
+        "dropped", "effective_limits", "fast_bytes_limit", "fast_count_limit", "generation", "idle", "leaked", "limits",
+        "name", "parent", "path", "rate", "rejected", "throttled", "tree", "used",
     )  # fmt: skip
 
     def __init__(
@@ -47,7 +47,7 @@ class BudgetNode:
         self.path: str = name if parent is None else f"{parent.path}/{name}"
         self.generation: int = generation
         self.limits: BudgetLimits = limits
-        self.in_force: BudgetLimits = limits if parent is None else limits.under(parent.in_force)
+        self.effective_limits: BudgetLimits = limits if parent is None else limits.under(parent.effective_limits)
         self.chain: Chain = (self,) if parent is None else (*parent.chain, self)
         self.children: dict[str, BudgetNode] = {}
         reserve = limits.control_reserve
@@ -55,9 +55,9 @@ class BudgetNode:
         self.bytes_limit: int = UNLIMITED if limits.bytes is None else limits.bytes
         self.data_count_limit: int = self.count_limit - reserve.count
         self.data_bytes_limit: int = self.bytes_limit - reserve.bytes
-        self.rate: Buckets | None = None if limits.rate is None else Buckets(limits.rate, reserve.rate)
-        self.count_until: int = self.data_count_limit if self.rate is None else -1
-        self.bytes_until: int = self.data_bytes_limit
+        self.rate: RateLimiter | None = None if limits.rate is None else RateLimiter(limits.rate, reserve.rate)
+        self.fast_count_limit: int = self.data_count_limit if self.rate is None else -1
+        self.fast_bytes_limit: int = self.data_bytes_limit
         self.used: int = 0
         self.bytes: int = 0
         self.control_used: int = 0
@@ -70,8 +70,8 @@ class BudgetNode:
         self.coalesced: int = 0
         self.closed_slow: int = 0
         self.leaked: int = 0
-        self.data_waiters: deque[Waiter] = deque()
-        self.control_waiters: deque[Waiter] = deque()
+        self.data_waiters: deque[BudgetWaiter] = deque()
+        self.control_waiters: deque[BudgetWaiter] = deque()
         self.idle: trio.lowlevel.ParkingLot | None = None
 
     def refuses(self, count: int, nbytes: int, control: bool) -> Dimension | None:
@@ -102,9 +102,9 @@ class BudgetNode:
     def close(self) -> None:
         """Reject new reservations on this node and its descendants."""
         self.closed = True
-        self.count_until = -1
+        self.fast_count_limit = -1
 
-    def waiters(self, control: bool) -> deque[Waiter]:
+    def waiters(self, control: bool) -> deque[BudgetWaiter]:
         """Return the control or data wait queue, in arrival order."""
         return self.control_waiters if control else self.data_waiters
 
@@ -114,7 +114,7 @@ Obstacle: TypeAlias = "tuple[BudgetNode, Dimension | Literal['closed']]"
 """The node that rejected a request, and the reason."""
 
 
-def obstacle(nodes: Chain, count: int, nbytes: int, control: bool) -> Obstacle | None:
+def find_obstacle(nodes: Chain, count: int, nbytes: int, control: bool) -> Obstacle | None:
     """Return the obstacle nearest the root, or None if the request fits. Charges nothing."""
     for node in nodes:
         dimension = node.refuses(count, nbytes, control)
@@ -131,7 +131,7 @@ def closed_node(nodes: Chain) -> Obstacle | None:
     return None
 
 
-def impossible(nodes: Chain, count: int, nbytes: int, control: bool) -> Obstacle | None:
+def find_permanent_obstacle(nodes: Chain, count: int, nbytes: int, control: bool) -> Obstacle | None:
     """Return an obstacle that would remain even if every permit were released, if any."""
     for node in nodes:
         dimension = node.never_admits(count, nbytes, control)
@@ -153,7 +153,7 @@ def commit(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
             node.rate.take(count, control)
 
 
-def give_back(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
+def uncharge(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
     """Subtract a charge without waking waiters. Rate tokens are not returned."""
     for node in nodes:
         node.used -= count
@@ -163,20 +163,20 @@ def give_back(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
             node.control_bytes -= nbytes
 
 
-def take_again(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
+def recharge(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
     """Undo `uncharge`."""
-    give_back(nodes, -count, -nbytes, control)
+    uncharge(nodes, -count, -nbytes, control)
 
 
 def free(nodes: Chain, count: int, nbytes: int, control: bool) -> None:
     """Subtract a charge and grant the capacity to waiters."""
-    give_back(nodes, count, nbytes, control)
+    uncharge(nodes, count, nbytes, control)
     tree = nodes[0].tree
     if tree.busy:
         tree.settle(nodes)
 
 
-def note_refusal(asked: BudgetNode, found: Obstacle) -> None:
+def count_rejection(asked: BudgetNode, found: Obstacle) -> None:
     """Count a rejection on both the requested node and the node that rejected it."""
     node, why = found
     for level in (node,) if node is asked else (node, asked):
@@ -185,7 +185,7 @@ def note_refusal(asked: BudgetNode, found: Obstacle) -> None:
             level.throttled += 1
 
 
-def refusal(
+def rejection_error(
     asked: BudgetNode, found: Obstacle, count: int, nbytes: int, control: bool, policy: str = "reject"
 ) -> BudgetRefusal:
     """Build the exception for an obstacle."""

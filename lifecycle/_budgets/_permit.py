@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Self, final
 import trio
 
 from ._errors import AmountInvalid, DifferentTree, PermitSpent
-from ._node import commit, free, note_refusal, obstacle, refusal
+from ._node import commit, count_rejection, find_obstacle, free, rejection_error
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -50,7 +50,7 @@ class Permit:
     @property
     def path(self) -> str:
         """The path of the charged budget. Raises `PermitSpent` if the permit is no longer held."""
-        return self._holds()[-1].path
+        return self._held_chain()[-1].path
 
     @property
     def count(self) -> int:
@@ -97,7 +97,7 @@ class Permit:
         if chain:
             # Defer the release: garbage collection can run in any thread, even in the middle of another reservation.
             self.chain_ = ()
-            chain[0].tree.lose((chain, self.count_, self.bytes_, self.control_))
+            chain[0].tree.report_leak((chain, self.count_, self.bytes_, self.control_))
 
     @trio.lowlevel.enable_ki_protection
     def promote(self) -> None:
@@ -105,7 +105,7 @@ class Permit:
 
         Idempotent. Raises `PermitSpent`.
         """
-        chain = self._holds()
+        chain = self._held_chain()
         if self.control_:
             return
         self.control_ = True
@@ -125,15 +125,15 @@ class Permit:
         Raises `DifferentTree`, `BudgetExhausted`, `PermitSpent`, or `BudgetClosed` if the move would enter a closed
         key. On failure the permit is unchanged.
         """
-        chain = self._holds()
+        chain = self._held_chain()
         goal = target.chain_
         if goal[0] is not chain[0]:
             raise DifferentTree(chain[-1].path, goal[-1].path)
         added = added_nodes(chain, goal)
-        found = obstacle(added, self.count_, self.bytes_, self.control_)
+        found = find_obstacle(added, self.count_, self.bytes_, self.control_)
         if found is not None:
-            note_refusal(goal[-1], found)
-            raise refusal(goal[-1], found, self.count_, self.bytes_, self.control_)
+            count_rejection(goal[-1], found)
+            raise rejection_error(goal[-1], found, self.count_, self.bytes_, self.control_)
         commit(added, self.count_, self.bytes_, self.control_)
         self.chain_ = goal
         left = chain[len(goal) - len(added) :]
@@ -147,15 +147,15 @@ class Permit:
         Raises `BudgetExhausted`, `BudgetClosed`, `PermitSpent`, or `AmountInvalid` for a negative size. On failure the
         permit is unchanged.
         """
-        chain = self._holds()
+        chain = self._held_chain()
         if bytes < 0:
             raise AmountInvalid(chain[-1].path)
         more = bytes - self.bytes_
         if more > 0:
-            found = obstacle(chain, 0, more, self.control_)
+            found = find_obstacle(chain, 0, more, self.control_)
             if found is not None:
-                note_refusal(chain[-1], found)
-                raise refusal(chain[-1], found, self.count_, bytes, self.control_)
+                count_rejection(chain[-1], found)
+                raise rejection_error(chain[-1], found, self.count_, bytes, self.control_)
             commit(chain, 0, more, self.control_)
         elif more < 0:
             free(chain, 0, -more, self.control_)
@@ -166,7 +166,7 @@ class Permit:
 
         Raises `PermitSpent` unless both permits would have a count of at least 1 and a non-negative size.
         """
-        chain = self._holds()
+        chain = self._held_chain()
         if not 0 < count < self.count_ or not 0 <= bytes <= self.bytes_:
             raise PermitSpent
         self.count_ -= count
@@ -178,7 +178,7 @@ class Permit:
         chain, self.chain_ = self.chain_, ()
         return chain
 
-    def _holds(self) -> Chain:
+    def _held_chain(self) -> Chain:
         if not self.chain_:
             raise PermitSpent
         return self.chain_

@@ -13,7 +13,7 @@ _ROUNDING = 1e-6
 
 
 @final
-class Bucket:
+class TokenBucket:
     """A token bucket that starts with `burst` tokens and refills at `per_second`. The caller supplies the time."""
 
     __slots__ = ("burst", "per_second", "since", "tokens")
@@ -43,15 +43,15 @@ class Bucket:
 
 
 @final
-class Buckets:
+class RateLimiter:
     """A budget's token buckets: one for all work and, with a control reserve, one for data work."""
 
     __slots__ = ("all", "data")
 
     def __init__(self, rate: Rate, reserve: Rate | None) -> None:
-        self.all: Bucket = Bucket(rate.per_second, rate.burst)
-        self.data: Bucket | None = (
-            None if reserve is None else Bucket(rate.per_second - reserve.per_second, rate.burst - reserve.burst)
+        self.all: TokenBucket = TokenBucket(rate.per_second, rate.burst)
+        self.data: TokenBucket | None = (
+            None if reserve is None else TokenBucket(rate.per_second - reserve.per_second, rate.burst - reserve.burst)
         )
 
     def refuses(self, count: int, control: bool, now: float) -> bool:

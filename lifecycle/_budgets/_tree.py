@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, TypeAlias, final
 import trio
 
 from ._errors import BudgetClosed, BudgetRefusal
-from ._node import commit, free, note_refusal, refusal
+from ._node import commit, count_rejection, free, rejection_error
 from ._waiters import expired
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ._node import BudgetNode, Chain
-    from ._waiters import Waiter
+    from ._waiters import BudgetWaiter
 
-Share: TypeAlias = "tuple[Chain, int, int, bool]"
+Charge: TypeAlias = "tuple[Chain, int, int, bool]"
 """The charge of a permit: chain, count, bytes and control flag."""
 
 
@@ -26,7 +26,7 @@ class BudgetTree:
     """State shared by all budgets in a tree."""
 
     __slots__ = (
-        "_due", "_lost", "_serving", "_ticket", "_token", "_waiting", "busy", "clock", "generation", "idlers",
+        "_due", "_leaked", "_serving", "_ticket", "_token", "_waiting", "busy", "clock", "generation", "idle_waiters",
         "key_capacity", "keys",
     )  # fmt: skip
 
@@ -37,13 +37,13 @@ class BudgetTree:
         self.generation: int = 0
         self.busy: bool = False
         """Whether a release must take the slow path because there are waiters or leaked permits."""
-        self.idlers: int = 0
+        self.idle_waiters: int = 0
         """The number of tasks waiting for a node to become empty."""
         self._ticket: int = 0
-        self._waiting: dict[Waiter, None] = {}
+        self._waiting: dict[BudgetWaiter, None] = {}
         self._due: list[tuple[BudgetNode, bool]] = []
         self._serving: bool = False
-        self._lost: deque[Share] = deque()
+        self._leaked: deque[Charge] = deque()
         self._token: trio.lowlevel.TrioToken | None = None
 
     # -- after a release
@@ -65,13 +65,13 @@ class BudgetTree:
                 self._serve()
         finally:
             self._serving = False
-            self.note_busy()
+            self.update_busy()
 
-    def note_busy(self) -> None:
-        self.busy = bool(self._waiting or self.idlers or self._lost)
+    def update_busy(self) -> None:
+        self.busy = bool(self._waiting or self.idle_waiters or self._leaked)
 
     def _serve(self) -> None:
-        front: Waiter | None = None
+        front: BudgetWaiter | None = None
         lines: list[tuple[BudgetNode, bool]] = []
         for place in self._due:
             line = place[0].waiters(place[1])
@@ -88,11 +88,11 @@ class BudgetTree:
 
     # -- waiting
 
-    def enter(self, waiter: Waiter) -> None:
+    def enter(self, waiter: BudgetWaiter) -> None:
         """Grant the request now, or queue it."""
         self._ticket += 1
         waiter.ticket = self._ticket
-        if self._lost:
+        if self._leaked:
             self.collect()
         self._waiting[waiter] = None
         self.busy = True
@@ -100,7 +100,7 @@ class BudgetTree:
         if not waiter.done and self._token is None:
             self._token = trio.lowlevel.current_trio_token()
 
-    def retry(self, waiter: Waiter) -> None:
+    def retry(self, waiter: BudgetWaiter) -> None:
         """Recheck a waiter whose timer fired."""
         error = expired(waiter)
         if error is not None:
@@ -108,21 +108,21 @@ class BudgetTree:
         elif waiter.line is not None:
             self.settle((waiter.line,))
 
-    def withdraw(self, waiter: Waiter) -> None:
+    def withdraw(self, waiter: BudgetWaiter) -> None:
         """Remove a waiter, which may unblock those behind it."""
         if not waiter.done:
             line = self._leave(waiter)
             if line is not None:
                 self.settle((line,))
-            self.note_busy()
+            self.update_busy()
 
-    def fail(self, waiter: Waiter, error: BudgetRefusal) -> None:
+    def fail(self, waiter: BudgetWaiter, error: BudgetRefusal) -> None:
         """Remove a waiter and deliver `error` to it."""
         line = self._leave(waiter)
         waiter.failed(error)
         if line is not None:
             self.settle((line,))
-        self.note_busy()
+        self.update_busy()
 
     def close(self, node: BudgetNode) -> None:
         """Fail every waiter whose chain includes the closed `node`."""
@@ -134,7 +134,7 @@ class BudgetTree:
         """Count the waiters whose chain includes `node`."""
         return sum(node in waiter.chain for waiter in self._waiting)
 
-    def _attempt(self, waiter: Waiter) -> bool:
+    def _attempt(self, waiter: BudgetWaiter) -> bool:
         """Try to grant a request. Return True if the waiter finished or moved to another node's queue."""
         if waiter.paused:
             return False
@@ -146,7 +146,7 @@ class BudgetTree:
         blocked: BudgetNode | None = None
         seconds: float | None = None
         for node in waiter.chain:
-            if _has_before(node, waiter):
+            if _has_earlier_waiter(node, waiter):
                 blocked = node
                 break
             dimension = node.refuses(waiter.count, waiter.bytes, waiter.control)
@@ -157,22 +157,24 @@ class BudgetTree:
                 if waiter.fails_on_rate:
                     self._leave(waiter)
                     leaf = waiter.chain[-1]
-                    note_refusal(leaf, (node, "rate"))
-                    waiter.failed(refusal(leaf, (node, "rate"), waiter.count, waiter.bytes, waiter.control, "wait"))
+                    count_rejection(leaf, (node, "rate"))
+                    waiter.failed(
+                        rejection_error(leaf, (node, "rate"), waiter.count, waiter.bytes, waiter.control, "wait")
+                    )
                     return True
                 seconds = node.rate.seconds_until(waiter.count, waiter.control)
             break
         if blocked is not None:
-            return self._stand(waiter, blocked, seconds)
+            return self._enqueue(waiter, blocked, seconds)
         self._leave(waiter)
         commit(waiter.chain, waiter.count, waiter.bytes, waiter.control)
         waiter.granted()
         return True
 
-    def _stand(self, waiter: Waiter, node: BudgetNode, seconds: float | None) -> bool:
+    def _enqueue(self, waiter: BudgetWaiter, node: BudgetNode, seconds: float | None) -> bool:
         moved = waiter.line is not node
         if moved:
-            self._leave_line(waiter)
+            self._dequeue(waiter)
             line = node.waiters(waiter.control)
             place = len(line)
             while place and line[place - 1].ticket > waiter.ticket:
@@ -182,12 +184,12 @@ class BudgetTree:
         waiter.blocked_until(float("inf") if seconds is None else seconds)
         return moved
 
-    def _leave(self, waiter: Waiter) -> BudgetNode | None:
+    def _leave(self, waiter: BudgetWaiter) -> BudgetNode | None:
         waiter.done = True
         self._waiting.pop(waiter, None)
-        return self._leave_line(waiter)
+        return self._dequeue(waiter)
 
-    def _leave_line(self, waiter: Waiter) -> BudgetNode | None:
+    def _dequeue(self, waiter: BudgetWaiter) -> BudgetNode | None:
         line, waiter.line = waiter.line, None
         if line is not None:
             line.waiters(waiter.control).remove(waiter)
@@ -195,9 +197,9 @@ class BudgetTree:
 
     # -- leaked permits
 
-    def lose(self, share: Share) -> None:
+    def report_leak(self, share: Charge) -> None:
         """Queue the charge of a garbage-collected permit for release. Thread-safe and reentrant."""
-        self._lost.append(share)
+        self._leaked.append(share)
         self.busy = True
         if self._token is not None:
             try:
@@ -207,13 +209,13 @@ class BudgetTree:
 
     def collect(self) -> None:
         """Release the charges of leaked permits."""
-        while self._lost:
-            chain, count, nbytes, control = self._lost.popleft()
+        while self._leaked:
+            chain, count, nbytes, control = self._leaked.popleft()
             chain[-1].leaked += count
             free(chain, count, nbytes, control)
 
 
-def _has_before(node: BudgetNode, waiter: Waiter) -> bool:
+def _has_earlier_waiter(node: BudgetNode, waiter: BudgetWaiter) -> bool:
     """Return whether another waiter at `node` must be served first."""
     line = node.waiters(waiter.control)
     if line and line[0].ticket < waiter.ticket:

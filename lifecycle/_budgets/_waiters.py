@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from ._node import BudgetNode, Chain
 
 
-class Waiter:
+class BudgetWaiter:
     """A pending reservation. `granted`, `failed` and `blocked_until` are called synchronously and must not raise."""
 
     __slots__ = ("bytes", "chain", "control", "count", "deadline", "done", "fails_on_rate", "line", "paused", "ticket")
@@ -56,7 +56,7 @@ class Waiter:
         raise NotImplementedError
 
 
-class TaskWaiter(Waiter):
+class TaskWaiter(BudgetWaiter):
     """A waiter that suspends a Trio task."""
 
     __slots__ = ("_scope", "_seconds", "_task", "error")
@@ -114,7 +114,7 @@ class TaskWaiter(Waiter):
 
 
 @final
-class Acquirer(TaskWaiter):
+class PermitWaiter(TaskWaiter):
     """The waiter behind `Budget.acquire`."""
 
     __slots__ = ("permit",)
@@ -127,7 +127,7 @@ class Acquirer(TaskWaiter):
 
 
 @final
-class CallbackWaiter(Waiter):
+class CallbackWaiter(BudgetWaiter):
     """A waiter that uses callbacks instead of a task, for mailboxes. Created by `Budget.wait_`."""
 
     __slots__ = ("_call_after", "_on_failed", "_on_granted", "_timed")
@@ -166,7 +166,7 @@ class CallbackWaiter(Waiter):
         self.chain[0].tree.retry(self)
 
 
-def expired(waiter: Waiter) -> WaitExpired | None:
+def expired(waiter: BudgetWaiter) -> WaitExpired | None:
     """Return an error if the waiter's deadline has passed. Checked before capacity, so the deadline wins ties."""
     if waiter.deadline != inf and trio.current_time() >= waiter.deadline:
         return WaitExpired(waiter.chain[-1].path)

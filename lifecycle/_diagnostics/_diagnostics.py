@@ -27,7 +27,7 @@ from ._sections import (
     TasksSection,
 )
 from ._sources import DiagnosticsSources
-from ._tasks import count_tasks, look_at_tasks
+from ._tasks import count_tasks, task_details
 
 if TYPE_CHECKING:
     from lifecycle._runtime._context import ServiceContext
@@ -136,7 +136,7 @@ def diagnose(
             path=group.path if options.names else None,
         ),
         tasks=count_tasks(group, now, options.long_running),
-        details=look_at_tasks(group, now, options),
+        details=task_details(group, now, options),
         shutdown=shutdown_section(context, now),
         memory=None if sources.memory is None else memory_section(sources.memory),
         lanes=None if sources.lanes is None else lanes_section(sources.lanes, options),

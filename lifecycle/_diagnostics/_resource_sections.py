@@ -74,11 +74,11 @@ def lanes_section(source: LanesSource, options: DiagnosticsOptions) -> LanesSect
     """Summarize all lanes and list calls up to the limits in `options`."""
     found = source.snapshot()
     every = (*found.lanes, *found.isolated)
-    shown = _with_calls(every[: len(found.lanes) + options.max_isolated], options.max_blocking)
+    shown = _limit_calls(every[: len(found.lanes) + options.max_isolated], options.max_blocking)
     calls = sum(len(lane.tasks) for lane in every)
     truncated = len(shown) < len(every) or sum(len(lane.tasks) for lane in shown) < calls
     if not options.names:
-        shown = [_nameless(lane) for lane in shown]
+        shown = [_redact_lane(lane) for lane in shown]
     return LanesSection(
         scope="process",
         capacity=found.capacity,
@@ -96,14 +96,14 @@ def lanes_section(source: LanesSource, options: DiagnosticsOptions) -> LanesSect
     )
 
 
-def _with_calls(lanes: tuple[LaneSnapshot, ...], most: int) -> list[LaneSnapshot]:
+def _limit_calls(lanes: tuple[LaneSnapshot, ...], maximum: int) -> list[LaneSnapshot]:
     """Return `lanes` with only the `maximum` longest-running calls overall."""
     calls = [call for lane in lanes for call in lane.tasks]
-    kept = {id(call) for call in heapq.nlargest(most, calls, key=lambda call: call.elapsed)}
+    kept = {id(call) for call in heapq.nlargest(maximum, calls, key=lambda call: call.elapsed)}
     return [attrs.evolve(lane, tasks=tuple(call for call in lane.tasks if id(call) in kept)) for lane in lanes]
 
 
-def _nameless(lane: LaneSnapshot) -> LaneSnapshot:
+def _redact_lane(lane: LaneSnapshot) -> LaneSnapshot:
     """Redact call names and user-defined lane names."""
     tasks = tuple(attrs.evolve(call, name=f"call-{call.id}") for call in lane.tasks)
     return attrs.evolve(lane, lane=lane.lane if lane.lane in LANES else "other", tasks=tasks)
@@ -116,11 +116,11 @@ def budgets_section(root: Budget, options: DiagnosticsOptions) -> BudgetsSection
     total = root.snapshot()
     if not options.names:
         total = attrs.evolve(total, path="0")
-        shown = _numbered(shown)
+        shown = _redact_paths(shown)
     return BudgetsSection("process", total, budgets, tuple(shown), len(shown) < budgets)
 
 
-def _numbered(snapshots: list[BudgetSnapshot]) -> list[BudgetSnapshot]:
+def _redact_paths(snapshots: list[BudgetSnapshot]) -> list[BudgetSnapshot]:
     """Replace path segments with numbers, preserving the hierarchy. Parents must come first."""
     labels: dict[str, str] = {}
     for number, each in enumerate(snapshots):

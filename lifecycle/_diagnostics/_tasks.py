@@ -63,9 +63,9 @@ def count_tasks(group: TaskGroup, now: float, long_running: float) -> TasksSecti
     )
 
 
-def look_at_tasks(group: TaskGroup, now: float, options: DiagnosticsOptions) -> DetailsSection:
+def task_details(group: TaskGroup, now: float, options: DiagnosticsOptions) -> DetailsSection:
     """Scan up to `scan_budget` tasks and groups, and list the longest-running tasks."""
-    scan = _Scan(group, options.scan_budget)
+    scan = _TaskScan(group, options.scan_budget)
     tasks = list(scan)
     kept = heapq.nsmallest(options.max_details, tasks, key=lambda record: _since(record, now))
     return DetailsSection(
@@ -90,7 +90,7 @@ def _detail(record: TaskRecord, group: TaskGroup, now: float, names: bool) -> Ta
     )
 
 
-class _Scan:
+class _TaskScan:
     """A preorder iterator over a subtree's tasks that stops when the scan budget is used up."""
 
     def __init__(self, group: TaskGroup, budget: int) -> None:

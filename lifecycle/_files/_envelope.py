@@ -24,10 +24,10 @@ ENVELOPE_FORMAT: Final = 1
 """The format version that `seal_envelope` writes, and the newest that `read_envelope` accepts."""
 
 # "tenure ", then at most 20 digits each for format, generation and length, 32 for the checksum, and the separators.
-_LONGEST_HEAD: Final = 104
+_MAX_HEADER_BYTES: Final = 104
 _MAGIC: Final = re.compile(rb"tenure ([1-9][0-9]{0,19}) ")
 _HEAD: Final = re.compile(rb"tenure 1 (0|[1-9][0-9]{0,19}) (0|[1-9][0-9]{0,19}) ([0-9a-f]{32})\n")
-_NUMBERS: Final = 2**64
+_GENERATION_LIMIT: Final = 2**64
 
 
 class Envelope(NamedTuple):
@@ -39,7 +39,7 @@ class Envelope(NamedTuple):
 
 def seal_envelope(generation: int, data: FileData) -> bytes:
     """Return `data` with a checksummed header. Raises `ValueError` unless `generation` is from 0 to 2**64 - 1."""
-    if not 0 <= generation < _NUMBERS:
+    if not 0 <= generation < _GENERATION_LIMIT:
         raise ValueError(f"generation must be from 0 to 2**64 - 1 (got {generation!r})")
     numbers = b"%d %d" % (generation, memoryview(data).nbytes)
     head = b"tenure %d %b %b\n" % (ENVELOPE_FORMAT, numbers, _digest(numbers, data))
@@ -71,7 +71,7 @@ def open_envelope(target: Path, sealed: bytes) -> Envelope:
     found = int(magic[1])
     if found > ENVELOPE_FORMAT:
         raise FormatTooNew(f"file {str(target)!r}", found, ENVELOPE_FORMAT)
-    head = _HEAD.match(sealed, 0, _LONGEST_HEAD)
+    head = _HEAD.match(sealed, 0, _MAX_HEADER_BYTES)
     if head is None:
         raise EnvelopeCorrupt(target, "the header is malformed")
     generation, length = int(head[1]), int(head[2])

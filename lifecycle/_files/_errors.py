@@ -52,7 +52,7 @@ class PersistFailed(OperationalError):
             )
         return (
             f"The outcome of replacing {str(self.target)!r} is unknown: step {self.step} failed{why}. The file has "
-            "either the old or the new content. Write it again, or read it with settle=True."
+            "either the old or the new version. Write it again, or read it with settle=True."
         )
 
 

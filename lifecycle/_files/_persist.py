@@ -32,14 +32,14 @@ def persist(layer: FileLayer, target: Path, data: FileData, *, mode: int | None 
     Raises `PersistFailed`, which reports whether the target may have changed. The temporary file is removed if
     possible. After a crash, `sweep_temporaries` removes it.
     """
-    write = _Write(target)
+    write = _AtomicWrite(target)
     try:
         write.run(layer, data, mode)
     except OSError as error:
         raise PersistFailed(target, write.step, write.committed) from error
 
 
-class _Write:
+class _AtomicWrite:
     """One replacement, tracking the step and commit status to report on failure."""
 
     def __init__(self, target: Path) -> None:
@@ -71,7 +71,7 @@ class _Write:
             layer.sync_directory(target.parent)
 
     def _fill(self, temporary: OpenFile, data: FileData, old: FileStatus | None, mode: int | None) -> None:
-        _dress(temporary, old, mode)
+        _copy_permissions(temporary, old, mode)
         self.step = "write_temporary"
         temporary.write(data, 0)
         self.step = "sync_temporary"
@@ -87,7 +87,7 @@ class _Write:
         except OSError:
             # Keep the original error; the next sweep removes the file. If the temporary file cannot be seen, the rename
             # may have happened.
-            if self.step == "replace_target" and not _is_there(layer, temporary):
+            if self.step == "replace_target" and not _exists(layer, temporary):
                 self.committed = "unknown"
 
 
@@ -97,7 +97,7 @@ def create_temporary(layer: FileLayer, target: Path, mode: int) -> OpenFile:
         name = f".{target.name[:40]}.{os.getpid()}-{secrets.token_hex(8)}{TEMPORARY_SUFFIX}"
         file = layer.create(target.parent / name, mode)
         try:
-            if _claim(layer, file):
+            if _try_lock(layer, file):
                 return file
         except BaseException:
             _discard(layer, file)
@@ -115,7 +115,7 @@ def _discard(layer: FileLayer, file: OpenFile) -> None:
     file.close()
 
 
-def _claim(layer: FileLayer, file: OpenFile) -> bool:
+def _try_lock(layer: FileLayer, file: OpenFile) -> bool:
     """Lock a new temporary file. Return False if a sweep got to it first."""
     try:
         if not file.lock():
@@ -127,7 +127,7 @@ def _claim(layer: FileLayer, file: OpenFile) -> bool:
     return found is not None and found.identity == file.status().identity
 
 
-def _dress(file: OpenFile, old: FileStatus | None, mode: int | None) -> None:
+def _copy_permissions(file: OpenFile, old: FileStatus | None, mode: int | None) -> None:
     if old is not None:
         new = file.status()
         if (new.user, new.group) != (old.user, old.group):
@@ -141,7 +141,7 @@ def _dress(file: OpenFile, old: FileStatus | None, mode: int | None) -> None:
         file.set_mode(mode)
 
 
-def _is_there(layer: FileLayer, temporary: OpenFile) -> bool:
+def _exists(layer: FileLayer, temporary: OpenFile) -> bool:
     try:
         return layer.status(temporary.path) is not None
     except OSError:

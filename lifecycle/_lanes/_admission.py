@@ -16,7 +16,7 @@ from typing import Literal, final
 
 import attrs
 
-Place = Literal["outside", "overflow", "queued", "holding"]
+TicketState = Literal["outside", "overflow", "queued", "holding"]
 """The state of a ticket: not admitted, waiting for queue space, waiting for a slot, or holding a slot."""
 
 
@@ -39,13 +39,13 @@ class LaneTicket:
 
     def __init__(self, lane: int) -> None:
         self.lane: int = lane
-        self.place: Place = "outside"
+        self.place: TicketState = "outside"
         self.arrival: int = 0
         self.since: float = 0.0
 
 
 @final
-class LaneShare:
+class LaneUsage:
     """The slot usage and wait queues of one lane."""
 
     __slots__ = ("depth", "limit", "overflow", "queue", "reserved", "running")
@@ -84,10 +84,10 @@ class LaneAdmission:
     def __init__(self, capacity: int, rules: Sequence[LaneRule]) -> None:
         self.capacity: int = capacity
         self.running: int = 0
-        self.shares: tuple[LaneShare, ...] = tuple(LaneShare(rule) for rule in rules)
+        self.shares: tuple[LaneUsage, ...] = tuple(LaneUsage(rule) for rule in rules)
         self._arrivals = 0
 
-    def offer(self, ticket: LaneTicket, now: float, *, overflow: bool = False) -> Place:
+    def offer(self, ticket: LaneTicket, now: float, *, overflow: bool = False) -> TicketState:
         """Admit a ticket and return its state. `outside` means that the queue is full.
 
         With `overflow`, the ticket instead waits for queue space ahead of later arrivals. The caller must bound such
@@ -117,7 +117,7 @@ class LaneAdmission:
         if place == "holding":
             self.running -= 1
             share.running -= 1
-            return self._hand_on()
+            return self._grant_next()
         if place == "queued":
             del share.queue[ticket]
             self._refill(share)
@@ -125,7 +125,7 @@ class LaneAdmission:
             del share.overflow[ticket]
         return None
 
-    def _hand_on(self) -> LaneTicket | None:
+    def _grant_next(self) -> LaneTicket | None:
         """Grant a freed slot, preferring lanes below their reservation and then the earliest arrival."""
         best: LaneTicket | None = None
         best_rank = (True, 0)
@@ -145,7 +145,7 @@ class LaneAdmission:
         return best
 
     @staticmethod
-    def _refill(share: LaneShare) -> None:
+    def _refill(share: LaneUsage) -> None:
         """Move the oldest overflow ticket into the queue."""
         if share.overflow:
             ticket, _ = share.overflow.popitem(last=False)

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from outcome import Outcome
 
-    from ._admission import Place
+    from ._admission import TicketState
     from ._policy import LaneKind
     from ._pool import LaneCounters, LanePool
 
@@ -50,21 +50,21 @@ def _blocked_caller() -> Call[object] | None:
     return call if nursery is not None and nursery.parent_task is trio.lowlevel.current_root_task() else None
 
 
-class CallPlan:
+class CallOptions:
     """The validated options of one call. Times are in seconds."""
 
     __slots__ = ("caller", "deadline", "kind", "name", "queue_timeout", "task_timeout")
 
     def __init__(
         self,
-        board: LaneCounters,
+        counters: LaneCounters,
         name: str,
         kind: LaneKind,
         queue_timeout: float | None,
         task_timeout: float | None,
         deadline: float,
     ) -> None:
-        policy = board.policy
+        policy = counters.policy
         self.name: str = name
         self.kind: LaneKind = kind
         self.queue_timeout: float = policy.queue_timeout if queue_timeout is None else queue_timeout
@@ -72,27 +72,31 @@ class CallPlan:
         self.deadline: float = deadline
         self.caller: Call[object] | None = _blocked_caller()
         if not (self.queue_timeout > 0 and self.task_timeout > 0) or isnan(deadline):
-            raise LaneMisused(board.name, "timeouts must be greater than 0 seconds, and the deadline must not be NaN")
+            raise LaneMisused(
+                counters.name, "timeouts must be greater than 0 seconds, and the deadline must not be NaN"
+            )
 
-    def moved(self, now: float) -> CallPlan:
+    def moved(self, now: float) -> CallOptions:
         """Return a copy whose deadline is converted from the clock that gave `now` to the current Trio clock."""
         other = copy(self)
         other.deadline = trio.current_time() + (self.deadline - now)
         return other
 
-    def until(self, deadline: float) -> CallPlan:
+    def until(self, deadline: float) -> CallOptions:
         """Return a copy whose deadline is no later than `deadline`."""
         other = copy(self)
         other.deadline = min(self.deadline, deadline)
         return other
 
 
-def make_call(pool: LanePool, board: LaneCounters, plan: CallPlan, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> Call[T]:
+def make_call(
+    pool: LanePool, counters: LaneCounters, plan: CallOptions, fn: Callable[[*Ts], T], args: tuple[*Ts]
+) -> Call[T]:
     """Create a call record. Raises `LongRunningRefused`."""
     if plan.kind == "long_running":
-        board.rejected += 1
-        raise LongRunningRefused(board.name, plan.name)
-    return Call(pool, board, fn, args, plan.name, plan.kind, trio.current_time())
+        counters.rejected += 1
+        raise LongRunningRefused(counters.name, plan.name)
+    return Call(pool, counters, fn, args, plan.name, plan.kind, trio.current_time())
 
 
 @final
@@ -106,8 +110,8 @@ class Call(LaneTicket, Generic[T]):
     __slots__ = (
         "_context",
         "_work",
-        "board",
         "called_at",
+        "counters",
         "detail",
         "id",
         "kind",
@@ -132,19 +136,19 @@ class Call(LaneTicket, Generic[T]):
     def __init__(
         self,
         pool: LanePool,
-        board: LaneCounters,
+        counters: LaneCounters,
         fn: Callable[[*Ts], T],
         args: tuple[*Ts],
         name: str,
         kind: LaneKind,
         now: float,
     ) -> None:
-        self.lane: int = board.index
-        self.place: Place = "outside"
+        self.lane: int = counters.index
+        self.place: TicketState = "outside"
         self.arrival = 0
         self.since: float = 0.0
         self.pool: LanePool = pool
-        self.board: LaneCounters = board
+        self.counters: LaneCounters = counters
         self.id: int = pool.next_id()
         self.name: str = name
         self.kind: LaneKind = kind
@@ -200,13 +204,13 @@ class Call(LaneTicket, Generic[T]):
             self.returned = True
         if isinstance(result, CoroutineType):
             result.close()
-            raise TypeError(f"Lane {self.board.name!r} runs only blocking functions, but {self.name!r} is async")
+            raise TypeError(f"Lane {self.counters.name!r} runs only blocking functions, but {self.name!r} is async")
         return result
 
     def _log_late_failure(self, error: BaseException) -> None:
         self.late_failure = True
         text = "lane %s: %s failed after its caller had stopped waiting"
-        _log.warning(text, self.board.name, self.name, exc_info=error)
+        _log.warning(text, self.counters.name, self.name, exc_info=error)
 
     def deliver(self, result: Outcome[T]) -> None:
         """Pass the result to the Trio thread, if Trio is still running."""
@@ -231,7 +235,7 @@ class Call(LaneTicket, Generic[T]):
         try:
             trio.lowlevel.start_thread_soon(self.work, self.deliver, self.thread_name)
         except BaseException:
-            self.pool.let_go(self)
+            self.pool.release(self)
             raise
         return cast("T", await trio.lowlevel.wait_task_rescheduled(self._abort))
 
@@ -242,11 +246,11 @@ class Call(LaneTicket, Generic[T]):
         if task is None:
             if isinstance(result, Error):  # the caller was cancelled between the failure and its delivery
                 self._log_late_failure(result.error)
-            self.board.failed += self.late_failure
+            self.counters.failed += self.late_failure
             del result
-            self.pool.let_go(self)
+            self.pool.release(self)
         else:
-            self.pool.let_go(self)
+            self.pool.release(self)
             trio.lowlevel.reschedule(task, cast("Outcome[object]", result))
 
     def _abort(self, _: object) -> trio.lowlevel.Abort:
@@ -263,8 +267,8 @@ class Call(LaneTicket, Generic[T]):
 
     def warn(self, took: float) -> None:
         """Log that the call exceeded `warn_after`."""
-        limit = self.board.policy.warn_after
-        _log.warning("lane %s: %s took %.3f s, more than %.3g s", self.board.name, self.name, took, limit)
+        limit = self.counters.policy.warn_after
+        _log.warning("lane %s: %s took %.3f s, more than %.3g s", self.counters.name, self.name, took, limit)
 
     def elapsed(self, now: float | None) -> float:
         """Return the seconds from the call to `now`, or in real time if `now` is None."""
@@ -278,7 +282,7 @@ class Call(LaneTicket, Generic[T]):
     @property
     def thread_name(self) -> str:
         """The name of the worker thread during this call."""
-        return f"{self.board.name}:{self.name}"
+        return f"{self.counters.name}:{self.name}"
 
     def record(self, now: float | None, frames: dict[int, FrameType]) -> BlockingTask:
         """Describe the call for the shutdown report. `frames` maps thread IDs to their current frames."""
@@ -287,4 +291,4 @@ class Call(LaneTicket, Generic[T]):
             stack = thread_frames(self.thread, frames)
             if self.returned:
                 stack = ()  # the thread may already be running another call
-        return BlockingTask(self.name, self.board.name, self.state, self.elapsed(now), stack)
+        return BlockingTask(self.name, self.counters.name, self.state, self.elapsed(now), stack)

@@ -26,7 +26,18 @@ T = TypeVar("T")
 class CrossThreadCall(Generic[T]):
     """A call that runs `start` as a task of `scope`. With `after_close`, a draining scope also accepts it."""
 
-    __slots__ = ("_after_close", "_call", "_deliver", "_done", "_error", "_gone", "_lane", "_scope", "_start", "_task")
+    __slots__ = (
+        "_after_close",
+        "_call",
+        "_cancelled",
+        "_deliver",
+        "_done",
+        "_error",
+        "_lane",
+        "_scope",
+        "_start",
+        "_task",
+    )
 
     def __init__(
         self, lane: str, call: str, scope: TaskGroup, start: Callable[[], Awaitable[T]], *, after_close: bool
@@ -36,10 +47,10 @@ class CrossThreadCall(Generic[T]):
         self._scope = scope
         self._start: Callable[[], Awaitable[T]] | None = start
         self._after_close = after_close
-        self._deliver: Callable[[], object] = _nothing
+        self._deliver: Callable[[], object] = _noop
         self._done: tuple[T] | None = None
         self._error: Exception | None = None
-        self._gone = False
+        self._cancelled = False
         self._task: WatchedTask[None] | None = None
 
     # -- calling thread
@@ -108,7 +119,7 @@ class CrossThreadCall(Generic[T]):
     # -- owning event loop (Trio runs these callbacks even while it is exiting)
 
     def _launch(self) -> None:
-        if self._gone:
+        if self._cancelled:
             self._start = None
             return
         task: WatchedTask[None] = WatchedTask(self._call, self._scope, "blocking", self._settled)
@@ -140,10 +151,10 @@ class CrossThreadCall(Generic[T]):
         return outcome
 
     def _cancel(self) -> None:
-        self._gone = True
+        self._cancelled = True
         if self._task is not None:
             self._task.cancel()
 
 
-def _nothing() -> None:
+def _noop() -> None:
     pass

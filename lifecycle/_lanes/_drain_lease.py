@@ -9,7 +9,7 @@ import trio
 
 from lifecycle._tasks._group import name_of
 
-from ._call import CallPlan, make_call
+from ._call import CallOptions, make_call
 from ._cross_thread import CrossThreadCall
 from ._errors import LaneMisused, LeaseExhausted, LeaseExpired
 
@@ -33,24 +33,24 @@ class DrainLease:
     Concurrent tasks can share a lease. Calls made before the stop also use the allowance.
     """
 
-    __slots__ = ("_allowance", "_board", "_deadline", "_left", "_pool", "_scope")
+    __slots__ = ("_allowance", "_counters", "_deadline", "_left", "_pool", "_scope")
 
     def __init__(
-        self, pool: LanePool, board: LaneCounters, scope: TaskGroup, deadline: float, allowance: int, /
+        self, pool: LanePool, counters: LaneCounters, scope: TaskGroup, deadline: float, allowance: int, /
     ) -> None:
         if allowance < 1 or isnan(deadline):
-            raise LaneMisused(board.name, "a drain lease needs an allowance of at least 1 and a non-NaN deadline")
+            raise LaneMisused(counters.name, "a drain lease needs an allowance of at least 1 and a non-NaN deadline")
         self._pool = pool
-        self._board = board
+        self._counters = counters
         self._scope = scope
         self._deadline = deadline
         self._allowance = allowance
         self._left = allowance
         if trio.current_time() >= self.deadline:
-            raise LeaseExpired(board.name, "drain_lease")
+            raise LeaseExpired(counters.name, "drain_lease")
 
     def __repr__(self) -> str:
-        return f"<DrainLease of {self._board.name} for {self._scope.path}, {self._left} of {self._allowance} left>"
+        return f"<DrainLease of {self._counters.name} for {self._scope.path}, {self._left} of {self._allowance} left>"
 
     @property
     def deadline(self) -> float:
@@ -85,28 +85,30 @@ class DrainLease:
         `deadline` cannot extend the lease's deadline. A call that never starts does not use the allowance. Raises
         `LeaseExhausted` or `LeaseExpired`. This is a checkpoint.
         """
-        plan = CallPlan(self._board, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
+        plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
         pool = self._pool
-        if pool.is_elsewhere():
-            foreign = self._foreign(plan, trio.current_time(), fn, args)
+        if pool.is_owned_by_other_run():
+            forwarded = self._cross_thread_call(plan, trio.current_time(), fn, args)
             del fn, args
-            return await foreign.wait_in_trio(pool.owner)
-        call = make_call(pool, self._board, plan, fn, args)
+            return await forwarded.wait_in_trio(pool.owner)
+        call = make_call(pool, self._counters, plan, fn, args)
         del fn, args
         return await self._run(call, plan)
 
-    def _foreign(self, plan: CallPlan, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> CrossThreadCall[T]:
+    def _cross_thread_call(
+        self, plan: CallOptions, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]
+    ) -> CrossThreadCall[T]:
         def start() -> Awaitable[T]:
             there = plan.moved(now)
-            return self._run(make_call(self._pool, self._board, there, fn, args), there)
+            return self._run(make_call(self._pool, self._counters, there, fn, args), there)
 
-        return CrossThreadCall(self._board.name, plan.name, self._scope, start, after_close=True)
+        return CrossThreadCall(self._counters.name, plan.name, self._scope, start, after_close=True)
 
-    async def _run(self, call: Call[T], plan: CallPlan) -> T:
+    async def _run(self, call: Call[T], plan: CallOptions) -> T:
         if call.called_at >= self.deadline:
-            raise LeaseExpired(self._board.name, call.name)
+            raise LeaseExpired(self._counters.name, call.name)
         if not self._left:
-            raise LeaseExhausted(self._board.name, call.name, self._allowance)
+            raise LeaseExhausted(self._counters.name, call.name, self._allowance)
         self._left -= 1
         try:
             return await self._perform(call, plan.until(self._deadline))
@@ -114,9 +116,9 @@ class DrainLease:
             if not call.started:
                 self._left += 1
 
-    async def _perform(self, call: Call[T], plan: CallPlan) -> T:
+    async def _perform(self, call: Call[T], plan: CallOptions) -> T:
         """Run the call under the shutdown deadline, which may move earlier meanwhile."""
         with self._scope.tree.until_end(self._scope) as scope:
             return await self._pool.perform(call, None, plan)
         assert scope.cancelled_caught
-        raise self._pool.ran_out(call, by_deadline=True)
+        raise self._pool.timeout_error(call, by_deadline=True)

@@ -44,7 +44,7 @@ class IsolatedLane(Lane):
         refuse(policy.mistakes(name))
         own = attrs.evolve(policy, reserved=policy.max_concurrency)
         pool = LanePool(name, policy.max_concurrency, [(name, own)])
-        super().__init__(pool, pool.boards[0], scope)
+        super().__init__(pool, pool.lane_counters[0], scope)
         if trio.lowlevel.in_trio_run():
             pool.attach()
         pool.unsubscribe = scope.at_stop(pool.scope_stopped)
@@ -57,7 +57,7 @@ class IsolatedLane(Lane):
     def bind(self, scope: TaskGroup) -> IsolatedLane:
         """Return a handle to this lane that also rejects calls once `scope` stops."""
         other = object.__new__(IsolatedLane)
-        Lane.__init__(other, self._pool, self._board, scope)
+        Lane.__init__(other, self._pool, self._counters, scope)
         return other
 
     def stop_admission(self) -> None:

@@ -9,7 +9,7 @@ import trio
 
 from lifecycle._tasks._group import name_of
 
-from ._call import CallPlan, make_call
+from ._call import CallOptions, make_call
 from ._cross_thread import CrossThreadCall
 from ._drain_lease import DrainLease
 from ._errors import LaneClosed, LaneManaged, LaneMisused
@@ -35,11 +35,11 @@ class Lane:
     raise `LaneClosed`, and running calls continue.
     """
 
-    __slots__ = ("_board", "_pool", "_scope")
+    __slots__ = ("_counters", "_pool", "_scope")
 
-    def __init__(self, pool: LanePool, board: LaneCounters, scope: TaskGroup, /) -> None:
+    def __init__(self, pool: LanePool, counters: LaneCounters, scope: TaskGroup, /) -> None:
         self._pool = pool
-        self._board = board
+        self._counters = counters
         self._scope = scope
 
     def __repr__(self) -> str:
@@ -48,22 +48,22 @@ class Lane:
     @property
     def name(self) -> str:
         """The name of the lane, the same for all scopes."""
-        return self._board.name
+        return self._counters.name
 
     @property
     def policy(self) -> LanePolicy:
         """The limits of the lane, the same for all scopes."""
-        return self._board.policy
+        return self._counters.policy
 
     @property
     def blocking_still_running(self) -> int:
         """The number of functions running in this lane, across all scopes."""
-        board = self._board
-        return self._pool.count(lambda call: call.board is board and call.started)
+        counters = self._counters
+        return self._pool.count(lambda call: call.counters is counters and call.started)
 
     def snapshot(self) -> LaneSnapshot:
         """Return the lane's current state, across all scopes."""
-        return snapshot(self._pool, self._board)
+        return snapshot(self._pool, self._counters)
 
     async def run(
         self,
@@ -90,13 +90,13 @@ class Lane:
         A call from another Trio run is forwarded to a task of this scope, with the deadline converted to time
         remaining. It raises `LanesGone` if the runtime's event loop is not running.
         """
-        plan = CallPlan(self._board, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
+        plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
         pool = self._pool
-        if pool.is_elsewhere():
-            foreign = self._foreign(plan, trio.current_time(), fn, args)
+        if pool.is_owned_by_other_run():
+            forwarded = self._cross_thread_call(plan, trio.current_time(), fn, args)
             del fn, args
-            return await foreign.wait_in_trio(pool.owner)
-        call = make_call(pool, self._board, plan, fn, args)
+            return await forwarded.wait_in_trio(pool.owner)
+        call = make_call(pool, self._counters, plan, fn, args)
         del fn, args  # free the arguments when the function returns, not when the caller resumes
         return await pool.perform(call, self._scope, plan)
 
@@ -119,10 +119,10 @@ class Lane:
         """
         if trio.lowlevel.in_trio_run():
             raise LaneMisused(self.name, "call_from_thread() would block the Trio event loop; use await run() instead")
-        plan = CallPlan(self._board, name or name_of(fn), kind, queue_timeout, task_timeout, within)
-        foreign = self._foreign(plan, 0.0, fn, args)
+        plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, within)
+        forwarded = self._cross_thread_call(plan, 0.0, fn, args)
         del fn, args
-        return foreign.wait_in_thread(self._pool.owner)
+        return forwarded.wait_in_thread(self._pool.owner)
 
     def drain_lease(self, deadline: float, allowance: int) -> DrainLease:
         """Reserve `allowance` calls that are accepted even after this scope stops.
@@ -133,17 +133,19 @@ class Lane:
         """
         if self._scope.stop_requested or self._pool.stopped:
             raise LaneClosed(self.name, "drain_lease", self._scope.path)
-        return DrainLease(self._pool, self._board, self._scope, deadline, allowance)
+        return DrainLease(self._pool, self._counters, self._scope, deadline, allowance)
 
     def stop_admission(self) -> None:
         """Raise `LaneManaged`, because a shared lane cannot be closed. Isolated lanes override this."""
         raise LaneManaged(self.name)
 
-    def _foreign(self, plan: CallPlan, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]) -> CrossThreadCall[T]:
+    def _cross_thread_call(
+        self, plan: CallOptions, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]
+    ) -> CrossThreadCall[T]:
         """Prepare a call for the owning event loop. The deadline of `plan` is on the clock that gave `now`."""
 
         def start() -> Awaitable[T]:
             there = plan.moved(now)
-            return self._pool.perform(make_call(self._pool, self._board, there, fn, args), self._scope, there)
+            return self._pool.perform(make_call(self._pool, self._counters, there, fn, args), self._scope, there)
 
         return CrossThreadCall(self.name, plan.name, self._scope, start, after_close=False)

@@ -102,8 +102,8 @@ class Lanes:
             available=admission.capacity - admission.running,
             headroom=self.settings.spare_threads,
             dedicated_threads=self._dedicated,
-            lanes=tuple(snapshot(self._pool, board) for board in self._pool.boards),
-            isolated=tuple(snapshot(pool, pool.boards[0]) for pool in self._isolated),
+            lanes=tuple(snapshot(self._pool, counters) for counters in self._pool.lane_counters),
+            isolated=tuple(snapshot(pool, pool.lane_counters[0]) for pool in self._isolated),
         )
 
     def _pools(self) -> tuple[LanePool, ...]:
@@ -118,7 +118,7 @@ class Lanes:
 
     def lane(self, name: LaneName, scope: TaskGroup) -> Lane:
         """Return the lane `name` bound to `scope`."""
-        return Lane(self._pool, self._pool.boards[LANES.index(name)], scope)
+        return Lane(self._pool, self._pool.lane_counters[LANES.index(name)], scope)
 
     def isolated(self, scope: TaskGroup, name: str, policy: LanePolicy) -> IsolatedLane:
         """See `LaneSet.isolated`."""

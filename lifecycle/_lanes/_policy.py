@@ -19,11 +19,11 @@ LANES: tuple[LaneName, ...] = ("storage_io", "metadata_io", "cpu")
 LaneKind = Literal["short_io", "cpu_bound", "long_running"]
 """A label for a call. It does not select the lane. Every lane rejects `long_running`."""
 
-LEAST_CAPACITY = 3
-MOST_CAPACITY = 512
-MOST_PARALLELISM = MOST_CAPACITY // 4
-MOST_QUEUE = 1 << 20
-MOST_SECONDS = 1e9
+MIN_CAPACITY = 3
+MAX_CAPACITY = 512
+MAX_PARALLELISM = MAX_CAPACITY // 4
+MAX_QUEUE = 1 << 20
+MAX_SECONDS = 1e9
 """About 30 years. Longer timeouts overflow some clocks."""
 
 
@@ -66,7 +66,7 @@ class LaneSettings:
     @staticmethod
     def for_parallelism(parallelism: int) -> LaneSettings:
         """Return default settings for `parallelism` CPUs. Values below 1 count as 1."""
-        p = min(max(parallelism, 1), MOST_PARALLELISM)
+        p = min(max(parallelism, 1), MAX_PARALLELISM)
         return LaneSettings(
             capacity=4 * p,
             storage_io=LanePolicy(max_concurrency=4 * p, max_queue=16 * p),
@@ -116,8 +116,8 @@ def refuse(mistakes: tuple[str, ...]) -> None:
 def _settings_mistakes(settings: LaneSettings) -> Iterator[str]:
     # Check types too, because settings often come from a file or the environment.
     capacity: object = settings.capacity
-    if not is_integer(capacity, LEAST_CAPACITY, MOST_CAPACITY):
-        yield f"capacity must be an integer from {LEAST_CAPACITY} to {MOST_CAPACITY}"
+    if not is_integer(capacity, MIN_CAPACITY, MAX_CAPACITY):
+        yield f"capacity must be an integer from {MIN_CAPACITY} to {MAX_CAPACITY}"
     for name in LANES:
         policy = settings.policy(name)
         if not isinstance(policy, LanePolicy):  # pyright: ignore[reportUnnecessaryIsInstance]
@@ -141,12 +141,12 @@ def _settings_mistakes(settings: LaneSettings) -> Iterator[str]:
 
 
 def _policy_mistakes(name: str, policy: LanePolicy) -> Iterator[str]:
-    if not is_integer(policy.max_concurrency, 1, MOST_CAPACITY):
-        yield f"{name}.max_concurrency must be an integer from 1 to {MOST_CAPACITY}"
-    if not is_integer(policy.max_queue, 1, MOST_QUEUE):
-        yield f"{name}.max_queue must be an integer from 1 to {MOST_QUEUE}"
+    if not is_integer(policy.max_concurrency, 1, MAX_CAPACITY):
+        yield f"{name}.max_concurrency must be an integer from 1 to {MAX_CAPACITY}"
+    if not is_integer(policy.max_queue, 1, MAX_QUEUE):
+        yield f"{name}.max_queue must be an integer from 1 to {MAX_QUEUE}"
     for field in ("queue_timeout", "task_timeout", "warn_after"):
-        if not is_number(seconds := getattr(policy, field), 0, MOST_SECONDS) or seconds == 0:
+        if not is_number(seconds := getattr(policy, field), 0, MAX_SECONDS) or seconds == 0:
             yield f"{name}.{field} must be a finite number of seconds above 0"
     if not is_integer(policy.reserved, 0):
         yield f"{name}.reserved must be an integer, at least 0"

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from lifecycle._report._report import BlockingTask
     from lifecycle._tasks._group import TaskGroup
 
-    from ._call import CallPlan
+    from ._call import CallOptions
     from ._policy import LanePolicy
 
 T = TypeVar("T")
@@ -64,8 +64,8 @@ class LanePool:
         "_changed",
         "_last_id",
         "admission",
-        "boards",
         "calls",
+        "lane_counters",
         "name",
         "open_to_leases",
         "owner",
@@ -76,7 +76,7 @@ class LanePool:
 
     def __init__(self, name: str, capacity: int, lanes: Sequence[tuple[str, LanePolicy]]) -> None:
         self.name: str = name
-        self.boards: tuple[LaneCounters, ...] = tuple(
+        self.lane_counters: tuple[LaneCounters, ...] = tuple(
             LaneCounters(index, lane, policy) for index, (lane, policy) in enumerate(lanes)
         )
         self.admission: LaneAdmission = LaneAdmission(
@@ -98,7 +98,7 @@ class LanePool:
         if self.owner is None:
             self.owner = trio.lowlevel.current_trio_token() if owner is None else owner
 
-    def is_elsewhere(self) -> bool:
+    def is_owned_by_other_run(self) -> bool:
         """Return whether another Trio run owns the pool. An unowned pool is bound to the current run."""
         here = trio.lowlevel.current_trio_token()
         if self.owner is None:
@@ -117,80 +117,80 @@ class LanePool:
 
     # -- one call
 
-    async def perform(self, call: Call[T], scope: TaskGroup | None, plan: CallPlan) -> T:
+    async def perform(self, call: Call[T], scope: TaskGroup | None, plan: CallOptions) -> T:
         """Run `call` in a thread. Stopping `scope` fails a queued call; drain leases pass None."""
         if self.enter(call, scope, plan):
             call.started_at = call.called_at
         else:
             await self.wait_for_slot(call, scope, plan)
         until = min(call.started_at + plan.task_timeout, plan.deadline)
-        board = call.board
+        counters = call.counters
         try:
             with trio.CancelScope(deadline=until) as timer:
                 result = await call.in_thread()
                 took = trio.current_time() - call.started_at
-                board.run_times.add(took)
-                if took > board.policy.warn_after:
+                counters.run_times.add(took)
+                if took > counters.policy.warn_after:
                     call.warn(took)
                 return result
         except Exception:
-            board.failed += 1
+            counters.failed += 1
             raise
         finally:
             if not call.started:
-                self.let_go(call)  # no worker will release it
+                self.release(call)  # no worker will release it
         assert timer.cancelled_caught
-        raise self.ran_out(call, by_deadline=until >= plan.deadline)
+        raise self.timeout_error(call, by_deadline=until >= plan.deadline)
 
-    def enter(self, call: Call[T], scope: TaskGroup | None, plan: CallPlan) -> bool:
+    def enter(self, call: Call[T], scope: TaskGroup | None, plan: CallOptions) -> bool:
         """Admit a call. Return True if it got a slot, or False if it was queued.
 
         Raises `LaneFull`, `LaneClosed`, `LaneQueueTimedOut`, or `LaneMisused` for a nested call that would deadlock.
         """
         if self._is_closed_to(scope):
-            call.board.rejected += 1
+            call.counters.rejected += 1
             raise self._closed(call, scope)
         if call.called_at >= plan.deadline:
-            call.board.rejected += 1
-            raise self._too_late(call, by_deadline=True)
+            call.counters.rejected += 1
+            raise self._queue_timeout_error(call, by_deadline=True)
         call.leased = scope is None
         place = self.admission.offer(call, call.called_at, overflow=call.leased)
         if place == "outside":
-            call.board.rejected += 1
-            raise LaneFull(call.board.name, call.name, call.board.policy.max_queue)
+            call.counters.rejected += 1
+            raise LaneFull(call.counters.name, call.name, call.counters.policy.max_queue)
         self.calls[call] = None  # type: ignore[index]
         if self.registry is not None:
             self.registry[self] = None
         if plan.caller is not None:
             plan.caller.nested = cast("Call[object]", call)
             if _is_deadlocked(plan.caller.nested):
-                self.let_go(call)
-                call.board.rejected += 1
+                self.release(call)
+                call.counters.rejected += 1
                 raise LaneMisused(
-                    call.board.name,
+                    call.counters.name,
                     f"deadlock: {plan.caller.name!r} called {call.name!r} from inside a lane, and every slot it could "
                     "use is held by a closure that is itself waiting for a slot. Call the function directly.",
                 )
         if place == "holding":
-            call.board.unqueued += 1
+            call.counters.unqueued += 1
             return True
         return False
 
-    async def wait_for_slot(self, call: Call[T], scope: TaskGroup | None, plan: CallPlan) -> None:
+    async def wait_for_slot(self, call: Call[T], scope: TaskGroup | None, plan: CallOptions) -> None:
         """Wait until a queued call has a slot. Raises `LaneClosed` or `LaneQueueTimedOut`."""
         until = min(call.called_at + plan.queue_timeout, plan.deadline)
         await self._wait_until(call, scope, until, by_deadline=until >= plan.deadline)
         self._check_granted(call, scope)
         call.started_at = trio.current_time()
-        call.board.queue_waits.add(call.started_at - call.called_at)
+        call.counters.queue_waits.add(call.started_at - call.called_at)
 
     async def _wait_until(self, call: Call[T], scope: TaskGroup | None, until: float, by_deadline: bool) -> None:
         def abort(_: object) -> trio.lowlevel.Abort:
             # Dequeue now. Otherwise the cancelled call could be granted a slot before its task resumes.
-            self.let_go(call)
+            self.release(call)
             return trio.lowlevel.Abort.SUCCEEDED
 
-        take_back = None if scope is None else scope.at_stop(lambda: self.refuse(call))
+        unsubscribe = None if scope is None else scope.at_stop(lambda: self.refuse(call))
         call.task = trio.lowlevel.current_task()
         try:
             with trio.CancelScope(deadline=until):
@@ -198,35 +198,35 @@ class LanePool:
                 return  # a grant wins over a timeout that follows it
         finally:
             call.task = None
-            if take_back is not None:
-                take_back()
-        call.board.timed_out_queued += 1
-        raise self._too_late(call, by_deadline)
+            if unsubscribe is not None:
+                unsubscribe()
+        call.counters.timed_out_queued += 1
+        raise self._queue_timeout_error(call, by_deadline)
 
     def _check_granted(self, call: Call[T], scope: TaskGroup | None) -> None:
         """Raise `LaneClosed` if the scope stopped between the grant and the task resuming."""
         if call.refused or self._is_closed_to(scope):
-            self.let_go(call)
+            self.release(call)
             raise self._closed(call, scope)
 
-    def ran_out(self, call: Call[T], by_deadline: bool) -> LaneTaskTimedOut | LaneQueueTimedOut:
+    def timeout_error(self, call: Call[T], by_deadline: bool) -> LaneTaskTimedOut | LaneQueueTimedOut:
         """Count a timeout and return the error, depending on whether the call had started."""
         if not call.started:
-            call.board.timed_out_queued += 1
-            return self._too_late(call, by_deadline)
-        call.board.timed_out_running += 1
+            call.counters.timed_out_queued += 1
+            return self._queue_timeout_error(call, by_deadline)
+        call.counters.timed_out_running += 1
         waited = trio.current_time() - call.called_at
-        return LaneTaskTimedOut(call.board.name, call.name, waited, by_deadline, not call.returned)
+        return LaneTaskTimedOut(call.counters.name, call.name, waited, by_deadline, not call.returned)
 
-    def _too_late(self, call: Call[T], by_deadline: bool) -> LaneQueueTimedOut:
-        return LaneQueueTimedOut(call.board.name, call.name, trio.current_time() - call.called_at, by_deadline)
+    def _queue_timeout_error(self, call: Call[T], by_deadline: bool) -> LaneQueueTimedOut:
+        return LaneQueueTimedOut(call.counters.name, call.name, trio.current_time() - call.called_at, by_deadline)
 
     def _closed(self, call: Call[T], scope: TaskGroup | None) -> LaneClosed:
-        return LaneClosed(call.board.name, call.name, self.name if scope is None or self.stopped else scope.path)
+        return LaneClosed(call.counters.name, call.name, self.name if scope is None or self.stopped else scope.path)
 
     # -- slots
 
-    def let_go(self, call: Call[T]) -> None:
+    def release(self, call: Call[T]) -> None:
         """Release the call's slot or queue position, then its record. Idempotent."""
         if call.over:
             return
@@ -244,7 +244,7 @@ class LanePool:
         """Fail `call` if it is waiting for a slot."""
         if call.task is not None and call.place in ("queued", "overflow"):
             call.refused = True
-            self.let_go(call)
+            self.release(call)
             trio.lowlevel.reschedule(call.task)
 
     @staticmethod

@@ -11,13 +11,13 @@ import trio
 
 from lifecycle._tasks._group import name_of
 
-from ._call import Call, CallPlan, make_call
+from ._call import Call, CallOptions, make_call
 from ._errors import AnswerTooLarge, LaneClosed, LaneMisused, WorkerDied, WorkFailed
 from ._isolated import LaneShutdown
 from ._policy import LanePolicy, refuse
 from ._pool import LanePool
 from ._snapshot import LaneSnapshot, snapshot
-from ._worker_handle import RemoteTraceback, TooLarge, Worker, pack
+from ._worker_handle import RemoteTraceback, ReplyTooLarge, WorkerProcess, pack
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -38,7 +38,7 @@ class ProcessLane:
     owning scope stops, the lane rejects new calls; when it is cancelled, running workers are killed.
     """
 
-    __slots__ = ("_board", "_busy", "_idle", "_max_bytes", "_nursery", "_over", "_pool", "_scope", "_stopped")
+    __slots__ = ("_busy", "_counters", "_idle", "_max_bytes", "_nursery", "_over", "_pool", "_scope", "_stopped")
 
     def __init__(self, policy: LanePolicy, scope: TaskGroup, name: str, max_bytes: int) -> None:
         refuse(policy.mistakes(name))
@@ -46,16 +46,16 @@ class ProcessLane:
             raise LaneMisused(name, "max_bytes must be at least 1")
         own = attrs.evolve(policy, reserved=policy.max_concurrency)
         self._pool = LanePool(name, policy.max_concurrency, [(name, own)])
-        self._board = self._pool.boards[0]
+        self._counters = self._pool.lane_counters[0]
         self._pool.attach()
         self._scope = scope
         self._max_bytes = max_bytes
-        self._idle: list[Worker] = []
-        self._busy: dict[Worker, Call[object]] = {}
+        self._idle: list[WorkerProcess] = []
+        self._busy: dict[WorkerProcess, Call[object]] = {}
         self._nursery: trio.Nursery | None = None
         self._over: bool = False
         self._stopped = trio.Event()
-        scope.spawn(self._keep, name=f"{name}-keeper", kind="blocking")
+        scope.spawn(self._supervise_workers, name=f"{name}-keeper", kind="blocking")
         self._pool.unsubscribe = scope.at_stop(self.stop_admission)
 
     def __repr__(self) -> str:
@@ -64,7 +64,7 @@ class ProcessLane:
     @property
     def name(self) -> str:
         """The name of the lane."""
-        return self._board.name
+        return self._counters.name
 
     @property
     def pool(self) -> LanePool:
@@ -78,7 +78,7 @@ class ProcessLane:
 
     def snapshot(self) -> LaneSnapshot:
         """Return the lane's current state."""
-        return snapshot(self._pool, self._board)
+        return snapshot(self._pool, self._counters)
 
     async def run(
         self,
@@ -99,12 +99,12 @@ class ProcessLane:
         are pickled, up to `max_bytes` each. In addition to the errors of `Lane.run`, raises `WorkNotPortable`,
         `WorkerDied`, `WorkFailed` or `AnswerTooLarge`.
         """
-        plan = CallPlan(self._board, name or name_of(fn), "cpu_bound", queue_timeout, task_timeout, deadline)
+        plan = CallOptions(self._counters, name or name_of(fn), "cpu_bound", queue_timeout, task_timeout, deadline)
         pool = self._pool
-        if pool.is_elsewhere():
+        if pool.is_owned_by_other_run():
             raise LaneMisused(self.name, "a process lane can be used only in the Trio run that created it")
         request = pack(self.name, fn, args, self._max_bytes)
-        call = make_call(pool, self._board, plan, fn, args)
+        call = make_call(pool, self._counters, plan, fn, args)
         del fn, args
         call.drop()
         if pool.enter(call, self._scope, plan):
@@ -115,16 +115,16 @@ class ProcessLane:
         try:
             with trio.CancelScope(deadline=until) as timer:
                 result = self._unpack(call, await self._exchange(call, request))
-                self._board.run_times.add(trio.current_time() - call.started_at)
+                self._counters.run_times.add(trio.current_time() - call.started_at)
                 return cast("T", result)
         except Exception:
-            self._board.failed += 1
+            self._counters.failed += 1
             raise
         finally:
             if not call.started:
-                pool.let_go(call)
+                pool.release(call)
         assert timer.cancelled_caught
-        raise pool.ran_out(call, by_deadline=until >= plan.deadline)
+        raise pool.timeout_error(call, by_deadline=until >= plan.deadline)
 
     def stop_admission(self) -> None:
         """Reject new calls and fail queued ones with `LaneClosed`. Running calls continue. Idempotent."""
@@ -154,9 +154,9 @@ class ProcessLane:
             if reply is not None:
                 return reply
 
-    async def _ask(self, worker: Worker, call: Call[T], request: bytes) -> bytes | None:
+    async def _ask(self, worker: WorkerProcess, call: Call[T], request: bytes) -> bytes | None:
         """Return the worker's reply, or None if it died while idle and the call can be retried."""
-        used = worker.greeted
+        used = worker.path_sent
         call.started = True
         call.state = "running"
         call.detail = (f"in process {worker.process.pid}",)
@@ -166,7 +166,7 @@ class ProcessLane:
         try:
             reply = await worker.ask(request, self._max_bytes)
             given_up = False
-        except TooLarge as exc:
+        except ReplyTooLarge as exc:
             raise AnswerTooLarge(self.name, call.name, exc.size, self._max_bytes) from None
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             status = await worker.kill_and_wait()  # noqa: ASYNC120 (shielded)
@@ -175,21 +175,21 @@ class ProcessLane:
             call.started = given_up = False
         finally:
             if given_up:
-                self._give_up(worker, call)
+                self._abandon(worker, call)
             else:
                 self._busy.pop(worker, None)
         if reply is not None:
             self._idle.append(worker)
-            self._pool.let_go(call)
+            self._pool.release(call)
         return reply
 
-    async def _take(self, call: Call[T]) -> Worker:
+    async def _take(self, call: Call[T]) -> WorkerProcess:
         while self._idle:
             worker = self._idle.pop()
             if worker.alive:
                 return worker
             await worker.kill_and_wait()  # it exited while idle
-        worker = await Worker.start()
+        worker = await WorkerProcess.start()
         if self._over:
             await worker.kill_and_wait()
             raise LaneClosed(self.name, call.name, self._scope.path)
@@ -207,16 +207,16 @@ class ProcessLane:
         name, text = pickle.loads(packed)
         raise WorkFailed(self.name, call.name, name, text)
 
-    def _give_up(self, worker: Worker, call: Call[T]) -> None:
+    def _abandon(self, worker: WorkerProcess, call: Call[T]) -> None:
         """Kill the worker of an abandoned call. Its slot is freed once it has exited."""
         call.state = "timed_out_still_running"
         worker.kill()
         if self._nursery is not None:
-            self._nursery.start_soon(self._bury, worker)
+            self._nursery.start_soon(self._reap, worker)
 
     # -- the task that owns the workers
 
-    async def _keep(self) -> None:
+    async def _supervise_workers(self) -> None:
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
@@ -224,7 +224,7 @@ class ProcessLane:
                     nursery.start_soon(worker.process.wait)
                 for worker, call in self._busy.items():
                     if call.state == "timed_out_still_running":
-                        nursery.start_soon(self._bury, worker)
+                        nursery.start_soon(self._reap, worker)
                 await self._stopped.wait()
                 await self._pool.wait_idle()
                 nursery.cancel_scope.cancel()
@@ -237,11 +237,11 @@ class ProcessLane:
             # These waits are shielded but short, since the workers were killed. If one hangs, this task appears in the
             # shutdown report.
             for worker in (*self._busy, *self._idle):
-                await self._bury(worker)  # noqa: ASYNC102
+                await self._reap(worker)  # noqa: ASYNC102
             self._idle.clear()
 
-    async def _bury(self, worker: Worker) -> None:
+    async def _reap(self, worker: WorkerProcess) -> None:
         await worker.kill_and_wait()
         call = self._busy.pop(worker, None)
         if call is not None:
-            self._pool.let_go(call)
+            self._pool.release(call)

@@ -101,18 +101,18 @@ class LanesSnapshot:
         raise KeyError(name)
 
 
-def snapshot(pool: LanePool, board: LaneCounters) -> LaneSnapshot:
+def snapshot(pool: LanePool, counters: LaneCounters) -> LaneSnapshot:
     """Describe one lane. Outside the owning event loop, elapsed times are real time and the oldest wait is 0."""
     now = pool.now()
     admission = pool.admission
-    share = admission.shares[board.index]
-    calls = [call for call in tuple(pool.calls) if call.board is board and not call.returned]
+    share = admission.shares[counters.index]
+    calls = [call for call in tuple(pool.calls) if call.counters is counters and not call.returned]
     late = sum(call.state == "timed_out_still_running" for call in calls)
     running = sum(call.state == "running" for call in calls)
     return LaneSnapshot(
-        lane=board.name,
-        max_concurrency=board.policy.max_concurrency,
-        max_queue=board.policy.max_queue,
+        lane=counters.name,
+        max_concurrency=counters.policy.max_concurrency,
+        max_queue=counters.policy.max_queue,
         global_capacity=admission.capacity,
         global_running=admission.running,
         global_available=admission.capacity - admission.running,
@@ -123,14 +123,14 @@ def snapshot(pool: LanePool, board: LaneCounters) -> LaneSnapshot:
         running=running,
         timed_out_still_running=late,
         blocking_still_running=running + late,
-        rejected=board.rejected,
-        completed=sum(board.run_times.counts),
-        failed=board.failed,
-        timed_out_queued=board.timed_out_queued,
-        timed_out_running=board.timed_out_running,
+        rejected=counters.rejected,
+        completed=sum(counters.run_times.counts),
+        failed=counters.failed,
+        timed_out_queued=counters.timed_out_queued,
+        timed_out_running=counters.timed_out_running,
         oldest_queue_wait=0.0 if now is None else share.oldest_wait(now),
-        queue_waits=_with_zeros(board.queue_waits.histogram(), board.unqueued),
-        run_times=board.run_times.histogram(),
+        queue_waits=_with_zeros(counters.queue_waits.histogram(), counters.unqueued),
+        run_times=counters.run_times.histogram(),
         tasks=tuple(LaneTask(call.id, call.name, call.kind, call.state, call.elapsed(now)) for call in calls),
     )
 

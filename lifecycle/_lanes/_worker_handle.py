@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _PROGRAM = Path(__file__).with_name("_worker_main.py")
 
 
-class TooLarge(Exception):
+class ReplyTooLarge(Exception):
     """A reply of `size` bytes exceeds the limit."""
 
     def __init__(self, size: int) -> None:
@@ -38,14 +38,14 @@ class RemoteTraceback(Exception):
 
 
 @final
-class Worker:
+class WorkerProcess:
     """A worker process and its pipes: requests, replies, and a lifeline whose closing kills the worker."""
 
-    __slots__ = ("_lifeline", "_replies", "_requests", "began", "greeted", "process")
+    __slots__ = ("_lifeline", "_replies", "_requests", "began", "path_sent", "process")
 
     def __init__(self, process: ChildProcess, requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
         self.process = process
-        self.greeted = False
+        self.path_sent = False
         """Whether `sys.path` has been sent to the worker."""
         self.began = False
         """Whether the worker acknowledged the latest call. If it died before that, the call did not run."""
@@ -54,7 +54,7 @@ class Worker:
         self._lifeline = trio.lowlevel.FdStream(lifeline_fd)
 
     @staticmethod
-    async def start() -> Worker:
+    async def start() -> WorkerProcess:
         """Start a worker. Raises `OSError`. Cancellation leaves no process behind."""
         owned: list[int] = []
         try:
@@ -69,7 +69,7 @@ class Worker:
             for fd in owned:
                 os.close(fd)
             raise
-        return Worker(process, requests, replies, lifeline)
+        return WorkerProcess(process, requests, replies, lifeline)
 
     @property
     def alive(self) -> bool:
@@ -82,15 +82,15 @@ class Worker:
         Raises `ReplyTooLarge`, or `trio.BrokenResourceError` if the worker died.
         """
         self.began = False
-        if not self.greeted:
-            self.greeted = True
+        if not self.path_sent:
+            self.path_sent = True
             await self._send(pickle.dumps(sys.path))
         await self._send(request)
         await self._read(len(BEGUN))
         self.began = True
         (size,) = HEADER.unpack(await self._read(HEADER.size))
         if size > limit:
-            raise TooLarge(size)
+            raise ReplyTooLarge(size)
         return await self._read(size)
 
     async def _send(self, message: bytes) -> None:

@@ -39,7 +39,7 @@ def main(requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
     while True:
         request = _receive_message(requests_fd)
         os.write(replies_fd, BEGUN)
-        answer = _answer(request)
+        answer = _run_call(request)
         _send(replies_fd, HEADER.pack(len(answer)) + answer)
 
 
@@ -82,7 +82,7 @@ def _send(fd: int, reply: bytes) -> None:
         left = left[os.write(fd, left) :]
 
 
-def _answer(request: bytes) -> bytes:
+def _run_call(request: bytes) -> bytes:
     """Run a call and return a tag and pickle: `R` result, `E` exception and traceback, `F` type name and traceback."""
     try:
         module, qualname, packed = pickle.loads(request)

@@ -23,7 +23,7 @@ _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
 @attrs.frozen
-class CgroupPlaces:
+class CgroupDirectories:
     """The directories whose limits apply to this process for one controller, innermost first."""
 
     v2: tuple[str, ...] = ()
@@ -40,7 +40,7 @@ class _Mount:
     options: frozenset[str]
 
 
-def cgroup_places(machine: MachineView, controller: str) -> CgroupPlaces:
+def cgroup_directories(machine: MachineView, controller: str) -> CgroupDirectories:
     """Return the visible directories of this process's cgroup and its ancestors for `controller`.
 
     The result is empty without cgroups. Malformed lines are skipped. Raises `OSError` if a `/proc` file exists but
@@ -49,7 +49,7 @@ def cgroup_places(machine: MachineView, controller: str) -> CgroupPlaces:
     membership = machine.read_file(MEMBERSHIP)
     mountinfo = machine.read_file(MOUNTS) if membership is not None else None
     if membership is None or mountinfo is None:
-        return CgroupPlaces()
+        return CgroupDirectories()
     mounts = _mounts(mountinfo)
     v2: dict[str, None] = {}
     v1: dict[str, None] = {}
@@ -63,7 +63,7 @@ def cgroup_places(machine: MachineView, controller: str) -> CgroupPlaces:
         elif controller in controllers.split(","):
             seen = [mount for mount in mounts if mount.kind == "cgroup" and controller in mount.options]
             v1.update(dict.fromkeys(_directories(seen, path)))
-    return CgroupPlaces(tuple(v2), tuple(v1))
+    return CgroupDirectories(tuple(v2), tuple(v1))
 
 
 def _mounts(mountinfo: str) -> list[_Mount]:
@@ -82,17 +82,17 @@ def _mount(line: str) -> _Mount | None:
     before, after = left.split(" "), right.split(" ")
     if not separator or len(before) < 6 or len(after) < 3:
         return None
-    return _Mount(after[0], _plain(before[3]), _plain(before[4]), frozenset(after[2].split(",")))
+    return _Mount(after[0], _unescape(before[3]), _unescape(before[4]), frozenset(after[2].split(",")))
 
 
-def _plain(field: str) -> str:
+def _unescape(field: str) -> str:
     """Decode the octal escapes that mountinfo uses for whitespace and backslashes."""
     return _ESCAPE.sub(lambda match: chr(int(match[1], 8)), field)
 
 
 def _directories(mounts: list[_Mount], path: str) -> Iterator[str]:
     """Yield the directories of cgroup `path` and its ancestors under each mount that exposes them."""
-    shown = [(mount, below) for mount in mounts if (below := _below(mount.root, path)) is not None]
+    shown = [(mount, below) for mount in mounts if (below := _relative_parts(mount.root, path)) is not None]
     # If no mount matches, use the mount points themselves: they are almost always the container's own cgroup.
     for mount, below in shown or [(mount, ()) for mount in mounts]:
         point = mount.point.rstrip("/")
@@ -100,7 +100,7 @@ def _directories(mounts: list[_Mount], path: str) -> Iterator[str]:
             yield "/".join((point, *below[:depth]))
 
 
-def _below(root: str, path: str) -> tuple[str, ...] | None:
+def _relative_parts(root: str, path: str) -> tuple[str, ...] | None:
     """Return the segments of `path` relative to `root`, or None if `root` is not an ancestor.
 
     Either may start with `..` for groups outside the process's cgroup namespace.

@@ -25,7 +25,7 @@ class MemoryLimit:
     source: MemorySource = "configured"
 
     def __attrs_post_init__(self) -> None:
-        mistakes = tuple(_whole(self.bytes, "bytes", least=1))
+        mistakes = tuple(_byte_count_errors(self.bytes, "bytes", minimum=1))
         if self.source not in MEMORY_SOURCES:
             mistakes += (f"source must be one of {', '.join(MEMORY_SOURCES)}",)
         if mistakes:
@@ -33,7 +33,7 @@ class MemoryLimit:
 
     def fraction(self, numerator: int, denominator: int) -> int:
         """Return a fraction of the limit in bytes, rounded down. Raises `MemoryInvalid` unless 0 < fraction <= 1."""
-        mistakes = tuple(_share(numerator, denominator))
+        mistakes = tuple(_fraction_errors(numerator, denominator))
         if mistakes:
             raise MemoryInvalid(mistakes)
         return self.bytes * numerator // denominator
@@ -76,9 +76,9 @@ class MemoryPolicy:
 
     def _mistakes(self) -> Iterator[str]:
         if self.bytes is not None:
-            yield from _whole(self.bytes, "bytes", least=1)
-        yield from _share(self.numerator, self.denominator)
-        yield from _whole(self.headroom, "headroom", least=0)
+            yield from _byte_count_errors(self.bytes, "bytes", minimum=1)
+        yield from _fraction_errors(self.numerator, self.denominator)
+        yield from _byte_count_errors(self.headroom, "headroom", minimum=0)
 
     def managed(self, limit: MemoryLimit) -> int:
         """Return the size of the root budget in bytes.
@@ -95,15 +95,15 @@ class MemoryPolicy:
         return managed
 
 
-def _whole(value: object, name: str, least: int) -> Iterator[str]:
+def _byte_count_errors(value: object, name: str, minimum: int) -> Iterator[str]:
     # Check types too, because settings often come from a file or the environment.
     if not is_integer(value):
         yield f"{name} must be an integer number of bytes, not {type(value).__name__}"
-    elif value < least:
-        yield f"{name} must be at least {least}"
+    elif value < minimum:
+        yield f"{name} must be at least {minimum}"
 
 
-def _share(numerator: object, denominator: object) -> Iterator[str]:
+def _fraction_errors(numerator: object, denominator: object) -> Iterator[str]:
     if not (is_integer(numerator) and is_integer(denominator)):
         yield "a fraction must be given as two integers, numerator and denominator"
     elif not 0 < numerator <= denominator:

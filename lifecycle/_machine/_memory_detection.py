@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ._cgroup import MEMBERSHIP, cgroup_places
+from ._cgroup import MEMBERSHIP, cgroup_directories
 from ._machine import LocalMachine
 from ._memory import MemoryLimit
 from ._memory_errors import MEMORY_VARIABLE, MemoryUndetected, MemoryVariableInvalid
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 # cgroup v1 reports "unlimited" as the largest multiple of the page size, which is at most 64 KiB.
 _UNLIMITED_V1 = 0x7FFF_FFFF_FFFF_0000
 
-_MOST_DIGITS = 19
+_MAX_DIGITS = 19
 """Digits in the largest signed 64-bit integer."""
 
 
@@ -53,7 +53,7 @@ def _bytes_of_variable(text: str) -> int:
 
 def _cgroup_limits(machine: MachineView) -> Iterator[tuple[int, MemorySource]]:
     try:
-        places = cgroup_places(machine, "memory")
+        places = cgroup_directories(machine, "memory")
     except OSError as exc:
         raise MemoryUndetected(str(exc.filename or MEMBERSHIP), "exists but cannot be read") from exc
     for directory in places.v2:
@@ -79,4 +79,4 @@ def _limit(machine: MachineView, path: str, unlimited: str) -> int | None:
 
 
 def _is_number(text: str) -> bool:
-    return len(text) <= _MOST_DIGITS and text.isascii() and text.isdecimal()
+    return len(text) <= _MAX_DIGITS and text.isascii() and text.isdecimal()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ._cgroup import cgroup_places
+from ._cgroup import cgroup_directories
 from ._machine import LocalMachine
 
 if TYPE_CHECKING:
@@ -29,16 +29,16 @@ def available_parallelism(*, machine: MachineView | None = None) -> int:
 
 def _quotas(machine: MachineView) -> Iterator[int]:
     try:
-        places = cgroup_places(machine, "cpu")
+        places = cgroup_directories(machine, "cpu")
     except OSError:
         return
     for directory in places.v2:
         quota, _, period = _text(machine, f"{directory}/cpu.max").partition(" ")
-        yield from _whole(quota, period)
+        yield from _quota_cpus(quota, period)
     for directory in places.v1:
         quota = _text(machine, f"{directory}/cpu.cfs_quota_us")
         period = _text(machine, f"{directory}/cpu.cfs_period_us")
-        yield from _whole(quota, period)
+        yield from _quota_cpus(quota, period)
 
 
 def _text(machine: MachineView, path: str) -> str:
@@ -48,7 +48,7 @@ def _text(machine: MachineView, path: str) -> str:
         return ""
 
 
-def _whole(quota: str, period: str) -> Iterator[int]:
+def _quota_cpus(quota: str, period: str) -> Iterator[int]:
     """Yield the quota in whole CPUs, or nothing if it is unlimited (`max`, -1) or malformed."""
     if quota.isdecimal() and period.isdecimal() and int(period) > 0:
         yield int(quota) // int(period)

@@ -28,7 +28,7 @@ State = Literal["waiting", "running", "done", "withdrawn"]
 class BlockingWrite:
     """A write that is called once, in a worker thread."""
 
-    __slots__ = ("_data", "_error", "_generation", "_lock", "_path", "_state", "_store", "_tell", "digest", "work")
+    __slots__ = ("_data", "_error", "_generation", "_lock", "_notify", "_path", "_state", "_store", "digest", "work")
 
     def __init__(self, work: Work, store: MetadataStore) -> None:
         self.work = work
@@ -40,7 +40,7 @@ class BlockingWrite:
         self._lock = Lock()
         self._state: State = "waiting"
         self._error: BaseException | None = None
-        self._tell: Callable[[], object] | None = None
+        self._notify: Callable[[], object] | None = None
 
     def __call__(self) -> None:
         """Perform the write, storing any exception instead of raising it."""
@@ -55,15 +55,15 @@ class BlockingWrite:
             self._error = exc
         with self._lock:
             self._state = "done"
-            tell = self._tell
-        if tell is not None:
-            tell()
+            on_done = self._notify
+        if on_done is not None:
+            on_done()
 
-    def leave(self, tell: Callable[[], object]) -> Literal["done", "withdrawn", "late"]:
+    def leave(self, on_done: Callable[[], object]) -> Literal["done", "withdrawn", "late"]:
         """Stop waiting and return the write's state. A late write calls `on_done` from its thread when it finishes."""
         with self._lock:
             if self._state == "running":
-                self._tell = tell
+                self._notify = on_done
                 return "late"
             if self._state == "waiting":
                 self._state = "withdrawn"
@@ -76,7 +76,7 @@ class BlockingWrite:
         self._data = b""
         if error is None:
             return Durable(self._generation)
-        forget_values(error)
+        clear_traceback_locals(error)
         if isinstance(error, PersistFailed):
             if error.committed == "no":
                 return FailedBeforeCommit(self._generation, error.step, error)
@@ -85,7 +85,7 @@ class BlockingWrite:
         return CommitOutcomeUnknown(self._generation, "unexpected error", error)
 
 
-def forget_values(error: BaseException) -> None:
+def clear_traceback_locals(error: BaseException) -> None:
     """Clear the local variables in an error's tracebacks, which would keep the written data alive."""
     seen: set[int] = set()
     todo: list[BaseException | None] = [error]

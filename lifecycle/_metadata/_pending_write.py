@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("tenure.lifecycle")
 
-Tell = Callable[["MetadataOutcome"], object]
+OutcomeCallback = Callable[["MetadataOutcome"], object]
 
 
 @final
@@ -44,22 +44,23 @@ class PendingWrite:
     """A queued or in-flight write. A newer generation and data can replace those of a queued one."""
 
     __slots__ = (
-        "charge", "data", "desk", "elders", "fallback", "generation", "older", "own", "resource", "watchers",
+        "charge", "data", "fallback", "generation", "older", "own", "predecessors", "resource", "waiter_count",
+        "watchers",
     )  # fmt: skip
 
-    def __init__(self, resource: str, generation: int, data: bytes, desk: WaiterCount) -> None:
+    def __init__(self, resource: str, generation: int, data: bytes, waiter_count: WaiterCount) -> None:
         self.resource: str = resource
         self.generation: int = generation
         self.data: bytes = data
-        self.desk: WaiterCount = desk
+        self.waiter_count: WaiterCount = waiter_count
         self.charge: Permit | None = None
         self.own: MetadataOutcome | None = None
         self.older: MetadataOutcome | None = None
         self.fallback: MetadataOutcome | None = None
         """The failure to report if the successor also fails."""
-        self.elders: list[PendingWrite] | None = None
+        self.predecessors: list[PendingWrite] | None = None
         """Earlier writes whose open receipts depend on this one."""
-        self.watchers: dict[object, tuple[int, Tell]] | None = None
+        self.watchers: dict[object, tuple[int, OutcomeCallback]] | None = None
 
     def outcome(self, generation: int) -> MetadataOutcome | None:
         """Return the outcome for `generation`, or None if it is pending."""
@@ -68,67 +69,67 @@ class PendingWrite:
     @property
     def watching(self) -> int:
         """The number of waiters, including those inherited from predecessors."""
-        slots = (self, *(self.elders or ()))
+        slots = (self, *(self.predecessors or ()))
         return sum(len(slot.watchers) for slot in slots if slot.watchers is not None)
 
-    def watch(self, generation: int, tell: Tell) -> Callable[[], None]:
+    def watch(self, generation: int, on_done: OutcomeCallback) -> Callable[[], None]:
         """Call `on_done` once with the outcome of the pending `generation`, and return an unsubscribe function.
 
         Raises `MetadataWaitersFull`.
         """
-        desk = self.desk
-        if desk.waiters >= desk.limit:
-            raise MetadataWaitersFull(desk.writer, desk.limit)
+        waiter_count = self.waiter_count
+        if waiter_count.waiters >= waiter_count.limit:
+            raise MetadataWaitersFull(waiter_count.writer, waiter_count.limit)
         token = object()
         if self.watchers is None:
             self.watchers = {}
         watchers = self.watchers
-        watchers[token] = (generation, tell)
-        desk.waiters += 1
+        watchers[token] = (generation, on_done)
+        waiter_count.waiters += 1
 
-        def take_back() -> None:
+        def unsubscribe() -> None:
             if watchers.pop(token, None) is not None:
-                desk.waiters -= 1
+                waiter_count.waiters -= 1
 
-        return take_back
+        return unsubscribe
 
-    def inherit(self, elder: PendingWrite) -> None:
+    def inherit(self, predecessor: PendingWrite) -> None:
         """Take over the open receipts of `predecessor` and of its predecessors, and drop its data."""
-        elder.data = b""
-        followers, elder.elders = elder.elders, None
-        if self.elders is None:
-            self.elders = []
-        self.elders.append(elder)
-        self.elders += followers or ()
+        predecessor.data = b""
+        followers, predecessor.predecessors = predecessor.predecessors, None
+        if self.predecessors is None:
+            self.predecessors = []
+        self.predecessors.append(predecessor)
+        self.predecessors += followers or ()
 
-    def settle(self, outcome: MetadataOutcome, *, durable: bool, heir: PendingWrite | None) -> None:
+    def settle(self, outcome: MetadataOutcome, *, durable: bool, successor: PendingWrite | None) -> None:
         """Record the outcome. On failure, older generations move to `successor` if there is one."""
-        elders, self.elders = self.elders, None
+        predecessors, self.predecessors = self.predecessors, None
         self.own = outcome
-        self._older(outcome, durable, heir)
-        for elder in elders or ():
-            elder._older(outcome, durable, heir)
+        self._settle_superseded(outcome, durable, successor)
+        for predecessor in predecessors or ():
+            predecessor._settle_superseded(outcome, durable, successor)
 
-    def _older(self, outcome: MetadataOutcome, durable: bool, heir: PendingWrite | None) -> None:
+    def _settle_superseded(self, outcome: MetadataOutcome, durable: bool, successor: PendingWrite | None) -> None:
         """Settle or forward the superseded generations, given the outcome of the write that replaced them."""
-        if durable or heir is None or self.fallback is not None:
+        if durable or successor is None or self.fallback is not None:
             self.older = outcome if durable or self.fallback is None else self.fallback
             if self.own is None:
                 self.own = self.older  # superseded before it started
             self.data = b""
         else:
             self.fallback = outcome
-            heir.inherit(self)
-        self._tell()
+            successor.inherit(self)
+        self._notify()
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         watchers = self.watchers
         if watchers:
-            for token, (generation, tell) in list(watchers.items()):
+            for token, (generation, on_done) in list(watchers.items()):
                 outcome = self.outcome(generation)
                 if outcome is not None and watchers.pop(token, None) is not None:
-                    self.desk.waiters -= 1
+                    self.waiter_count.waiters -= 1
                     try:
-                        tell(outcome)
+                        on_done(outcome)
                     except Exception:  # the other waiters and the writer must go on
                         _log.exception("receipt callback for metadata resource %r failed", self.resource)

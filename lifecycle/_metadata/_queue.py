@@ -80,7 +80,7 @@ class MetadataQueue:
         self.coalesced = 0
         self.written = 0
         self.failed = 0
-        self.desk = WaiterCount(name, settings.waiters)
+        self.waiter_count = WaiterCount(name, settings.waiters)
         self._max_bytes = settings.max_bytes
         self._budget = budget
         self._on_ready = on_ready
@@ -123,7 +123,7 @@ class MetadataQueue:
                 return self._join(history, request)
             return self._enqueue(history, generation, data)
         finally:
-            self.tidy(history)
+            self.forget_if_empty(history)
 
     def submit_next(self, resource: str, target: Path, data: bytes) -> MetadataReceipt | TargetConflict:
         """Submit `data` with a new, highest generation."""
@@ -184,7 +184,7 @@ class MetadataQueue:
         total = self.bytes + len(data)
         if total > self._max_bytes:
             raise MetadataBytesExceeded(self.name, total, self._max_bytes)
-        slot = PendingWrite(history.resource, generation, data, self.desk)
+        slot = PendingWrite(history.resource, generation, data, self.waiter_count)
         if self._budget is not None:
             slot.charge = self._budget.reserve(len(data))
         history.queued = slot
@@ -214,7 +214,7 @@ class MetadataQueue:
     def settle(self, work: Work, outcome: MetadataOutcome, digest: bytes = b"") -> None:
         """Record the outcome of a write whose thread has finished. `digest` identifies its data."""
         history, slot = work.history, work.slot
-        heir = history.queued
+        successor = history.queued
         durable = isinstance(outcome, Durable)
         history.in_flight = None
         self.running -= 1
@@ -227,11 +227,11 @@ class MetadataQueue:
             if isinstance(outcome, CommitOutcomeUnknown):
                 history.fence[slot.generation] = digest
             history.refresh()
-        self._give_back(slot)
-        if heir is not None:
+        self._release(slot)
+        if successor is not None:
             self._ready.append(history)  # at the back, so a busy resource cannot starve others
-        slot.settle(outcome, durable=durable, heir=heir)
-        self.tidy(history)
+        slot.settle(outcome, durable=durable, successor=successor)
+        self.forget_if_empty(history)
         if self._ready or not self.accepting:
             self._on_ready()
         if self.operations == 0 and not self.accepting:
@@ -247,19 +247,19 @@ class MetadataQueue:
             history.queued = slot
         else:
             self.coalesced += 1
-            self._give_back(slot)
+            self._release(slot)
             newer.inherit(slot)
         self._ready.appendleft(history)
         self._on_ready()
 
-    def _give_back(self, slot: PendingWrite) -> None:
+    def _release(self, slot: PendingWrite) -> None:
         self.operations -= 1
         self.bytes -= len(slot.data)
         charge, slot.charge = slot.charge, None
         if charge is not None:
             charge.release()
 
-    def tidy(self, history: ResourceState) -> None:
+    def forget_if_empty(self, history: ResourceState) -> None:
         """Forget a resource without state, so that failed names do not accumulate."""
         if history.empty and not history.closed:
             self.targets.forget_(history)
@@ -301,11 +301,11 @@ class MetadataQueue:
             assert slot is not None
             history.queued = None
             self.failed += 1
-            self._give_back(slot)
+            self._release(slot)
             history.refresh()
             outcome = FailedBeforeCommit(slot.generation, NEVER_BEGUN)
-            slot.settle(outcome, durable=False, heir=None)
-            self.tidy(history)
+            slot.settle(outcome, durable=False, successor=None)
+            self.forget_if_empty(history)
         self._on_ready()
         if self.operations == 0:
             self._on_idle()

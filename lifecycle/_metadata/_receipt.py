@@ -83,20 +83,20 @@ class MetadataReceipt:
         outcome = self.outcome
         if outcome is not None:
             callback(outcome)
-            return _nothing
+            return _noop
         return self._slot.watch(self.generation, callback)
 
     async def _wait(self) -> None:
         if self.outcome is None:
             event = trio.Event()
-            take_back = self.notify(lambda _: event.set())
+            unsubscribe = self.notify(lambda _: event.set())
             try:
                 await event.wait()
             finally:
-                take_back()
+                unsubscribe()
         else:
             await trio.lowlevel.checkpoint()
 
 
-def _nothing() -> None:
+def _noop() -> None:
     pass

@@ -43,7 +43,7 @@ def begin_clearing(queue: MetadataQueue, resource: str) -> ResourceState | None:
 def end_read(queue: MetadataQueue, history: ResourceState) -> None:
     """Release a resource after a successful or failed read."""
     history.reads -= 1
-    queue.tidy(history)
+    queue.forget_if_empty(history)
 
 
 def loaded(queue: MetadataQueue, history: ResourceState, generation: int, digest: bytes) -> None:
@@ -70,6 +70,6 @@ def clear(queue: MetadataQueue, history: ResourceState, found: tuple[int, bytes]
 
 
 def _confirm(queue: MetadataQueue, history: ResourceState, generation: int, digest: bytes) -> None:
-    slot = PendingWrite(history.resource, generation, b"", queue.desk)
-    slot.settle(Durable(generation), durable=True, heir=None)
+    slot = PendingWrite(history.resource, generation, b"", queue.waiter_count)
+    slot.settle(Durable(generation), durable=True, successor=None)
     history.confirm(generation, digest, slot)

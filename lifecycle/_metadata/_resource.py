@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from ._pending_write import PendingWrite
 
 
-class Owner(Protocol):
+class ResourceOwner(Protocol):
     """The part of a writer that the registry needs."""
 
     @property
@@ -34,13 +34,13 @@ class ResourceState:
         "resource", "target", "unreadable",
     )  # fmt: skip
 
-    def __init__(self, resource: str, target: Path, path: Path, owner: Owner) -> None:
+    def __init__(self, resource: str, target: Path, path: Path, owner: ResourceOwner) -> None:
         self.resource: str = resource
         self.target: Path = target
         """The path as last submitted, cached to avoid resolving it again."""
         self.path: Path = path
         """Absolute, without symbolic links."""
-        self.owner: Owner = owner
+        self.owner: ResourceOwner = owner
         self.closed: bool = False
         """Whether admission ended for this resource alone."""
         self.durable: int | None = None
@@ -74,7 +74,7 @@ class ResourceState:
         """Whether the resource has no state worth retaining."""
         return self.durable is None and not self.fence and not self.unreadable and not self.working
 
-    def handed_to(self, owner: Owner) -> ResourceState:
+    def copy_for(self, owner: ResourceOwner) -> ResourceState:
         """Return a copy for a new writer. The previous writer keeps this object, which no longer changes."""
         history = ResourceState(self.resource, self.target, self.path, owner)
         history.durable, history.digest, history.last = self.durable, self.digest, self.last

@@ -17,7 +17,7 @@ def snapshot(queue: MetadataQueue) -> MetadataSnapshot:
         accepting=queue.accepting,
         pending_operations=queue.operations,
         pending_bytes=queue.bytes,
-        waiters=queue.desk.waiters,
+        waiters=queue.waiter_count.waiters,
         max_operations=queue.settings.max_operations,
         max_bytes=queue.settings.max_bytes,
         submitted=queue.submitted,

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from lifecycle._files._layer import FileLayer
 
-MOST_DIRECTORIES: Final = 4096
+MAX_SWEPT_DIRECTORIES: Final = 4096
 """The size of the cache of swept directories. Eviction costs only another sweep."""
 
 
@@ -75,6 +75,6 @@ class FileStore:
                 sweep_temporaries(self._layer, directory)
             except OSError:
                 return  # the following read or write reports the problem
-            if len(self._swept) >= MOST_DIRECTORIES:
+            if len(self._swept) >= MAX_SWEPT_DIRECTORIES:
                 self._swept.clear()
             self._swept.add(directory)

@@ -18,7 +18,7 @@ from ._resource import ResourceState
 from ._types import MetadataTargetsStats
 
 if TYPE_CHECKING:
-    from ._resource import Owner
+    from ._resource import ResourceOwner
     from ._types import ConflictWhy
 
 
@@ -73,7 +73,7 @@ class MetadataTargets:
         """Return the state of `resource`, or None."""
         return self._resources.get(resource)
 
-    def bind_(self, resource: str, target: Path, owner: Owner) -> ResourceState | ConflictWhy:
+    def bind_(self, resource: str, target: Path, owner: ResourceOwner) -> ResourceState | ConflictWhy:
         """Bind `resource` to `target` for `owner`, and return its state or the reason for a conflict.
 
         Symbolic links are resolved to detect aliases. Raises `MetadataTargetsFull`.
@@ -92,7 +92,7 @@ class MetadataTargets:
         elif history.owner is not owner:
             if history.live:
                 return "another writer holds it"
-            history = history.handed_to(owner)
+            history = history.copy_for(owner)
             self._resources[resource] = self._paths[path] = history
         history.target = target
         return history

@@ -82,7 +82,17 @@ class MetadataWriter:
     only in the Trio thread.
     """
 
-    __slots__ = ("_clock", "_follows", "_idle", "_lot", "_queue", "_run_blocking", "_running", "_store", "targets")
+    __slots__ = (
+        "_clock",
+        "_idle",
+        "_lot",
+        "_queue",
+        "_run_blocking",
+        "_running",
+        "_store",
+        "_unsubscribe_stop",
+        "targets",
+    )
 
     def __init__(
         self,
@@ -102,7 +112,7 @@ class MetadataWriter:
         self._clock = clock
         self._lot = trio.lowlevel.ParkingLot()
         self._idle: trio.Event | None = None
-        self._follows: Callable[[], None] = _nothing
+        self._unsubscribe_stop: Callable[[], None] = _noop
         self._running = False
         self._queue = MetadataQueue(
             name,
@@ -110,7 +120,7 @@ class MetadataWriter:
             targets,
             budget=budget,
             on_ready=self._lot.unpark_all,
-            on_idle=self._has_ended,
+            on_idle=self._on_drained,
         )
 
     @classmethod
@@ -218,16 +228,16 @@ class MetadataWriter:
         """
         if self._running:
             raise MetadataAlreadyRunning(self.name)
-        handle = group.launch(WatchedTask(self.name, group, "service", self._served), self._run_workers)
+        handle = group.launch(WatchedTask(self.name, group, "service", self._on_task_exit), self._run_workers)
         self._running = True
-        self._follows = group.at_stop(self.stop_admission)
+        self._unsubscribe_stop = group.at_stop(self.stop_admission)
         return handle
 
-    def _served(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:
+    def _on_task_exit(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:
         # This runs even if the task was cancelled before it started, so accepted writes are always settled.
         self._running = False
         self.give_up()
-        self._follows()
+        self._unsubscribe_stop()
         return outcome
 
     @trio.lowlevel.enable_ki_protection
@@ -259,13 +269,13 @@ class MetadataWriter:
 
     def _leave(self, job: BlockingWrite, withdrawn: Callable[[], None]) -> None:
         """Settle or withdraw a write that is no longer awaited, or arrange to settle it when it finishes."""
-        state = job.leave(partial(self._tell_late, trio.lowlevel.current_trio_token(), job))
+        state = job.leave(partial(self._schedule_settlement, trio.lowlevel.current_trio_token(), job))
         if state == "done":
             self._settle(job)
         elif state == "withdrawn":
             withdrawn()
 
-    def _tell_late(self, token: trio.lowlevel.TrioToken, job: BlockingWrite) -> None:
+    def _schedule_settlement(self, token: trio.lowlevel.TrioToken, job: BlockingWrite) -> None:
         """Schedule the settlement of an abandoned write. Runs in its worker thread."""
         try:
             token.run_sync_soon(self._settle, job)
@@ -324,7 +334,7 @@ class MetadataWriter:
         history.durable, history.digest, history.last = None, b"", None
         history.refresh()
         if history.owner is self._queue:
-            self._queue.tidy(history)
+            self._queue.forget_if_empty(history)
         return True
 
     async def clear_fence(self, resource: str) -> int | None:
@@ -406,12 +416,12 @@ class MetadataWriter:
         """Return the writer's current state. The cost is linear in the number of its resources."""
         return snapshot(self._queue)
 
-    def _has_ended(self) -> None:
+    def _on_drained(self) -> None:
         if self._idle is not None:
             self._idle.set()
 
 
-def _nothing() -> None:
+def _noop() -> None:
     pass
 
 

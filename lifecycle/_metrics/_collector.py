@@ -40,8 +40,8 @@ class Collector:
             import_module("prometheus_client")
         except ImportError:
             raise MetricsUnavailable from None
-        self._vocabulary = {metric.name: metric for metric in vocabulary}
-        self._counters = {name for name, metric in self._vocabulary.items() if metric.kind == "counter"}
+        self._definitions = {metric.name: metric for metric in vocabulary}
+        self._counters = {name for name, metric in self._definitions.items() if metric.kind == "counter"}
         self._token = trio.lowlevel.current_trio_token()
         self._counts: dict[tuple[str, ...], tuple[float, float]] = {}
 
@@ -51,11 +51,11 @@ class Collector:
 
     def collect(self) -> Iterable[Exported]:
         """Return the current metric families. An unmeasured metric has no samples."""
-        return self._in_run(self._families, [])
+        return self._call_in_trio(self._families, [])
 
     def describe(self) -> Iterable[Exported]:
         """Return all metric families without samples."""
-        return [metric.family() for metric in self._vocabulary.values()]
+        return [metric.family() for metric in self._definitions.values()]
 
     def render(self) -> tuple[str, bytes]:
         """Return the content type and body of the Prometheus text exposition."""
@@ -72,7 +72,7 @@ class Collector:
 
     # -- Trio thread
 
-    def _in_run(self, read: Callable[[], T], nothing: T) -> T:
+    def _call_in_trio(self, read: Callable[[], T], nothing: T) -> T:
         if trio.lowlevel.in_trio_run() and trio.lowlevel.current_trio_token() is self._token:
             return read()
         try:
@@ -81,13 +81,13 @@ class Collector:
             return nothing
 
     def _families(self) -> list[Family]:
-        families = {name: metric.family() for name, metric in self._vocabulary.items()}
+        families = {name: metric.family() for name, metric in self._definitions.items()}
         for name, labels, value in self.samples_():
             if isinstance(value, Histogram):
                 buckets, total = self._cumulative((name, *labels), value)
                 cast("HistogramMetricFamily", families[name]).add_metric(labels, buckets, total)
             elif name in self._counters:
-                cast("CounterMetricFamily", families[name]).add_metric(labels, self._grown((name, *labels), value))
+                cast("CounterMetricFamily", families[name]).add_metric(labels, self._monotonic((name, *labels), value))
             else:
                 cast("GaugeMetricFamily", families[name]).add_metric(labels, float(value))
         return list(families.values())
@@ -97,11 +97,11 @@ class Collector:
         buckets: list[tuple[str, float]] = []
         below = 0.0
         for bound, count in zip([*map(str, histogram.bounds), "+Inf"], histogram.counts, strict=True):
-            below += self._grown((*key, bound), count)
+            below += self._monotonic((*key, bound), count)
             buckets.append((bound, below))
-        return buckets, self._grown((*key, "sum"), histogram.total)
+        return buckets, self._monotonic((*key, "sum"), histogram.total)
 
-    def _grown(self, key: tuple[str, ...], now: float) -> float:
+    def _monotonic(self, key: tuple[str, ...], now: float) -> float:
         """Return a counter value that is offset so that it does not decrease when a source is removed."""
         last, lost = self._counts.get(key, (0.0, 0.0))
         if now < last:

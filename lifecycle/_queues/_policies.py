@@ -99,15 +99,15 @@ def policy_name(policy: QueuePolicy) -> str:
     return policy if isinstance(policy, str) else POLICY_NAMES[type(policy)]
 
 
-def age_in_force(policy: DropStale | CloseSlowConsumer, path: str, most: float | None) -> float:
+def effective_age(policy: DropStale | CloseSlowConsumer, path: str, maximum: float | None) -> float:
     """Return the effective age limit in seconds. `maximum` is the `max_age` of budget `path`."""
     age = policy.age
     if age is None:
-        if most is None and isinstance(policy, DropStale):
+        if maximum is None and isinstance(policy, DropStale):
             raise QueueInvalid(path, "drop_stale needs an age argument or a budget with max_age")
-        return inf if most is None else most
+        return inf if maximum is None else maximum
     if not 0 < age < inf:
         raise QueueInvalid(path, "age must be a finite number of seconds above 0")
-    if most is not None and age > most:
+    if maximum is not None and age > maximum:
         raise QueueInvalid(path, "age exceeds the max_age of the budget; lower it or omit it")
     return age

@@ -23,7 +23,7 @@ from lifecycle._budgets._errors import (
     QueueClosed,
     WaitExpired,
 )
-from lifecycle._budgets._node import closed_node, free, impossible
+from lifecycle._budgets._node import closed_node, find_permanent_obstacle, free
 
 from ._item import ENQUEUED, BudgetedItem, Pushed, QueueSnapshot, Rejected
 from ._state import QueueState
@@ -106,10 +106,10 @@ class BudgetedQueue(QueueState[T]):
         """
         size = self._size
         nbytes = 0 if size is None else size(item)
-        if self._quick and not (control or self._receivers) and nbytes >= 0 and item is not None:
+        if self._fast_path and not (control or self._receivers) and nbytes >= 0 and item is not None:
             chain = self._chain
             for node in chain:
-                if node.used >= node.count_until or node.bytes + nbytes > node.bytes_until:
+                if node.used >= node.fast_count_limit or node.bytes + nbytes > node.fast_bytes_limit:
                     break
             else:
                 for node in chain:
@@ -156,7 +156,7 @@ class BudgetedQueue(QueueState[T]):
         size = self._size
         nbytes = 0 if size is None else size(item)
         special = control or self._tree.busy or deadline != inf or nbytes < 0 or item is None
-        if not special and self._quick and not self._receivers and self._put(item, nbytes):
+        if not special and self._fast_path and not self._receivers and self._put(item, nbytes):
             return ENQUEUED
         self._check(item, nbytes)
         return await self._push_in_turn(item, nbytes, control, deadline)
@@ -165,7 +165,7 @@ class BudgetedQueue(QueueState[T]):
         """Try the fast path. Return False, with nothing changed, if it does not apply."""
         chain = self._chain
         for node in chain:
-            if node.used >= node.count_until or node.bytes + nbytes > node.bytes_until:
+            if node.used >= node.fast_count_limit or node.bytes + nbytes > node.fast_bytes_limit:
                 return False
         for node in chain:
             node.used += 1
@@ -178,7 +178,7 @@ class BudgetedQueue(QueueState[T]):
         assert self._wait is not None
         if self._closed:
             raise self._reject(item, QueueClosed(self.path, self._slow)).error
-        found = closed_node(self._chain) or impossible(self._chain, 1, nbytes, control)
+        found = closed_node(self._chain) or find_permanent_obstacle(self._chain, 1, nbytes, control)
         if found is not None:
             raise self._refuse(item, found, nbytes, 1, control).error
         waiter = PushWaiter(self, self._chain, item, nbytes, control, deadline)
@@ -205,7 +205,7 @@ class BudgetedQueue(QueueState[T]):
     @trio.lowlevel.enable_ki_protection
     def try_recv(self) -> T | None:
         """Return the next item and release its charge, or return None if the queue is empty."""
-        if self._quick and self._items:
+        if self._fast_path and self._items:
             item, nbytes, count, control, _ = self._items.popleft()
             self._received += 1
             if control:
@@ -231,7 +231,7 @@ class BudgetedQueue(QueueState[T]):
         A cancelled call removes no item.
         """
         left = self._left - 1
-        if left > 0 and self._quick and self._items and self._clock() < self._end:
+        if left > 0 and self._fast_path and self._items and self._clock() < self._end:
             self._left = left
             await checkpoint_if_cancelled()
             item, nbytes, count, control, _ = self._items.popleft()

@@ -10,11 +10,11 @@ from outcome import Value
 from trio.lowlevel import reschedule
 
 from lifecycle._budgets._errors import AmountInvalid, QueueClosed, QueueInvalid
-from lifecycle._budgets._node import commit, free, give_back, note_refusal, obstacle, refusal, take_again
+from lifecycle._budgets._node import commit, count_rejection, find_obstacle, free, recharge, rejection_error, uncharge
 from lifecycle._budgets._permit import Permit, added_nodes
 
 from ._item import ENQUEUED, BudgetedItem, Pushed, QueueSnapshot, Rejected
-from ._policies import CloseSlowConsumer, Coalesce, CoalesceLatest, DropStale, Wait, age_in_force, policy_name
+from ._policies import CloseSlowConsumer, Coalesce, CoalesceLatest, DropStale, Wait, effective_age, policy_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
@@ -42,8 +42,8 @@ class QueueState(Generic[T]):
     """
 
     __slots__ = (
-        "_age", "_chain", "_close_on_full", "_closed", "_coalesced", "_dropped", "_expired", "_items", "_keys",
-        "_latest", "_name", "_pushers", "_quick", "_received", "_receivers", "_rejected", "_removed", "_replaced",
+        "_age", "_chain", "_close_on_full", "_closed", "_coalesced", "_dropped", "_expired", "_fast_path", "_items",
+        "_keys", "_latest", "_name", "_pushers", "_received", "_receivers", "_rejected", "_removed", "_replaced",
         "_size", "_slow", "_throttled", "_tree", "_wait", "_waited",
     )  # fmt: skip
 
@@ -70,8 +70,8 @@ class QueueState(Generic[T]):
         self._age: float = inf
         """Seconds after which an item is stale."""
         if isinstance(policy, (DropStale, CloseSlowConsumer)):
-            self._age = age_in_force(policy, chain[-1].path, chain[-1].in_force.max_age)
-        self._quick: bool = self._keys is None and self._age == inf
+            self._age = effective_age(policy, chain[-1].path, chain[-1].effective_limits.max_age)
+        self._fast_path: bool = self._keys is None and self._age == inf
         """Whether the fast path applies: the queue is open and has no coalescing keys or age limit."""
         # `_received + _removed` is the sequence number of the front item. Replacing an item does not change it.
         self._received: int = 0
@@ -110,14 +110,14 @@ class QueueState(Generic[T]):
         dropped = self._drop_aged()
         if self._closed:
             return self._reject(item, QueueClosed(self._leaf.path, self._slow))
-        place = None if self._keys is None else self._place_of(self._keys[0](item))
+        place = None if self._keys is None else self._index_of(self._keys[0](item))
         entry = (item, nbytes, count, control, self._tree.clock())
         if place is not None:
             return self._replace(place, entry, nodes, permit)
-        found = obstacle(nodes, count, nbytes, control)
+        found = find_obstacle(nodes, count, nbytes, control)
         if found is None:
             commit(nodes, count, nbytes, control)
-            self._take_over(permit)
+            self._consume_permit(permit)
             self.accept_(entry)
             return Pushed("dropped_stale", dropped) if dropped else ENQUEUED
         if found[0] is self._leaf and found[1] in ("count", "bytes"):
@@ -152,7 +152,7 @@ class QueueState(Generic[T]):
             reschedule(task, Value(item))
             free(self._chain, count, nbytes, control)
 
-    def _take_over(self, permit: Permit | None) -> None:
+    def _consume_permit(self, permit: Permit | None) -> None:
         """Consume `permit`, releasing its charge on nodes outside this queue's chain."""
         if permit is not None:
             chain = permit.take_()
@@ -165,14 +165,14 @@ class QueueState(Generic[T]):
         return Rejected(item, error)
 
     def _refuse(self, item: T, found: Obstacle, nbytes: int, count: int, control: bool) -> Rejected[T]:
-        note_refusal(self._leaf, found)
+        count_rejection(self._leaf, found)
         self._rejected += 1
         self._throttled += found[1] == "rate"
-        return self._reject(item, refusal(self._leaf, found, count, nbytes, control, self._name))
+        return self._reject(item, rejection_error(self._leaf, found, count, nbytes, control, self._name))
 
     # -- the policies
 
-    def _place_of(self, key: Hashable) -> int | None:
+    def _index_of(self, key: Hashable) -> int | None:
         """Return the index of the queued item with `key`, or None."""
         assert self._keys is not None
         number = self._keys[1].get(key, -1)
@@ -183,16 +183,16 @@ class QueueState(Generic[T]):
         """Replace the item with the same key, if the new charge fits."""
         item, nbytes, count, control, _ = entry
         old = self._items[place]
-        give_back(self._chain, old[2], old[1], old[3])
-        found = obstacle(nodes, count, nbytes, control)
+        uncharge(self._chain, old[2], old[1], old[3])
+        found = find_obstacle(nodes, count, nbytes, control)
         if found is not None:
-            take_again(self._chain, old[2], old[1], old[3])
+            recharge(self._chain, old[2], old[1], old[3])
             return self._refuse(item, found, nbytes, count, control)
         commit(nodes, count, nbytes, control)
         self._items[place] = entry
         self._replaced += 1
         self._count_coalesced(1)
-        self._take_over(permit)
+        self._consume_permit(permit)
         self._settle()
         return Pushed("coalesced", 1)
 
@@ -200,11 +200,11 @@ class QueueState(Generic[T]):
         """Replace all queued items, if the new charge then fits."""
         item, nbytes, count, control, _ = entry
         for old in self._items:
-            give_back(self._chain, old[2], old[1], old[3])
-        found = obstacle(nodes, count, nbytes, control)
+            uncharge(self._chain, old[2], old[1], old[3])
+        found = find_obstacle(nodes, count, nbytes, control)
         if found is not None:
             for old in self._items:
-                take_again(self._chain, old[2], old[1], old[3])
+                recharge(self._chain, old[2], old[1], old[3])
             return self._refuse(item, found, nbytes, count, control)
         commit(nodes, count, nbytes, control)
         replaced = len(self._items)
@@ -212,7 +212,7 @@ class QueueState(Generic[T]):
         self._items.append(entry)
         self._removed += replaced
         self._count_coalesced(replaced)
-        self._take_over(permit)
+        self._consume_permit(permit)
         self._settle()
         return Pushed("coalesced", replaced)
 
@@ -262,7 +262,7 @@ class QueueState(Generic[T]):
         self._dropped += number
         self._leaf.dropped += number
         for _, nbytes, count, control, _ in entries:
-            give_back(self._chain, count, nbytes, control)
+            uncharge(self._chain, count, nbytes, control)
         self._settle()
         return number
 
@@ -295,7 +295,7 @@ class QueueState(Generic[T]):
         if self._closed:
             return
         self._closed = True
-        self._quick = False
+        self._fast_path = False
         for pusher in list(self._pushers):
             if not pusher.done:
                 self._tree.fail(pusher, QueueClosed(self._leaf.path, self._slow))

@@ -38,7 +38,7 @@ def publish(report: ShutdownReport, sink: Callable[[ShutdownReport], None] | Non
             _log.exception("the report sink of runtime %s failed; the report is in the log", report.name)
 
 
-def say_still_running(runtime: str, paths: list[str], late: float) -> None:
+def log_overrun(runtime: str, paths: list[str], late: float) -> None:
     """Log that the runtime is still running `late` seconds after its deadline."""
     _log.critical(
         "runtime %s is %.0f s past its shutdown deadline and still waiting for %s",

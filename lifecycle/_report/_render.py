@@ -22,8 +22,8 @@ MAX_FRAMES = 40
 
 def render_report(report: ShutdownReport, max_lines: int) -> str:
     """Format the summary, the unfinished tasks and the tree in about `max_lines` lines or fewer."""
-    lines = [_verdict(report), f"  total: {_counts(report.totals())}"]
-    lines += [f"  note: {_clean(note)}" for note in report.annotations]
+    lines = [_summary_line(report), f"  total: {_counts(report.totals())}"]
+    lines += [f"  note: {_sanitize(note)}" for note in report.annotations]
     # Unfinished tasks matter most, so they get up to three quarters of the lines.
     running = itertools.chain(_remaining_lines(report), _blocking_lines(report))
     lines += _bounded(running, max(8, max_lines * 3 // 4), "running tasks")
@@ -32,10 +32,12 @@ def render_report(report: ShutdownReport, max_lines: int) -> str:
     return "\n".join(lines)
 
 
-def _verdict(report: ShutdownReport) -> str:
+def _summary_line(report: ShutdownReport) -> str:
     health = "healthy" if report.is_healthy() else "NOT HEALTHY"
-    reason = "" if report.reason is None else f" (reason: {_clean(report.reason)})"
-    return f"shutdown of {_clean(report.name)}: {health}, {_clean(report.outcome)} in {report.elapsed:.3f} s{reason}"
+    reason = "" if report.reason is None else f" (reason: {_sanitize(report.reason)})"
+    return (
+        f"shutdown of {_sanitize(report.name)}: {health}, {_sanitize(report.outcome)} in {report.elapsed:.3f} s{reason}"
+    )
 
 
 def _remaining_lines(report: ShutdownReport) -> Iterator[str]:
@@ -57,15 +59,15 @@ def _blocking_lines(report: ShutdownReport) -> Iterator[str]:
     for node in report.walk():
         for task in node.blocking:
             state = task.state.replace("_", " ")
-            yield f"  {_clean(task.name)} in lane {_clean(task.lane)}: {state}, {task.elapsed:.3f} s"
+            yield f"  {_sanitize(task.name)} in lane {_sanitize(task.lane)}: {state}, {task.elapsed:.3f} s"
             yield from _stack_lines(task.stack)
         if node.blocking_omitted:
             yield f"  and {node.blocking_omitted} more that the report does not list"
 
 
 def _task_lines(task: RemainingTask) -> Iterator[str]:
-    detail = f": {_clean(task.detail)}" if task.detail else ""
-    yield f"  {_clean(task.path)}{detail}"
+    detail = f": {_sanitize(task.detail)}" if task.detail else ""
+    yield f"  {_sanitize(task.path)}{detail}"
     yield from _stack_lines(task.stack)
 
 
@@ -74,11 +76,11 @@ def _stack_lines(stack: tuple[str, ...]) -> Iterator[str]:
     if hidden > 0:
         yield f"      ({hidden} outer frames omitted)"
     for frame in stack[-MAX_FRAMES:]:
-        yield f"      {_clean(frame)}"
+        yield f"      {_sanitize(frame)}"
 
 
 @attrs.frozen
-class _Place:
+class _TreeRow:
     """A node, the prefix of its line, the prefix that its children inherit, and its depth."""
 
     node: ShutdownReport
@@ -90,7 +92,7 @@ class _Place:
 def _tree_lines(report: ShutdownReport, max_lines: int) -> Iterator[str]:
     # If an unhealthy tree is too long, omit its healthy parts.
     brief = not report.is_healthy() and _longer_than(report, max_lines)
-    todo = [_Place(report, "", "", 0)]
+    todo = [_TreeRow(report, "", "", 0)]
     while todo:
         place = todo.pop()
         node = place.node
@@ -101,7 +103,7 @@ def _tree_lines(report: ShutdownReport, max_lines: int) -> Iterator[str]:
         yield place.lead + _node_line(node)
         if place.depth:
             for note in node.annotations:
-                yield f"{place.inherited}    note: {_clean(note)}"
+                yield f"{place.inherited}    note: {_sanitize(note)}"
         shown = [child for child in node.children if not (brief and child.is_healthy())]
         left_out = len(node.children) - len(shown)
         if left_out:
@@ -112,18 +114,18 @@ def _tree_lines(report: ShutdownReport, max_lines: int) -> Iterator[str]:
         todo.extend(reversed(places))
 
 
-def _below(parent: _Place, child: ShutdownReport, last: bool) -> _Place:
+def _below(parent: _TreeRow, child: ShutdownReport, last: bool) -> _TreeRow:
     depth = parent.depth + 1
     if depth > MAX_INDENT:
-        return _Place(child, f"{parent.inherited}(level {depth}) ", parent.inherited, depth)
+        return _TreeRow(child, f"{parent.inherited}(level {depth}) ", parent.inherited, depth)
     branch, rail = ("└── ", "    ") if last else ("├── ", "│   ")
-    return _Place(child, parent.inherited + branch, parent.inherited + rail, depth)
+    return _TreeRow(child, parent.inherited + branch, parent.inherited + rail, depth)
 
 
 def _node_line(node: ShutdownReport) -> str:
     mark = "" if node.outcomes.is_healthy() and not node.blocking else "  <-- not healthy"
     counts = _counts(node.outcomes)
-    return f"{_clean(node.name)}  {_clean(node.outcome)}, {node.elapsed:.3f} s, {counts}{mark}"
+    return f"{_sanitize(node.name)}  {_sanitize(node.outcome)}, {node.elapsed:.3f} s, {counts}{mark}"
 
 
 def _counts(outcomes: Outcomes) -> str:
@@ -135,16 +137,16 @@ def _longer_than(report: ShutdownReport, lines: int) -> bool:
     return any(place >= lines for place, _ in enumerate(report.walk()))
 
 
-def _bounded(lines: Iterator[str], most: int, of_what: str) -> list[str]:
+def _bounded(lines: Iterator[str], maximum: int, of_what: str) -> list[str]:
     kept: list[str] = []
     for line in lines:
-        if len(kept) == most:
+        if len(kept) == maximum:
             return [*kept, f"(more {of_what} omitted; see the JSON report)"]
         kept.append(line)
     return kept
 
 
-def _clean(text: str) -> str:
+def _sanitize(text: str) -> str:
     # Escape control characters, which could manipulate the terminal or break the layout.
     if len(text) > MAX_TEXT:
         text = text[:MAX_TEXT] + "…"

@@ -171,11 +171,11 @@ def _memory_mistakes(limit: object, policy: object, detect: object) -> Iterator[
         yield f"detect_memory must be a function that returns a MemoryLimit, not {_kind(detect)}"
 
 
-def _count_mistakes(field: str, count: object, least: int) -> Iterator[str]:
+def _count_mistakes(field: str, count: object, minimum: int) -> Iterator[str]:
     if not is_integer(count):
         yield f"{field} must be an integer, not {_kind(count)}"
-    elif count < least:
-        yield f"{field} must be at least {least}, not {count}"
+    elif count < minimum:
+        yield f"{field} must be at least {minimum}, not {count}"
 
 
 def _seconds_mistakes(field: str, seconds: object) -> Iterator[str]:

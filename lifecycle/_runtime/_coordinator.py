@@ -18,11 +18,11 @@ import attrs
 import trio
 
 from lifecycle._report._outcomes import Outcomes
-from lifecycle._report._publish import end_process, publish, say_still_running
+from lifecycle._report._publish import end_process, log_overrun, publish
 from lifecycle._report._report import RemainingTask, ShutdownReport
 from lifecycle._tasks._deadline import reserve
 from lifecycle._tasks._deadline_scope import scope_until
-from lifecycle._tasks._group import TaskGroup, last_turns
+from lifecycle._tasks._group import TaskGroup, yield_until
 from lifecycle._tasks._shared_state import TaskTreeState
 from lifecycle._tasks._stack import task_stack
 from lifecycle._util._exceptions import leaves, split_cancelled
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 MAX_FAILURES = 64
 """Maximum task exceptions retained to raise at exit. All are logged when they occur."""
 
-SAY_AGAIN_EVERY = 5.0
+OVERRUN_LOG_INTERVAL = 5.0
 """Seconds between log reminders during an overrun."""
 
 REPORT_TIMEOUT = 5.0
@@ -58,54 +58,54 @@ _log = logging.getLogger("tenure.lifecycle")
 class RuntimeHandle:
     """A handle for inspecting and shutting down a runtime. Use it only in the Trio thread."""
 
-    __slots__ = ("_conductor",)
+    __slots__ = ("_coordinator",)
 
-    def __init__(self, conductor: RuntimeCoordinator, /) -> None:
-        self._conductor = conductor
+    def __init__(self, coordinator: RuntimeCoordinator, /) -> None:
+        self._coordinator = coordinator
 
     def __repr__(self) -> str:
-        return f"<RuntimeHandle {self.name!r} {self._conductor.root.state}>"
+        return f"<RuntimeHandle {self.name!r} {self._coordinator.root.state}>"
 
     @property
     def name(self) -> str:
         """The runtime's name."""
-        return self._conductor.config.name
+        return self._coordinator.config.name
 
     @property
     def config(self) -> RuntimeConfig:
         """The runtime's configuration."""
-        return self._conductor.config
+        return self._coordinator.config
 
     @property
     def resources(self) -> RuntimeResources:
         """The resources shared by all components of the runtime."""
-        return self._conductor.resources
+        return self._coordinator.resources
 
     @property
     def deadline(self) -> ShutdownDeadline:
         """The shutdown deadline of the whole tree. Its times are `inf` until a shutdown is requested."""
-        return self._conductor.tree.deadline
+        return self._coordinator.tree.deadline
 
     @property
     def ready(self) -> bool:
         """Whether no shutdown was requested and no task has failed."""
-        return not self._conductor.degraded and not self.deadline.frozen and self._conductor.delayed is None
+        return not self._coordinator.degraded and not self.deadline.frozen and self._coordinator.delayed is None
 
     @property
     def report(self) -> ShutdownReport | None:
         """The shutdown report, once there is one."""
-        return self._conductor.report
+        return self._coordinator.report
 
     def request_shutdown(self, reason: str = "requested", within: float | None = None) -> bool:
         """Start a graceful shutdown with a timeout of `within` seconds, by default `shutdown_within`.
 
         Returns True for the first request. Later requests keep the first reason and can only shorten the deadline.
         """
-        return self._conductor.request_shutdown(reason, within)
+        return self._coordinator.request_shutdown(reason, within)
 
     def shutdown_after_delay_(self, reason: str, within: float | None = None) -> None:
         """Turn readiness off now, and request the shutdown after `RuntimeConfig.drain_delay`."""
-        self._conductor.shutdown_after_delay(reason, within)
+        self._coordinator.shutdown_after_delay(reason, within)
 
 
 @attrs.frozen
@@ -256,7 +256,7 @@ class RuntimeCoordinator:
                     await outer.start(
                         watch_signals, self.config.name, self._drain_by_signal, self._end_by_signal, self._watchdog
                     )
-                outer.start_soon(self._conduct)
+                outer.start_soon(self._coordinate)
                 async with trio.open_nursery() as nursery:
                     self.root.open_with(nursery)
                     self._body.task = trio.lowlevel.current_task()
@@ -270,7 +270,7 @@ class RuntimeCoordinator:
                                 raise
                     except BaseException as exc:  # noqa: ASYNC103 (its parts are raised below, after the shutdown)
                         cancelled = self._body_raised(exc)
-                    self._body_left()
+                    self._body_exited()
                     with trio.CancelScope(shield=True):
                         await self._ended.wait()
                     if cancelled is not None:
@@ -279,7 +279,7 @@ class RuntimeCoordinator:
                 outer.cancel_scope.cancel()
         except BaseException as exc:  # noqa: ASYNC103 (raised below, with what else there is)
             stray = exc
-        leaving = self._leaving(stray)
+        leaving = self._exit_exception(stray)
         if leaving is not None:
             raise leaving
 
@@ -291,11 +291,11 @@ class RuntimeCoordinator:
         self.tree.deadline.kill(trio.current_time())
         return cancelled
 
-    def _body_left(self) -> None:
+    def _body_exited(self) -> None:
         self._body.over.set()
         self.request_shutdown("finished")
 
-    def _leaving(self, stray: BaseException | None) -> BaseException | None:
+    def _exit_exception(self, stray: BaseException | None) -> BaseException | None:
         """Return the exception to raise from the block, if any, with the report attached."""
         errors = [] if self._body.error is None else [self._body.error]
         if stray is not None:
@@ -317,14 +317,14 @@ class RuntimeCoordinator:
 
     # -- shutdown
 
-    async def _conduct(self) -> None:
+    async def _coordinate(self) -> None:
         try:
-            await self._to_the_end()
+            await self._run_shutdown()
         finally:
             # The block waits for this event, so set it even on SystemExit or KeyboardInterrupt from the report sink.
             self._ended.set()
 
-    async def _to_the_end(self) -> None:
+    async def _run_shutdown(self) -> None:
         deadline = self.tree.deadline
         with trio.CancelScope(shield=True):
             with self._drain_timer:
@@ -338,8 +338,8 @@ class RuntimeCoordinator:
                 self._body.timed_out = self._body.running and deadline.is_past_work(trio.current_time())
                 self.root.close("kill")
             self._body.scope.cancel()
-            await self._wait_until(lambda: deadline.end, self._all_over)
-            await last_turns(lambda: not self._running())
+            await self._wait_until(lambda: deadline.end, self._wait_finished)
+            await yield_until(lambda: not self._running())
             self._postpone_watchdog(REPORT_TIMEOUT)
             self.report = self._make_report()
             try:
@@ -353,7 +353,7 @@ class RuntimeCoordinator:
         with scope_until(self.tree.deadline, limit):
             await wait()
 
-    async def _all_over(self) -> None:
+    async def _wait_finished(self) -> None:
         await self.root.wait_over()
         await self._body.over.wait()
         lanes = self.resources.lanes_in_use
@@ -378,14 +378,14 @@ class RuntimeCoordinator:
             end_process(self.config.overrun_status)
         end = self.tree.deadline.end
         while self._running():
-            self._postpone_watchdog(SAY_AGAIN_EVERY + REPORT_TIMEOUT)  # the event loop is responsive
-            with trio.move_on_after(SAY_AGAIN_EVERY):
-                await self._all_over()
+            self._postpone_watchdog(OVERRUN_LOG_INTERVAL + REPORT_TIMEOUT)  # the event loop is responsive
+            with trio.move_on_after(OVERRUN_LOG_INTERVAL):
+                await self._wait_finished()
             if self._running():
                 now = self._make_report()
                 waited_for = [task.path for task in now.still_running()[:8]]
                 waited_for += [f"{call.name} in lane {call.lane}" for call in now.blocking[:8]]
-                say_still_running(self.config.name, waited_for, trio.current_time() - end)
+                log_overrun(self.config.name, waited_for, trio.current_time() - end)
         late = f"all tasks finished {trio.current_time() - end:.3f} s after the deadline"
         _log.warning("runtime %s: %s", self.config.name, late)
         self.report = attrs.evolve(report, annotations=(*report.annotations, late))

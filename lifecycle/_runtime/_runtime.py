@@ -61,13 +61,13 @@ class Runtime:
         if self._ran:
             raise AlreadyRun(self._config.name)
         self._ran = True
-        conductor = RuntimeCoordinator(self._config, self._config.on_overrun or "exit", self._resources)
+        coordinator = RuntimeCoordinator(self._config, self._config.on_overrun or "exit", self._resources)
 
         async def program() -> ShutdownReport:
-            async with conductor.opened() as context:
+            async with coordinator.opened() as context:
                 await main(context, *args)
-            assert conductor.report is not None, "leaving the block produces the report"
-            return conductor.report
+            assert coordinator.report is not None, "leaving the block produces the report"
+            return coordinator.report
 
         return trio.run(program, clock=self._clock)
 
@@ -91,6 +91,6 @@ async def open_runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[Se
     errors of `RuntimePlan.build`.
     """
     plan = Runtime.plan(RuntimeConfig(signals=False) if config is None else config)
-    conductor = RuntimeCoordinator(plan.config, plan.config.on_overrun or "wait", RuntimeResources(plan.config))
-    async with conductor.opened() as context:
+    coordinator = RuntimeCoordinator(plan.config, plan.config.on_overrun or "wait", RuntimeResources(plan.config))
+    async with coordinator.opened() as context:
         yield context

@@ -11,7 +11,7 @@ from lifecycle._util._validation import is_integer
 
 from ._errors import InvalidSchedule
 
-MOST_PENDING = 10_000
+MAX_PENDING = 10_000
 """The upper limit for queued catch-up runs and for `max_active`."""
 
 
@@ -22,8 +22,8 @@ class BoundedCatchUp:
     runs: int
 
     def __attrs_post_init__(self) -> None:
-        if not is_integer(self.runs, 1, MOST_PENDING):
-            raise InvalidSchedule("bounded_catch_up", f"runs must be an integer from 1 to {MOST_PENDING}")
+        if not is_integer(self.runs, 1, MAX_PENDING):
+            raise InvalidSchedule("bounded_catch_up", f"runs must be an integer from 1 to {MAX_PENDING}")
 
 
 def bounded_catch_up(runs: int) -> BoundedCatchUp:
@@ -137,8 +137,8 @@ class Backlog:
 
 def check_limits(slots: object, missed: object) -> None:
     """Raise `InvalidSchedule` if `slots` or `missed` is invalid."""
-    if not is_integer(slots, 1, MOST_PENDING):
-        raise InvalidSchedule("schedule", f"max_active must be an integer from 1 to {MOST_PENDING}")
+    if not is_integer(slots, 1, MAX_PENDING):
+        raise InvalidSchedule("schedule", f"max_active must be an integer from 1 to {MAX_PENDING}")
     if not isinstance(missed, BoundedCatchUp) and missed not in ("skip", "coalesce_latest"):
         raise InvalidSchedule("schedule", "missed must be 'skip', 'coalesce_latest' or bounded_catch_up(n)")
 

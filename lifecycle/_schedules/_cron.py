@@ -20,10 +20,10 @@ from lifecycle._util._validation import is_number
 from ._errors import CronUnavailable, InvalidSchedule
 from ._trigger import Now, Tick, TriggerResult, TriggerState, offset
 
-RECHECK = 30.0
+MAX_POLL_INTERVAL = 30.0
 """Maximum seconds between reads of the wall clock, which can be adjusted at any time."""
 
-MOST_COUNTED = 1000
+MAX_TICKS_PER_POLL = 1000
 """Maximum ticks counted per poll. More imply a clock jump, and the excess is ignored."""
 
 SET_BACK_FIXED = 3 * 3600.0
@@ -34,7 +34,7 @@ SET_BACK_REPEATING = 60.0
 
 SECOND = timedelta(seconds=1)
 HOUR = timedelta(hours=1)
-LONGEST_CHANGE = timedelta(hours=26)
+MAX_OFFSET_CHANGE = timedelta(hours=26)
 """The largest UTC offset change: a move across the date line plus DST."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -89,11 +89,11 @@ class Cron:
             tick = Tick(number, now.time, wall=mark)
         due = 0
         upcoming = self.after(mark)
-        while due < MOST_COUNTED and self._start(upcoming, name) <= now.wall:
+        while due < MAX_TICKS_PER_POLL and self._start(upcoming, name) <= now.wall:
             due += 1
             mark = upcoming
             upcoming = self.after(mark)
-        if due == MOST_COUNTED:
+        if due == MAX_TICKS_PER_POLL:
             mark = max(mark, now.wall - self.jitter)
             upcoming = self.after(mark)
         if due:
@@ -101,7 +101,7 @@ class Cron:
         expected = now.time - (now.wall - self._start(mark, name))
         left = self._start(upcoming, name) - now.wall
         # Sleep at least a millisecond, because the two clocks differ slightly.
-        return TriggerResult(due, tick, expected, now.time + left, now.time + min(max(left, 0.001), RECHECK))
+        return TriggerResult(due, tick, expected, now.time + left, now.time + min(max(left, 0.001), MAX_POLL_INTERVAL))
 
     def take_over(self, last: TriggerState, now: Now) -> TriggerState:
         """Return the state to use when this trigger replaces another. It counts from now."""
@@ -130,17 +130,17 @@ class Cron:
 
     def _after_in_real_time(self, since: datetime) -> float:
         """Search at a constant UTC offset, restarting wherever the offset changes."""
-        distance = _distance(since, self._tz)
+        utc_offset = _utc_offset(since, self._tz)
         while True:
-            local = next(_matches(self.expression, since.replace(tzinfo=None) + distance), None)
+            local = next(_matches(self.expression, since.replace(tzinfo=None) + utc_offset), None)
             if local is None:
                 return math.inf
-            found = (local - distance).replace(tzinfo=UTC)
-            beyond = _departure(since, found, distance, self._tz)
+            found = (local - utc_offset).replace(tzinfo=UTC)
+            beyond = _find_other_offset(since, found, utc_offset, self._tz)
             if beyond is None:
                 return _posix(found)
-            change = _change(since, beyond, distance, self._tz)
-            since, distance = change - SECOND, _distance(change, self._tz)
+            change = _find_transition(since, beyond, utc_offset, self._tz)
+            since, utc_offset = change - SECOND, _utc_offset(change, self._tz)
 
 
 def _zone(zone: object) -> tzinfo:
@@ -203,7 +203,7 @@ def _posix(instant: datetime) -> float:
     return (instant - _EPOCH).total_seconds()
 
 
-def _distance(instant: datetime, tz: tzinfo) -> timedelta:
+def _utc_offset(instant: datetime, tz: tzinfo) -> timedelta:
     return instant.astimezone(tz).utcoffset() or timedelta()
 
 
@@ -213,30 +213,30 @@ def _instant(local: datetime, tz: tzinfo) -> datetime:
     if instant.astimezone(tz).replace(tzinfo=None) == local:
         return instant
     before = local.replace(tzinfo=tz, fold=1).astimezone(UTC)
-    return _change(before, instant, _distance(before, tz), tz)
+    return _find_transition(before, instant, _utc_offset(before, tz), tz)
 
 
-def _departure(since: datetime, until: datetime, distance: timedelta, tz: tzinfo) -> datetime | None:
+def _find_other_offset(since: datetime, until: datetime, utc_offset: timedelta, tz: tzinfo) -> datetime | None:
     """Return a time in (`since`, `until`] with a different UTC offset, or None if no change is relevant.
 
     A backward change soon after `since` repeats earlier local times, so that range is probed hourly. Later changes
     repeat only times after the match.
     """
     at = since + HOUR
-    soon = min(until, since + LONGEST_CHANGE)
+    soon = min(until, since + MAX_OFFSET_CHANGE)
     while at < soon:
-        if _distance(at, tz) != distance:
+        if _utc_offset(at, tz) != utc_offset:
             return at
         at += HOUR
-    return until if _distance(until, tz) != distance else None
+    return until if _utc_offset(until, tz) != utc_offset else None
 
 
-def _change(since: datetime, until: datetime, distance: timedelta, tz: tzinfo) -> datetime:
+def _find_transition(since: datetime, until: datetime, utc_offset: timedelta, tz: tzinfo) -> datetime:
     """Bisect for the first second after `since` with a different UTC offset. `until` must have one."""
     low, high = 0, math.ceil((until - since).total_seconds())
     while high - low > 1:
         middle = (low + high) // 2
-        if _distance(since + timedelta(seconds=middle), tz) == distance:
+        if _utc_offset(since + timedelta(seconds=middle), tz) == utc_offset:
             low = middle
         else:
             high = middle

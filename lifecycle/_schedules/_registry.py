@@ -26,12 +26,12 @@ Registered = Literal["scheduled", "already_present"]
 CAPACITY = 1024
 """The default maximum number of schedules per registry."""
 
-MOST_NAMED = 5
+MAX_NAMES_IN_ERROR = 5
 """Maximum names listed in an error message."""
 
 
 @attrs.frozen
-class _Entry:
+class _Registration:
     schedule: Schedule
     driver: TaskHandle[None]
 
@@ -54,7 +54,7 @@ class Schedules:
             raise InvalidSchedule("registry of schedules", "capacity must be at least 1")
         self._group = group
         self._capacity = capacity
-        self._entries: dict[str, _Entry] = {}
+        self._entries: dict[str, _Registration] = {}
 
     def __repr__(self) -> str:
         return f"<Schedules of {self._group.path}, {len(self._entries)} schedules>"
@@ -90,7 +90,7 @@ class Schedules:
             of_driver = operation.with_kind("scheduled_driver")
             driver = self._group.spawn_operation(of_driver, schedule.run, name=label)
         schedule.driver_ = driver
-        self._entries[name] = _Entry(schedule, driver)
+        self._entries[name] = _Registration(schedule, driver)
         return "scheduled"
 
     def find(self, name: str) -> Schedule | None:
@@ -126,7 +126,7 @@ class Schedules:
         """
         active = [name for name, entry in self._entries.items() if not entry.is_over()]
         if active:
-            raise SchedulesActive(self._group.path, tuple(active[:MOST_NAMED]), len(active))
+            raise SchedulesActive(self._group.path, tuple(active[:MAX_NAMES_IN_ERROR]), len(active))
         cleared = len(self._entries)
         self._entries.clear()
         return cleared

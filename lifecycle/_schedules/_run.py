@@ -69,10 +69,12 @@ class ScheduledRun:
                 except BaseException as exc:
                     if (error := interrupted_error(exc)) is not None:
                         text = "run of schedule %s was cancelled while handling %r"
-                        _log.warning(text, self.name, error, exc_info=error, extra=self._where())
+                        _log.warning(text, self.name, error, exc_info=error, extra=self._log_fields())
                     raise
             if scope.cancelled_caught:
-                _log.warning("run of schedule %s timed out after %g s", self.name, self._limit, extra=self._where())
+                _log.warning(
+                    "run of schedule %s timed out after %g s", self.name, self._limit, extra=self._log_fields()
+                )
             self.end = "timed_out" if scope.cancelled_caught else "completed"
         except Exception as exc:
             self._failed(exc)
@@ -93,10 +95,10 @@ class ScheduledRun:
     def reject(self, cause: Exception) -> None:
         """Record that the run could not start."""
         self.end = "rejected"
-        _log.warning("run of schedule %s was rejected: %s", self.name, cause, extra=self._where())
+        _log.warning("run of schedule %s was rejected: %s", self.name, cause, extra=self._log_fields())
         self.close()
 
-    def _where(self) -> dict[str, object]:
+    def _log_fields(self) -> dict[str, object]:
         return {"schedule": self.name, "trace_id": current_trace_id()}
 
     def close(self) -> None:
@@ -116,4 +118,6 @@ class ScheduledRun:
 
     def log_failure(self) -> None:
         """Log the exception that the job raised."""
-        _log.error("run of schedule %s failed: %r", self.name, self.failure, exc_info=self.failure, extra=self._where())
+        _log.error(
+            "run of schedule %s failed: %r", self.name, self.failure, exc_info=self.failure, extra=self._log_fields()
+        )

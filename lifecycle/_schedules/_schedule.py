@@ -47,19 +47,19 @@ class Schedule:
 
     __slots__ = (
         "__weakref__",
-        "_accounts",
         "_backlog",
+        "_counters",
         "_driven",
         "_failure",
         "_job",
         "_last",
         "_paused",
-        "_poked",
         "_runs",
         "_settings",
         "_sleep",
         "_stopping",
         "_upcoming",
+        "_wake_pending",
         "_wall_clock",
         "_wall_offset",
         "driver_",
@@ -94,9 +94,9 @@ class Schedule:
         self._paused = False
         self._stopping = False
         self._failure: Exception | None = None
-        self._poked = False
+        self._wake_pending = False
         self._sleep: trio.Event | None = None
-        self._accounts = ScheduleCounters()
+        self._counters = ScheduleCounters()
         self._runs: set[ScheduledRun] = set()
         self._wall_offset: float | None = None
         self.driver_: TaskHandle[None] | None = None
@@ -139,7 +139,7 @@ class Schedule:
         """Return the current state and counters. Call this in the Trio thread."""
         due = self._upcoming if self.state == "running" else inf
         next_due = max(0.0, due - trio.current_time()) if isfinite(due) else None
-        return self._accounts.snapshot(self.name, self._settings.trigger.mode, self.state, self._backlog, next_due)
+        return self._counters.snapshot(self.name, self._settings.trigger.mode, self.state, self._backlog, next_due)
 
     # -- control
 
@@ -152,7 +152,7 @@ class Schedule:
         if self.state in ("idle", "stopping"):
             raise ScheduleNotRunning(self.name, self.state)
         answer = self._backlog.ask(trio.current_time())
-        self._poke()
+        self._wake_driver()
         return answer
 
     def pause(self) -> bool:
@@ -164,7 +164,7 @@ class Schedule:
             return False
         self._paused = True
         self._backlog.drop_pending()
-        self._poke()
+        self._wake_driver()
         return True
 
     def resume(self) -> bool:
@@ -180,8 +180,8 @@ class Schedule:
         if self._last is not None and trigger.on_grid:
             look = trigger.look(self._last, self._now(), self.name, self._backlog.active)
             self._last = attrs.evolve(self._last, tick=look.tick)
-            self._accounts.passed_over += look.due
-        self._poke()
+            self._counters.passed_over += look.due
+        self._wake_driver()
         return True
 
     def reconfigure(self, settings: ScheduleSettings) -> None:
@@ -194,13 +194,13 @@ class Schedule:
             self._last = settings.trigger.take_over(self._last, self._now())
         self._settings = settings
         self._backlog.change(settings.max_active, settings.missed)
-        self._poke()
+        self._wake_driver()
 
     def stop(self) -> None:
         """Start no more runs, so that `run` returns when the active ones finish. Has no effect on an idle schedule."""
         if self._driven:
             self._stopping = True
-            self._poke()
+            self._wake_driver()
 
     # -- the driver
 
@@ -229,11 +229,11 @@ class Schedule:
                     if self._failure is not None:
                         nursery.cancel_scope.cancel()
             else:
-                take_back = group.at_stop(self.stop)
+                unsubscribe = group.at_stop(self.stop)
                 try:
                     await self._drive(lambda run: _start_in(group, run))
                 finally:
-                    take_back()
+                    unsubscribe()
         except BaseException:
             self._log_unraised_failure()
             raise
@@ -256,11 +256,11 @@ class Schedule:
             await trio.lowlevel.checkpoint_if_cancelled()
             if self._stopping or self._failure is not None:
                 break
-            await self._sleep_until(self._turn(start))
+            await self._sleep_until(self._start_due_runs(start))
         while self._backlog.active and self._failure is None:
             await self._sleep_until(inf)
 
-    def _turn(self, start: Start) -> float:
+    def _start_due_runs(self, start: Start) -> float:
         """Start the due runs and return the time of the next poll."""
         for due in self._backlog.take():
             self._start_run(start, due)
@@ -290,7 +290,7 @@ class Schedule:
     def _settle(self, run: ScheduledRun) -> None:
         now = trio.current_time()
         self._runs.discard(run)
-        self._accounts.ended(run, now)
+        self._counters.ended(run, now)
         if self._last is not None:
             self._last = attrs.evolve(self._last, ended=now)
         self._backlog.ended()
@@ -301,23 +301,23 @@ class Schedule:
                 run.log_failure()  # run() raises only one failure, and only while it is running
         if run.stop:
             self.stop()
-        self._poke()
+        self._wake_driver()
 
-    def _poke(self) -> None:
+    def _wake_driver(self) -> None:
         """Wake the driver, or make its next sleep return immediately."""
-        self._poked = True
+        self._wake_pending = True
         if self._sleep is not None:
             self._sleep.set()
 
     async def _sleep_until(self, wake: float) -> None:
-        if self._poked:
+        if self._wake_pending:
             await trio.lowlevel.checkpoint()
         else:
             self._sleep = trio.Event()
             with trio.CancelScope(deadline=wake):
                 await self._sleep.wait()
             self._sleep = None
-        self._poked = False
+        self._wake_pending = False
 
     def _now(self) -> Now:
         wall = self._wall_clock()

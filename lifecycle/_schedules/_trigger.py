@@ -16,7 +16,7 @@ from lifecycle._util._validation import is_number
 
 from ._errors import InvalidSchedule
 
-SHORTEST = 0.001
+MIN_PERIOD = 0.001
 """The minimum period in seconds, which prevents a busy loop."""
 
 
@@ -170,8 +170,8 @@ def offset(name: str, number: int, jitter: float) -> float:
 
 def _check_times(trigger: FixedDelay | FixedRate) -> None:
     what = trigger.__class__.__name__
-    if not is_number(trigger.period, SHORTEST):
-        raise InvalidSchedule(what, f"period must be a finite number of seconds, at least {SHORTEST}")
+    if not is_number(trigger.period, MIN_PERIOD):
+        raise InvalidSchedule(what, f"period must be a finite number of seconds, at least {MIN_PERIOD}")
     if not is_number(trigger.initial_delay, 0):
         raise InvalidSchedule(what, "initial_delay must be a finite number of seconds, at least 0")
     if not is_number(trigger.jitter, 0):

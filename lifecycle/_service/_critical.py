@@ -153,7 +153,7 @@ class CriticalFailures:
         """Start a critical task; see `spawn_critical`."""
 
         def settle(task: TaskHandle[T], outcome: Outcome) -> Outcome:
-            _less(self._watched, group)
+            _decrement(self._watched, group)
             if outcome == "panicked":
                 self.record(task.path, "panicked", task.exception)
             elif service and outcome == "completed":
@@ -180,7 +180,7 @@ class CriticalFailures:
                     callback(failure)
 
         def settle(_: TaskHandle[None], outcome: Outcome) -> Outcome:
-            _less(self._monitors, group)
+            _decrement(self._monitors, group)
             return outcome
 
         if group in self._watched:
@@ -212,7 +212,7 @@ class _Monitor(TaskHandle[None]):
         return self._settle(self, outcome)
 
 
-def _less(counts: dict[TaskGroup, int], group: TaskGroup) -> None:
+def _decrement(counts: dict[TaskGroup, int], group: TaskGroup) -> None:
     counts[group] -= 1
     if not counts[group]:
         del counts[group]

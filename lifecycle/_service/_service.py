@@ -77,8 +77,8 @@ class ServiceLifecycle:
         self._component: str | None = None
         self._runtime: RuntimeHandle | None = None
         self._observer: Callable[[ServiceTransition], object] | None = None
-        self._untold: deque[ServiceTransition] = deque()
-        self._held = False
+        self._pending_transitions: deque[ServiceTransition] = deque()
+        self._notifying = False
 
     def __repr__(self) -> str:
         return f"<ServiceLifecycle {self.state}>"
@@ -213,25 +213,25 @@ class ServiceLifecycle:
             return False
         level = logging.ERROR if transition.next == "failed" else logging.INFO
         _log.log(level, "service: %s -> %s%s", transition.previous, transition.next, why and f" ({why})")
-        self._untold.append(transition)
-        self._tell()
+        self._pending_transitions.append(transition)
+        self._notify_observer()
         return True
 
-    def _tell(self) -> None:
+    def _notify_observer(self) -> None:
         """Deliver transitions to the observer in order, without reentrancy."""
-        if self._held:
+        if self._notifying:
             return
-        self._held = True
+        self._notifying = True
         try:
-            while self._untold:
-                transition = self._untold.popleft()
+            while self._pending_transitions:
+                transition = self._pending_transitions.popleft()
                 if self._observer is not None:
                     try:
                         self._observer(transition)
                     except Exception:
                         _log.exception("the service observer failed on the transition to %s", transition.next)
         finally:
-            self._held = False
+            self._notifying = False
 
     # -- shutdown
 
@@ -260,13 +260,13 @@ class ServiceLifecycle:
             self.request_shutdown(reason)
 
     def _request_of(self, runtime: RuntimeHandle, reason: str, within: float | None) -> None:
-        held, self._held = self._held, True
+        held, self._notifying = self._notifying, True
         try:
             runtime.request_shutdown(reason, within)
             self._follow(runtime.deadline)
         finally:
-            self._held = held
-        self._tell()
+            self._notifying = held
+        self._notify_observer()
 
     def _freeze(self, reason: str, end: float) -> None:
         self._request = ShutdownRequest(reason, self._clock(), end)

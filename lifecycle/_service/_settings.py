@@ -46,7 +46,9 @@ class ServiceSettings:
         return cls(stale_after=30.0 if stale is None else stale, shutdown_within=within)
 
 
-def _seconds(environ: Mapping[str, str], name: str, least: float, most: float, mistakes: list[str]) -> float | None:
+def _seconds(
+    environ: Mapping[str, str], name: str, minimum: float, maximum: float, mistakes: list[str]
+) -> float | None:
     text = environ.get(name, "").strip()
     if not text:
         return None
@@ -54,17 +56,17 @@ def _seconds(environ: Mapping[str, str], name: str, least: float, most: float, m
         value = float(text)
     except ValueError:
         value = -1.0
-    if least <= value <= most:
+    if minimum <= value <= maximum:
         return value
-    mistakes.append(f"{name} must be a number of seconds from {least:g} to {most:g}")
+    mistakes.append(f"{name} must be a number of seconds from {minimum:g} to {maximum:g}")
     return None
 
 
 def _mistakes(settings: ServiceSettings) -> Iterator[str]:
     limits = (("stale_after", MIN_STALE, MAX_STALE), ("shutdown_within", MIN_SHUTDOWN, MAX_SHUTDOWN))
-    for name, least, most in limits:
+    for name, minimum, maximum in limits:
         value: object = getattr(settings, name)
         if value is None and name == "shutdown_within":
             continue
-        if not is_number(value, least, most):
-            yield f"{name} must be from {least:g} to {most:g} seconds, not {describe_number(value)}"
+        if not is_number(value, minimum, maximum):
+            yield f"{name} must be from {minimum:g} to {maximum:g} seconds, not {describe_number(value)}"

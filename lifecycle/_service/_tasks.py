@@ -28,7 +28,7 @@ STALL = 1.0
 ROLL_BACK_WITHIN = 5.0
 """The timeout for rolling back a failed start, in seconds."""
 
-LEAST_PAUSE, MOST_PAUSE = 0.001, 0.05
+MIN_POLL_INTERVAL, MAX_POLL_INTERVAL = 0.001, 0.05
 """Bounds of the polling interval while other tasks drain, in seconds."""
 
 _log = logging.getLogger("tenure.lifecycle")
@@ -83,17 +83,17 @@ class ServiceTasks:
         context: ServiceContext,
         servers: tuple[ServiceServer, ...],
         progress: Callable[[], object],
-        rest_over: Callable[[], object],
+        on_drained: Callable[[], object],
         failed: Callable[[str], object],
     ) -> None:
         """Create the component. Raises `GroupClosed` or `GroupPoisoned` if `context` is closed."""
         self.context: ServiceContext = context.try_component(COMPONENT)
-        self._above = context.group
+        self._parent = context.group
         self._servers = servers
         self._progress = progress
-        self._rest_over = rest_over
+        self._on_drained = on_drained
         self._failed = failed
-        self._rest_is_over = trio.Event()
+        self._drained = trio.Event()
 
     async def start(self, at_end: Callable[[], object]) -> None:
         """Bind every server, then start all tasks without yielding.
@@ -129,16 +129,16 @@ class ServiceTasks:
             if late > STALL:
                 _log.warning("the event loop was blocked for %.1f s; run blocking code in a lane", late)
         polls = 0
-        while not self._alone():
+        while not self._others_finished():
             self._progress()
             polls += 1
-            await trio.sleep(backoff_delay(polls, LEAST_PAUSE, MOST_PAUSE))
-        self._rest_over()
-        self._rest_is_over.set()
+            await trio.sleep(backoff_delay(polls, MIN_POLL_INTERVAL, MAX_POLL_INTERVAL))
+        self._on_drained()
+        self._drained.set()
 
-    def _alone(self) -> bool:
+    def _others_finished(self) -> bool:
         """Return whether only heartbeat and server tasks remain under the parent component."""
-        for group in self._above.walk():
+        for group in self._parent.walk():
             if group.task_count and any(not isinstance(record, _ServingTask) for record in group.records()):
                 return False
         return True
@@ -147,7 +147,7 @@ class ServiceTasks:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(server.serve)
-                await self._rest_is_over.wait()
+                await self._drained.wait()
                 server.close()
         except Exception as exc:
             cause, *others = leaves(exc)

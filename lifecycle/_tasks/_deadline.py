@@ -8,10 +8,10 @@ from math import inf, isnan
 
 from lifecycle._errors import ContractViolation
 
-RESERVE_MOST = 1.0
+MAX_CLEANUP_SECONDS = 1.0
 """Maximum seconds reserved for cleanup after the work deadline."""
 
-RESERVE_SHARE = 0.1
+MAX_CLEANUP_FRACTION = 0.1
 """Maximum fraction of the shutdown timeout reserved for cleanup."""
 
 _log = logging.getLogger("tenure.lifecycle")
@@ -19,7 +19,7 @@ _log = logging.getLogger("tenure.lifecycle")
 
 def reserve(within: float) -> float:
     """Return the seconds of `within` reserved for cleanup: 10%, up to one second."""
-    return min(RESERVE_MOST, RESERVE_SHARE * max(0.0, within))
+    return min(MAX_CLEANUP_SECONDS, MAX_CLEANUP_FRACTION * max(0.0, within))
 
 
 class ShutdownDeadline:

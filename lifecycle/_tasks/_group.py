@@ -39,10 +39,10 @@ Ts = TypeVarTuple("Ts")
 
 State = Literal["open", "poisoned", "closing", "closed", "completed"]
 
-REAL_LEVELS = 100
+MAX_NURSERY_DEPTH = 100
 """Groups nested deeper than this share the nursery of their ancestor at this level."""
 
-LAST_TURNS = 512
+MAX_FINAL_YIELDS = 512
 """Scheduler turns that cancelled tasks get to finish after the final deadline."""
 
 _log = logging.getLogger("tenure.lifecycle")
@@ -60,15 +60,15 @@ class TaskGroup:
         "_at_stop",
         "_children",
         "_closing_at",
-        "_companion",
-        "_crew",
         "_empty",
         "_members",
         "_nursery",
         "_over",
         "_own_deadline",
         "_pending",
+        "_release_nursery",
         "_report",
+        "_shared_nursery",
         "_stopping",
         "_unfollow",
         "cause",
@@ -102,8 +102,8 @@ class TaskGroup:
         self._children: dict[TaskGroup, None] = {}
         self._nursery: trio.Nursery | None = None
         self._pending: list[tuple[Callable[..., Awaitable[object]], tuple[object, ...], Context]] | None = None
-        self._companion: trio.Event | None = None
-        self._crew: SharedNursery | None = None
+        self._release_nursery: trio.Event | None = None
+        self._shared_nursery: SharedNursery | None = None
         self._stopping: trio.Event | None = None
         self._empty: trio.Event | None = None
         self._over = False
@@ -213,11 +213,11 @@ class TaskGroup:
         self.check_open()
         task = GroupTask(name or name_of(fn), self, kind)
         self._members[task] = None
-        crew = self._crew
-        if crew is None or crew.over:
-            crew = self._crew = SharedNursery()
-            self._start(crew.keep, ())
-        crew.start(task.run, (fn, args), task.name)
+        shared = self._shared_nursery
+        if shared is None or shared.over:
+            shared = self._shared_nursery = SharedNursery()
+            self._start(shared.keep, ())
+        shared.start(task.run, (fn, args), task.name)
 
     def spawn(
         self, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None, kind: TaskKind = "worker"
@@ -293,7 +293,7 @@ class TaskGroup:
             accounts = own.ended if own is not None else None
             self.ended.note_task(record.name, outcome, timed_out, accounts, end or outcome, self.closing_for())
         if not self._members:
-            self._maybe_over()
+            self._complete_if_empty()
 
     # -- single tasks
 
@@ -335,15 +335,15 @@ class TaskGroup:
     def _launch(self, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
         if self._pending is not None:
             self._pending.append((fn, args, copy_context()))
-        elif self.level > REAL_LEVELS:
+        elif self.level > MAX_NURSERY_DEPTH:
             anchor: TaskGroup = self
-            while anchor.level > REAL_LEVELS and anchor.parent is not None:
+            while anchor.level > MAX_NURSERY_DEPTH and anchor.parent is not None:
                 anchor = anchor.parent
             anchor._start(fn, args)
         else:
             self._pending = [(fn, args, copy_context())]
             assert self.parent is not None, "the root's nursery is opened by the runtime"
-            self.parent._start(self._keep_nursery, ())
+            self.parent._start(self._host_nursery, ())
 
     def _start(self, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
         if self._nursery is not None:
@@ -351,23 +351,23 @@ class TaskGroup:
         else:
             self._launch(fn, args)
 
-    async def _keep_nursery(self) -> None:
+    async def _host_nursery(self) -> None:
         """Hold the nursery open until the group is closed and empty."""
-        done = self._companion = trio.Event()
+        done = self._release_nursery = trio.Event()
         try:
             async with trio.open_nursery() as nursery:
                 self.open_with(nursery)
                 try:
-                    self._maybe_over()
+                    self._complete_if_empty()
                     await done.wait()
                 finally:
                     # The nursery now closes with its last task, so later spawns need a new one.
                     self._nursery = None
         finally:
             # The group must finish even after external cancellation or SystemExit from a task.
-            if self._companion is done:
-                self._companion = None
-                self._maybe_over()
+            if self._release_nursery is done:
+                self._release_nursery = None
+                self._complete_if_empty()
 
     def open_with(self, nursery: trio.Nursery) -> None:
         """Use `nursery` for this group and start the tasks that were waiting for it."""
@@ -376,16 +376,16 @@ class TaskGroup:
         for fn, args, context in pending or ():
             context.run(nursery.start_soon, fn, *args)  # preserve the spawner's context variables
 
-    def _maybe_over(self) -> None:
+    def _complete_if_empty(self) -> None:
         """Complete this group if it is closed and empty, then do the same for its ancestors."""
         group: TaskGroup | None = self
         while group is not None and not group._over:
             if group._members or group._children or group.state in ("open", "poisoned"):
                 return
-            if group._crew is not None:
-                group._crew.done.set()
-            if group._companion is not None:
-                group._companion.set()
+            if group._shared_nursery is not None:
+                group._shared_nursery.done.set()
+            if group._release_nursery is not None:
+                group._release_nursery.set()
                 return
             group._over = True
             group.state = "completed"
@@ -397,10 +397,10 @@ class TaskGroup:
             if parent is not None:
                 del parent._children[group]
                 if group.owner is None:
-                    parent._child_over(group)
+                    parent._child_completed(group)
             group = parent
 
-    def _child_over(self, child: TaskGroup) -> None:
+    def _child_completed(self, child: TaskGroup) -> None:
         if self.state in ("open", "poisoned"):
             self.absorb(child)
         else:
@@ -436,17 +436,17 @@ class TaskGroup:
         """
         if self.stop_requested:
             callback()
-            return _nothing
+            return _noop
         token = self.tree.next_id()
         callbacks = self._at_stop
         if callbacks is None:
             callbacks = self._at_stop = {}
         callbacks[token] = callback
 
-        def take_back() -> None:
+        def unsubscribe() -> None:
             callbacks.pop(token, None)
 
-        return take_back
+        return unsubscribe
 
     def cancel(self) -> None:
         """Ask every task in the subtree to stop, without closing the groups.
@@ -457,7 +457,7 @@ class TaskGroup:
         todo: list[TaskGroup] = [self]
         while todo:
             group = todo.pop()
-            group._tell_stop()
+            group._notify_stop()
             for record in list(group._members):
                 own = record.request_stop("stop")
                 if own is not None:
@@ -474,7 +474,7 @@ class TaskGroup:
         while todo:
             sealed = self._seal(todo.pop(), now)
             for group in sealed:
-                group._tell_stop()
+                group._notify_stop()
                 if group.state == "closing":
                     # Set this only now, so that "closed" implies `stop_requested`.
                     group.state = "closed"
@@ -484,10 +484,10 @@ class TaskGroup:
                         todo.append(own)
                 if mode == "kill":
                     group.killed = True
-                    if group._crew is not None:
-                        group._crew.kill()
+                    if group._shared_nursery is not None:
+                        group._shared_nursery.kill()
                 if not group._members and not group._children:
-                    group._maybe_over()
+                    group._complete_if_empty()
 
     @staticmethod
     def _seal(top: TaskGroup, now: float) -> list[TaskGroup]:
@@ -500,7 +500,7 @@ class TaskGroup:
             sealed.extend(child for child in group._children if child.owner is None)
         return sealed
 
-    def _tell_stop(self) -> None:
+    def _notify_stop(self) -> None:
         if not self.stop_requested:
             self.stop_requested = True
             if self._stopping is not None:
@@ -561,7 +561,7 @@ class TaskGroup:
         if not self._over:
             self.close("kill")
             await self._wait_until(deadline, lambda: deadline.end)
-            await last_turns(lambda: self._over)
+            await yield_until(lambda: self._over)
         if self._report is None:
             self._report = self.report(reason)
         return self._report
@@ -615,13 +615,13 @@ def name_of(fn: object) -> str:
     return str(getattr(fn, "__name__", "task"))
 
 
-def _nothing() -> None:
+def _noop() -> None:
     pass
 
 
-async def last_turns(ended: Callable[[], bool]) -> None:
+async def yield_until(ended: Callable[[], bool]) -> None:
     """Yield to the scheduler, without sleeping, so that newly cancelled tasks are not reported as leaked."""
-    for _ in range(LAST_TURNS):
+    for _ in range(MAX_FINAL_YIELDS):
         if ended():
             return
         await trio.lowlevel.checkpoint()

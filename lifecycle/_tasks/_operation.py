@@ -68,7 +68,7 @@ class OperationEnd:
 
 
 @final
-class _State:
+class _OperationState:
     """State shared by all `with_kind` views of an operation."""
 
     __slots__ = ("accepting", "active", "attempted", "cancelled", "counts", "deadline", "idle", "observer", "owner")
@@ -90,7 +90,7 @@ class _OperationHandle(TaskHandle[T]):
 
     __slots__ = ("_draining", "_state")
 
-    def __init__(self, name: str, group: TaskGroup, kind: TaskKind, state: _State, draining: bool) -> None:
+    def __init__(self, name: str, group: TaskGroup, kind: TaskKind, state: _OperationState, draining: bool) -> None:
         super().__init__(name, group, kind)
         self._state = state
         self._draining = draining
@@ -118,11 +118,11 @@ class _OperationHandle(TaskHandle[T]):
         outcome, timed_out = super().classify(returned)
         if outcome == "aborted":
             return outcome, timed_out
-        return ("completed" if self._how() == "completed" else "cancelled"), False
+        return ("completed" if self._operation_outcome() == "completed" else "cancelled"), False
 
     def settled(self, outcome: Outcome) -> Outcome:
         state = self._state
-        how: OperationOutcome = "panicked" if outcome == "panicked" else self._how()
+        how: OperationOutcome = "panicked" if outcome == "panicked" else self._operation_outcome()
         state.counts[how] = state.counts.get(how, 0) + 1
         del state.active[self]
         if state.idle is not None and not state.active:
@@ -136,7 +136,7 @@ class _OperationHandle(TaskHandle[T]):
                 _log.exception(text, self.kind, self.path, extra=place(self.group.path))
         return outcome
 
-    def _how(self) -> OperationOutcome:
+    def _operation_outcome(self) -> OperationOutcome:
         """Return the outcome. Among simultaneous causes, the group's stop wins over `cancel`, then the deadline."""
         if self._aborted:
             return "aborted"
@@ -166,7 +166,7 @@ class Operation:
         """Create an operation. `deadline` is an absolute time, such as `trio.current_time() + seconds`."""
         if isnan(deadline):
             raise ContractViolation("Invalid operation deadline: not a number (nan)")
-        self._state = _State(deadline)
+        self._state = _OperationState(deadline)
         self.kind: TaskKind = kind
 
     def __repr__(self) -> str:
@@ -243,10 +243,10 @@ class Operation:
         """
         self._check_owner(owner)
         limit = trio.current_time() + within
-        if await self._idle_by(limit):
+        if await self._wait_idle(limit):
             return True
         self._abort_all()
-        return await self._idle_by(limit + CONFIRM_WITHIN)
+        return await self._wait_idle(limit + CONFIRM_WITHIN)
 
     async def wait_until(self, owner: TaskGroup, deadline: float) -> bool:
         """Wait like `wait` until `deadline` on Trio's clock.
@@ -254,7 +254,7 @@ class Operation:
         On timeout, abort the tasks and return False immediately.
         """
         self._check_owner(owner)
-        if await self._idle_by(deadline):
+        if await self._wait_idle(deadline):
             return True
         self._abort_all()
         return False
@@ -279,14 +279,14 @@ class Operation:
         """
         self._check_owner(owner)
         self.close_admission()
-        if await self._idle_by(min(graceful, confirmation)):
+        if await self._wait_idle(min(graceful, confirmation)):
             return OperationEnd("completed")
         self._abort_all()
-        if await self._idle_by(confirmation):
+        if await self._wait_idle(confirmation):
             return OperationEnd("abort_confirmed")
         return OperationEnd("unconfirmed", self.active)
 
-    async def _idle_by(self, deadline: float) -> bool:
+    async def _wait_idle(self, deadline: float) -> bool:
         """Wait until `deadline` and return whether all tasks have finished. This is a checkpoint."""
         state = self._state
         if not state.active:

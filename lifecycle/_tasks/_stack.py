@@ -16,10 +16,10 @@ MAX_FRAMES = 64
 """Maximum frames per stack. The innermost are kept."""
 
 # Framework frames that appear in every task's stack.
-_MACHINERY = (os.path.join("lifecycle", "_tasks", "_group.py"), os.path.join("trio", "_core", "_traps.py"))
+_INTERNAL_FILES = (os.path.join("lifecycle", "_tasks", "_group.py"), os.path.join("trio", "_core", "_traps.py"))
 
 # The worker thread entry points of Trio and of lanes.
-_CALLS_OF_WORK = ("worker_fn", "work")
+_WORKER_ENTRY_POINTS = ("worker_fn", "work")
 
 _LANE_CALL = os.path.join("lifecycle", "_lanes", "_call.py")
 
@@ -35,7 +35,7 @@ def task_stack(task: trio.lowlevel.Task | None) -> tuple[str, ...]:
     thread_name: str | None = None
     try:
         for frame, lineno in task.iter_await_frames():
-            if not frame.f_code.co_filename.endswith(_MACHINERY):
+            if not frame.f_code.co_filename.endswith(_INTERNAL_FILES):
                 lines.append(_line(frame, lineno))
             if frame.f_code.co_name == "to_thread_run_sync":
                 thread_name = frame.f_locals.get("thread_name")
@@ -52,10 +52,10 @@ def thread_frames(ident: int, frames: dict[int, FrameType] | None = None) -> tup
     """Return a thread's stack, innermost frame last. `frames` is a result of `sys._current_frames()`."""
     top = (sys._current_frames() if frames is None else frames).get(ident)  # pyright: ignore[reportPrivateUsage]
     walked = list(traceback.walk_stack(top))
-    found = [(frame, lineno) for frame, lineno in walked if not _is_machinery(frame)]
+    found = [(frame, lineno) for frame, lineno in walked if not _is_internal(frame)]
     if not found:
         # The function itself may be filtered out, such as Event.wait. Show the frames inside the entry point.
-        calls = [place for place, (frame, _) in enumerate(walked) if frame.f_code.co_name in _CALLS_OF_WORK]
+        calls = [place for place, (frame, _) in enumerate(walked) if frame.f_code.co_name in _WORKER_ENTRY_POINTS]
         found = walked[: calls[0]] if calls else []
     return tuple(_line(frame, lineno) for frame, lineno in reversed(found[:MAX_FRAMES]))
 
@@ -69,7 +69,7 @@ def _thread_lines(thread_name: str) -> list[str]:
     return [f"in thread {thread_name!r}", *thread_frames(found[0])]
 
 
-def _is_machinery(frame: FrameType) -> bool:
+def _is_internal(frame: FrameType) -> bool:
     module = str(frame.f_globals.get("__name__", ""))
     return module == "lifecycle._lanes._call" or module.partition(".")[0] in ("threading", "trio", "outcome")
 

@@ -7,8 +7,7 @@ from typing import Any
 
 import attrs
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from lifecycle import FormatTooNew, Outcomes, RemainingTask, ReportMalformed, ShutdownReport
 
@@ -195,7 +194,7 @@ def test_the_rendering_says_what_was_still_running_and_where() -> None:
     )
     assert report.render().splitlines() == [
         "shutdown of shop: NOT HEALTHY, overrun in 2.000 s (reason: signal)",
-        "  in all: 3 completed, 1 timed out, 1 leaked",
+        "  total: 3 completed, 1 timed out, 1 leaked",
         "  note: 3 components were asked for after the close",
         "still running: 1",
         "  /pipeline/reader: handling Line(7)",
@@ -225,7 +224,7 @@ def test_a_wide_tree_shows_the_unhealthy_parts_and_says_what_it_leaves_out() -> 
     assert "worker" not in text
     healthy = ShutdownReport("shop", children=many).render(max_lines=50).splitlines()
     assert len(healthy) <= 51
-    assert healthy[-1] == "(more of the tree is left out here; the JSON has it)"
+    assert healthy[-1] == "(more components omitted; see the JSON report)"
 
 
 def test_thousands_of_remaining_tasks_leave_room_for_the_tree() -> None:
@@ -247,4 +246,4 @@ def test_a_long_detail_and_a_long_stack_are_cut() -> None:
     text = ShutdownReport("shop", remaining=(task,)).render()
     assert len(text) < 2000
     assert "frame999" in text
-    assert "(960 outer frames left out)" in text
+    assert "(960 outer frames omitted)" in text

@@ -31,7 +31,7 @@ from lifecycle import (
     diagnose,
     open_runtime,
 )
-from lifecycle._diagnostics._metric_definitions import METRICS, MOST_SERIES
+from lifecycle._diagnostics._metric_definitions import MAX_SERIES, METRICS
 from lifecycle._tasks._task import TASK_KINDS
 from tests.lifecycle._bodies import forever
 
@@ -318,7 +318,7 @@ async def test_label_values_come_from_closed_sets_and_10_000_names_add_no_series
         for name in after:
             _, _, labels = name.partition("{")
             assert "name-" not in labels
-    assert len({line for line in after if "_bucket" not in line}) <= 3 * MOST_SERIES
+    assert len({line for line in after if "_bucket" not in line}) <= 3 * MAX_SERIES
     assert set(METRICS["tenure_runtime_tasks"].labels["kind"]) == set(TASK_KINDS)
 
 

@@ -9,8 +9,7 @@ import attrs
 import pytest
 import trio
 import trio.testing
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -30,7 +29,7 @@ from lifecycle import (
     diagnose,
     open_runtime,
 )
-from lifecycle._diagnostics._metric_definitions import METRICS, MOST_SERIES
+from lifecycle._diagnostics._metric_definitions import MAX_SERIES, METRICS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -70,7 +69,7 @@ async def test_every_label_value_is_from_the_set_of_its_label_and_every_series_t
         assert all(value in METRICS[base].labels[label] for label, value in own.items())
         plain.add((base, tuple(own.items())))
     assert {base for base, _ in plain} == METRICS.keys()
-    assert len(plain) <= MOST_SERIES < 250
+    assert len(plain) <= MAX_SERIES < 250
     assert ending["tenure_runtime_shutdown", (("reason", "other"),)] == 1
     assert not any(name == "tenure_runtime_shutdown" for name, _ in found)
 

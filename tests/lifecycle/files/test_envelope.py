@@ -6,8 +6,7 @@ import errno
 from pathlib import Path
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from actors.testing import FailingFiles
 from lifecycle import (
@@ -59,12 +58,12 @@ def test_no_changed_bit_and_no_cut_goes_unseen(
     ("content", "problem"),
     [
         (b"", "it is empty"),
-        (b"{}", "does not begin as a sealed file does"),
-        (b"tenure 0 1 1 x\n", "does not begin as a sealed file does"),
-        (b"tenure 1 01 1 " + b"0" * 32 + b"\n.", "its first line is not that of a sealed file"),
-        (seal_envelope(1, b"abc")[:-1], "it has 2 bytes of content and should have 3"),
-        (seal_envelope(1, b"abc").replace(b"abc", b"abd"), "its checksum is not that of its content"),
-        (seal_envelope(1, b"abc").replace(b"tenure 1 1", b"tenure 1 2"), "its checksum is not that of its content"),
+        (b"{}", "the header is missing"),
+        (b"tenure 0 1 1 x\n", "the header is missing"),
+        (b"tenure 1 01 1 " + b"0" * 32 + b"\n.", "the header is malformed"),
+        (seal_envelope(1, b"abc")[:-1], "expected 3 bytes of content, found 2"),
+        (seal_envelope(1, b"abc").replace(b"abc", b"abd"), "checksum mismatch"),
+        (seal_envelope(1, b"abc").replace(b"tenure 1 1", b"tenure 1 2"), "checksum mismatch"),
     ],
 )
 def test_damage_is_told_without_the_content(tmp_path: Path, content: bytes, problem: str) -> None:

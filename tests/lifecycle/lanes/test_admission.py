@@ -6,11 +6,10 @@ import random
 from collections.abc import Callable
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from lifecycle import LanePolicy, Lanes, LaneSettings, LaneSettingsInvalid
-from lifecycle._lanes._admission import LaneAdmission, LaneRule, LaneShare, LaneTicket
+from lifecycle._lanes._admission import LaneAdmission, LaneRule, LaneTicket, LaneUsage
 
 
 @st.composite
@@ -26,7 +25,7 @@ def systems(draw: st.DrawFn) -> tuple[int, list[LaneRule]]:
     return capacity, rules
 
 
-def may_start(admission: LaneAdmission, share: LaneShare) -> bool:
+def may_start(admission: LaneAdmission, share: LaneUsage) -> bool:
     """The rule for a newcomer of a lane, in its own words: below capacity and ceiling, and more slots free than the
     other lanes with waiters lack of their reservations."""
     free = admission.capacity - admission.running

@@ -124,7 +124,7 @@ async def test_a_wake_up_that_fails_is_logged(caplog: pytest.LogCaptureFixture) 
         thread.cancel()
         assert await thread.join() == "clean"
     assert [record.getMessage() for record in caplog.records if record.exc_info] == [
-        "the wake-up of dedicated thread /loop failed"
+        "the wake callback of dedicated thread /loop failed"
     ]
 
 

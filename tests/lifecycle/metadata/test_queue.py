@@ -7,8 +7,7 @@ from typing import Any
 
 import attrs
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from lifecycle import (
     Budget,
@@ -249,7 +248,7 @@ class Pair:
     def watch(self, which: int) -> None:
         if self.asked:
             asked = self.asked[which % len(self.asked)]
-            if asked.outcome is None and self.queue.desk.waiters < self.queue.desk.limit:
+            if asked.outcome is None and self.queue.waiter_count.waiters < self.queue.waiter_count.limit:
 
                 def tell(outcome: Any) -> None:
                     assert outcome == asked.receipt.outcome
@@ -280,7 +279,7 @@ class Pair:
             each for each in model.resources.values() if each.durable or each.fenced or each.in_flight or each.queued
         ]
         assert self.targets.stats().retained == len(known) == len(queue.known)
-        assert queue.desk.waiters <= queue.desk.limit
+        assert queue.waiter_count.waiters <= queue.waiter_count.limit
         if model.closed and not pending:
             assert self.idle
 
@@ -294,7 +293,7 @@ class Pair:
             self.check()
         assert all(asked.outcome is not None for asked in self.asked)
         assert self.told == self.watched
-        assert (self.queue.operations, self.queue.bytes, self.queue.desk.waiters) == (0, 0, 0)
+        assert (self.queue.operations, self.queue.bytes, self.queue.waiter_count.waiters) == (0, 0, 0)
 
 
 TIGHT = st.builds(

@@ -76,7 +76,7 @@ async def test_a_component_of_a_closed_parent_is_closed_itself_and_the_request_i
         assert part.group.component_count == 0
     report = root.runtime.report
     assert report is not None
-    assert any(note.startswith("1 components were asked of parents") for note in report.annotations)
+    assert any(note.startswith("1 components were requested from closed parents") for note in report.annotations)
 
 
 async def test_a_component_of_a_poisoned_parent_is_closed_itself() -> None:

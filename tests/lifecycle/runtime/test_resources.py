@@ -67,7 +67,7 @@ def test_the_lanes_follow_from_the_parallelism(parallelism: int, capacity: int) 
         ({"lanes": LaneSettings(capacity=8, cpu=LanePolicy(max_concurrency=9))}, "lanes: cpu.max_concurrency"),
         ({"lanes": 4}, "lanes must be LaneSettings or None, not int"),
         ({"parallelism": 0}, "parallelism must be at least 1, not 0"),
-        ({"parallelism": True}, "parallelism must be a whole number, not bool"),
+        ({"parallelism": True}, "parallelism must be an integer, not bool"),
         ({"name": "  "}, "name must be"),
         ({"memory_limit": 0}, "memory_limit must be at least 1, not 0"),
         ({"memory": MemoryPolicy.fraction(2, 1)}, "memory: a fraction must be"),

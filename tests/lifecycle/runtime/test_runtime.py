@@ -313,7 +313,7 @@ def test_thousands_of_failures_are_counted_and_a_bounded_number_is_kept() -> Non
 
     with pytest.RaisesGroup(*[ValueError] * 64) as caught:
         built(on_poison="degrade").run(main)
-    assert caught.value.__notes__ == ["and 936 more failures of tasks, which are in the log"]
+    assert caught.value.__notes__ == ["and 936 more task failures; see the log"]
     report = report_at(caught.value)
     assert report.totals() == Outcomes(panicked=1000)
     assert len(report.annotations) == 65

@@ -127,8 +127,8 @@ async def test_a_callback_that_another_one_has_taken_back_is_not_called() -> Non
     called: list[str] = []
     async with open_runtime(CONFIG) as context:
         group = context.component("part").group
-        group.at_stop(lambda: take_back())
-        take_back = group.at_stop(lambda: called.append("taken back"))
+        group.at_stop(lambda: unsubscribe())
+        unsubscribe = group.at_stop(lambda: called.append("taken back"))
         group.at_stop(lambda: called.append("last"))
         group.close()
     assert called == ["last"]

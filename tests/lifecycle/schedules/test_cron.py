@@ -10,8 +10,7 @@ from zoneinfo import ZoneInfo
 import attrs
 import pytest
 import trio
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import given, settings, strategies as st
 
 from lifecycle import (
     Cron,
@@ -23,7 +22,7 @@ from lifecycle import (
     Schedule,
     bounded_catch_up,
 )
-from lifecycle._schedules._cron import MOST_COUNTED
+from lifecycle._schedules._cron import MAX_TICKS_PER_POLL
 from lifecycle._schedules._trigger import Now, TriggerState
 from tests.lifecycle._schedules import Job, Wall, driven, utc, virtual
 
@@ -82,7 +81,7 @@ def test_an_expression_that_cannot_be_understood_is_refused(expression: Any, mis
 
 @pytest.mark.parametrize("zone", ["Mars/Olympus", "../../etc/passwd", "", 3])
 def test_a_zone_that_is_not_known_is_refused(zone: Any) -> None:
-    with pytest.raises(InvalidSchedule, match=r"zone is no time zone that is known here.*tzdata"):
+    with pytest.raises(InvalidSchedule, match=r"unknown time zone.*tzdata"):
         Cron("* * * * *", zone)
     with pytest.raises(InvalidSchedule, match="jitter"):
         Cron("* * * * *", jitter=-1)
@@ -260,7 +259,7 @@ async def test_set_forward_by_years_there_is_no_storm_and_the_next_tick_comes() 
         await trio.sleep(70)
         wall.step(days=20_000)
         await trio.sleep(200)
-        assert schedule.snapshot().skips == MOST_COUNTED - 1
+        assert schedule.snapshot().skips == MAX_TICKS_PER_POLL - 1
     assert [start for start in job.starts if start > 100] == [120, 180, 240]
     assert len(job.starts) == 5
 

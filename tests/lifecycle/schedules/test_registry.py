@@ -181,7 +181,7 @@ async def test_an_error_names_no_more_schedules_than_a_line_holds() -> None:
     async with registry() as schedules:
         for number in range(8):
             schedules.add(Schedule(f"job {number}", Job(), FixedRate(1)))
-        with pytest.raises(SchedulesActive, match=r"^8 schedule.*'job 4', \.\.\.") as raised:
+        with pytest.raises(SchedulesActive, match=r": 8 still active.*'job 4', \.\.\.") as raised:
             schedules.clear_completed()
         assert len(raised.value.active) == 5
 

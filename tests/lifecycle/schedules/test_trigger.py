@@ -7,8 +7,7 @@ import statistics
 
 import pytest
 import trio
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from lifecycle import FixedDelay, FixedRate, Schedule
 from lifecycle._schedules._trigger import Now, Tick, TriggerState, offset

@@ -11,8 +11,7 @@ from math import inf
 import pytest
 import trio
 import trio.testing
-from hypothesis import given
-from hypothesis import strategies as st
+from hypothesis import given, strategies as st
 
 from lifecycle import (
     ConfigInvalid,
@@ -153,7 +152,7 @@ def test_every_call_in_every_state_goes_where_the_table_says(call: str, place: t
 @pytest.mark.row("runtime:R122")
 def test_a_service_is_never_ready_after_a_drain_and_a_failure_stays() -> None:
     service = in_state("draining")
-    with pytest.raises(TransitionRefused, match="draining and does not come back"):
+    with pytest.raises(TransitionRefused, match="draining, which is irreversible"):
         service.mark_ready()
     assert service.mark_failed("disk")
     assert not service.mark_stopped()
@@ -433,7 +432,7 @@ async def test_a_loop_that_did_not_turn_makes_a_service_not_live(
         assert not service.is_live
         await trio.testing.wait_all_tasks_blocked()
         assert service.is_live
-    assert "the event loop stood still for 29.5 s" in caplog.text
+    assert "the event loop was blocked for 29.5 s" in caplog.text
 
 
 @pytest.mark.row("runtime:R125")
@@ -660,7 +659,7 @@ async def test_the_observer_is_called_when_the_change_is_complete_and_may_call_b
         ("ready", "draining", "draining", "closed"),  # the gates were closed before it was told
         ("draining", "stopped", "stopped", "closed"),
     ]
-    assert caplog.text.count("the observer of the service failed") == 3
+    assert caplog.text.count("the service observer failed") == 3
 
 
 @pytest.mark.row("runtime:R129")

@@ -54,7 +54,7 @@ async def test_a_context_is_made_and_copied_by_nobody_else() -> None:
     async with open_runtime() as context:
         with pytest.raises(TypeError):
             ServiceContext()  # type: ignore[call-arg]
-        with pytest.raises(TypeError, match="made by the runtime"):
+        with pytest.raises(TypeError, match="cannot be constructed directly"):
             ServiceContext("root", context.runtime)  # type: ignore[arg-type]
         for copies in (copy.copy, copy.deepcopy):
             with pytest.raises(TypeError):
@@ -141,9 +141,9 @@ async def test_a_token_that_nobody_holds_is_forgotten() -> None:
     async with open_runtime() as context:
         group = context.component("part").group
         called: list[int] = []
-        take_back = group.at_stop(lambda: called.append(1))
+        unsubscribe = group.at_stop(lambda: called.append(1))
         group.at_stop(lambda: called.append(2))
-        take_back()
+        unsubscribe()
         spawner = context.component("other").spawner
         before = alive(trio.Event)
         kept = [spawner.token() for _ in range(10)]
