@@ -1,4 +1,4 @@
-"""What the tests of the runtime run: tasks that do not end by themselves, and a closure that is held."""
+"""Long-running tasks and gated blocking calls for runtime tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the tests of budgets and queues share."""
+"""Helpers for budget and queue tests."""
 
 from __future__ import annotations
 

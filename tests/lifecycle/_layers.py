@@ -1,4 +1,4 @@
-"""File layers that leave something out: the mistakes that the tests of durable files must find."""
+"""File layers that omit a sync, to check that durability tests detect it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A machine made of texts."""
+"""A fake `MachineView` backed by strings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the tests of the metadata writer need: a store whose writes wait at gates, fail or break as they are told."""
+"""Metadata test helpers, including a store whose writes can be paused or failed."""
 
 from __future__ import annotations
 

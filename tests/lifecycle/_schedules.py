@@ -1,4 +1,4 @@
-"""What the tests of schedules need: jobs that note when they run, a wall clock to set, a driver to wrap around."""
+"""Schedule test helpers: recording jobs, an adjustable wall clock and a driver."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clauses of the rows R74 to R135 that the tests beside the subjects leave open."""
+"""Conformance requirements R74 to R135 that other tests do not cover."""
 
 from __future__ import annotations
 

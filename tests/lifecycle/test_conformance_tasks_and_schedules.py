@@ -1,4 +1,4 @@
-"""Clauses of the rows R1 to R73 that the tests beside the subjects leave open."""
+"""Conformance requirements R1 to R73 that other tests do not cover."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keys: budgets that are closed and retired, and never mistaken for a later one of their name."""
+"""Closing and retiring budget keys, and reusing their names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Diagnostics: sections that say what they cover, no names unless asked for, bounded details, closed labels."""
+"""Diagnostics scopes, redaction, scan limits and label cardinality."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Metrics for Prometheus: valid, closed in their labels, counters that only grow."""
+"""Prometheus exposition, fixed label values and monotonic counters."""
 
 from __future__ import annotations
 

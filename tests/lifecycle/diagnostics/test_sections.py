@@ -1,4 +1,4 @@
-"""What each section of a diagnostics snapshot counts, shows and leaves out."""
+"""The content of each diagnostics section."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The envelope of small durable files: checked when read, never guessed."""
+"""Envelope round trips and corruption detection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The file layer: the real one, and that the one in memory, on which the power is cut, is like it."""
+"""Conformance of the local and in-memory file layers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replacing a file: whole or not at all, whatever fails, and what a failure says."""
+"""Atomic file replacement and its error reporting."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The protocol of durable files, with the power cut at every moment. And that its mistakes would be found."""
+"""File durability under simulated power loss at every step."""
 
 from __future__ import annotations
 

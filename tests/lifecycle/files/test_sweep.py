@@ -1,4 +1,4 @@
-"""What an owner does with its directory on start: it has it alone, and removes what the dead have left."""
+"""Directory locks and removal of stale temporary files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The admission policy of lanes against the rules as they are written down, on random histories."""
+"""Property tests of the lane admission policy against a reference model."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What becomes of a call: what it holds and for how long, where it is seen, and who hears of its end."""
+"""Resource lifetime, reporting and result delivery of lane calls."""
 
 from __future__ import annotations
 

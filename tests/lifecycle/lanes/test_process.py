@@ -1,4 +1,4 @@
-"""The process lane: work that is killed when its time is up."""
+"""Process lanes: serialization, timeouts and worker failures."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Dedicated threads: told to stop, joined, bounded, and reported when they do not end."""
+"""Stopping, joining, limiting and reporting dedicated threads."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How much memory a process may use: detected, and how much of it is managed."""
+"""Memory limit detection and memory policies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How many processors' worth of time a process may use."""
+"""CPU count detection from affinity and cgroup quotas."""
 
 from __future__ import annotations
 

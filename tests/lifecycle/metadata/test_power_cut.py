@@ -1,4 +1,4 @@
-"""What the metadata writer has called durable outlives a power cut at any moment."""
+"""Durable metadata writes survive power loss at any step."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The metadata writer: what was written before, and what a dead process left."""
+"""Loading metadata and recovering from crashes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The metadata writer: closures that nobody waits for any more, runs that are cancelled, the end."""
+"""Abandoned writes, cancellation and shutdown of the metadata writer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The metadata writer: which resource may have which file, and how it is forgotten."""
+"""Binding metadata resources to files and retiring them."""
 
 from __future__ import annotations
 

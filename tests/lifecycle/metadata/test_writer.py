@@ -1,4 +1,4 @@
-"""The metadata writer: accepted and durable, coalescing, bounds, turns."""
+"""Metadata receipts, coalescing, limits and fairness."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The configuration of a runtime: pure, and every mistake named at once."""
+"""Validation of the runtime configuration."""
 
 from __future__ import annotations
 

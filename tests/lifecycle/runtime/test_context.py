@@ -1,4 +1,4 @@
-"""Service contexts: the tree of components, and clean-up that itself ends."""
+"""Service contexts, child components and cleanup timeouts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a runtime's components share, and when it is made."""
+"""Shared runtime resources and their lazy creation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A runtime from its opening to its report, also when things go wrong."""
+"""Runtime startup, failure handling and shutdown."""
 
 from __future__ import annotations
 
@@ -537,10 +537,10 @@ async def test_an_overrun_is_reported_at_the_end_and_then_waited_for_and_told_ag
     (task,) = first.still_running()
     assert task.path == "/part/deaf"
     assert any(line.endswith("in deaf") for line in task.stack)
-    reminders = [record for record in caplog.records if "should have ended" in record.getMessage()]
+    reminders = [record for record in caplog.records if "past its shutdown deadline" in record.getMessage()]
     assert [round(getattr(record, "late", 0)) for record in reminders] == [5, 10, 15]
     assert all("/part/deaf" in record.getMessage() for record in reminders)
-    assert report_of(context).annotations[-1] == "everything had ended 17.000 s after the deadline"
+    assert report_of(context).annotations[-1] == "all tasks finished 17.000 s after the deadline"
     assert report_of(context).totals() == first.totals()
 
 
@@ -597,7 +597,7 @@ async def test_the_log_tells_the_request_and_the_report_with_structured_fields(
     async with open_runtime(attrs.evolve(QUIET, name="shop")):
         pass
     request, report = caplog.records
-    assert request.getMessage() == "runtime shop: shutdown requested (finished), to end within 10 s"
+    assert request.getMessage() == "runtime shop: shutdown requested (finished), timeout 10 s"
     assert report.levelno == logging.INFO
     assert report.getMessage().startswith("shutdown of shop: healthy")
     fields = ("runtime", "reason", "outcome", "healthy", "totals")

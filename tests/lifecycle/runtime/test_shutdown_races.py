@@ -1,4 +1,4 @@
-"""Ends in combination: what is spawned while a nursery closes, what leaves the report sink, what outlives its scope."""
+"""Shutdown races: late spawns, report sink failures and calls that outlive their scope."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real signals and the real end of a process, each in a process of its own."""
+"""Signal handling and forced exit, tested in subprocesses."""
 
 from __future__ import annotations
 

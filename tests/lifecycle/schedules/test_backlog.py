@@ -1,4 +1,4 @@
-"""The backlog: every tick ends up in one place, and no bound is ever passed."""
+"""Tick accounting and limits of the schedule backlog."""
 
 from __future__ import annotations
 

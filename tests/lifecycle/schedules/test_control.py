@@ -1,4 +1,4 @@
-"""Schedules: what can be asked of a running one: a run now, a pause, other settings."""
+"""Manual runs, pausing and reconfiguration of schedules."""
 
 from __future__ import annotations
 

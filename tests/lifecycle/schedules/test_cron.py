@@ -1,4 +1,4 @@
-"""Cron: instants of the wall clock, what a change of the clock by its zone does to them, and a clock that is set."""
+"""Cron triggers, daylight saving time and clock jumps."""
 
 from __future__ import annotations
 

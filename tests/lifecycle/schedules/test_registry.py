@@ -1,4 +1,4 @@
-"""The registry of schedules: names, roll-back, what is forgotten when, operations, observers."""
+"""Schedule registration, removal, operations and observers."""
 
 from __future__ import annotations
 

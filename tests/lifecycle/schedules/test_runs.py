@@ -1,4 +1,4 @@
-"""Schedules: how a run ends, once, and how a schedule does."""
+"""Run outcomes and schedule termination."""
 
 from __future__ import annotations
 

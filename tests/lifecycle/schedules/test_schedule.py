@@ -1,4 +1,4 @@
-"""Schedules: when runs start, what a slow one costs, what is refused, and the picture that they give."""
+"""Schedule timing, overlapping runs, validation and snapshots."""
 
 from __future__ import annotations
 

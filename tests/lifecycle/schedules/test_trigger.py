@@ -1,4 +1,4 @@
-"""Triggers are pure: the same past and the same clock give the same answer, on a grid that does not drift."""
+"""Triggers are deterministic and do not drift."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Critical tasks: what counts as a failure, which one is kept, who handles it, what it does to the service."""
+"""Critical task failures, monitors and recovery policies."""
 
 from __future__ import annotations
 

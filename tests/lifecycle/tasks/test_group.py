@@ -1,4 +1,4 @@
-"""Task groups: the gate, exact accounting, and how a subtree ends."""
+"""Task group admission, accounting and shutdown."""
 
 from __future__ import annotations
 

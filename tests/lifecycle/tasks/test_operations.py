@@ -1,4 +1,4 @@
-"""Operations: who ends their tasks, how that is counted, and what each wait proves."""
+"""Operation cancellation, outcomes and waits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Single tasks of a group: handles, results, aborts; a stop that closes no gate; tasks without a handle."""
+"""Task handles, results, aborts and group cancellation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whatever is started, cancelled and stopped in whatever order: each accepted task is in exactly one count, always."""
+"""Property test: every accepted task is counted exactly once."""
 
 from __future__ import annotations
 
