@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from pathlib import PurePath
+from typing import TYPE_CHECKING, Any
 
 import attrs
 import trio
@@ -31,6 +33,8 @@ from ._tasks import count_tasks, task_details
 
 if TYPE_CHECKING:
     from lifecycle._runtime._context import ServiceContext
+
+JSON_FORMAT = 1
 
 
 @attrs.frozen(kw_only=True)
@@ -102,9 +106,8 @@ class DiagnosticsSnapshot:
 
         Absent sections are null, and redaction is preserved.
         """
-        from ._json import snapshot_to_json
 
-        return snapshot_to_json(self)
+        return _snapshot_to_json(self)
 
 
 DEFAULT_OPTIONS = DiagnosticsOptions()
@@ -146,3 +149,18 @@ def diagnose(
         targets=None if sources.targets is None else TargetsSection("process", sources.targets.stats()),
         service=None if sources.service is None else service_section(sources.service),
     )
+
+
+def _snapshot_to_json(snapshot: DiagnosticsSnapshot) -> str:
+    """Serialize a snapshot to a JSON object, with null for absent sections."""
+    include_paths = not snapshot.redacted
+    fields = attrs.asdict(
+        snapshot,
+        filter=lambda attribute, _: include_paths or attribute.name != "target",
+        value_serializer=_json_value,
+    )
+    return json.dumps({"format": JSON_FORMAT, **fields}, allow_nan=False)
+
+
+def _json_value(_owner: object, _attribute: object, value: Any) -> Any:
+    return str(value) if isinstance(value, PurePath) else value

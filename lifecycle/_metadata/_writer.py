@@ -25,10 +25,9 @@ from ._errors import (
 )
 from ._queue import NEVER_BEGUN, MetadataQueue
 from ._recovery import begin_clearing, begin_load, clear, end_read, loaded
-from ._resource import digest_of
-from ._snapshot import resources, snapshot
+from ._resource import ResourceState, digest_of
 from ._store import FileStore
-from ._types import Durable, FailedBeforeCommit, MetadataSettings, MetadataShutdown
+from ._types import Durable, FailedBeforeCommit, MetadataResource, MetadataSettings, MetadataShutdown, MetadataSnapshot
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -47,7 +46,6 @@ if TYPE_CHECKING:
     from ._types import (
         LoadedMetadata,
         MetadataOutcome,
-        MetadataSnapshot,
         MetadataWrite,
         Retirement,
         TargetConflict,
@@ -401,7 +399,7 @@ class MetadataWriter:
         else:
             await trio.lowlevel.checkpoint()
         queue = self._queue
-        unfinished = tuple(view for view in resources(queue) if view.in_flight is not None or view.queued is not None)
+        unfinished = tuple(view for view in _resources(queue) if view.in_flight is not None or view.queued is not None)
         return MetadataShutdown(queue.operations > 0, queue.operations, queue.bytes, unfinished)
 
     @trio.lowlevel.enable_ki_protection
@@ -414,7 +412,7 @@ class MetadataWriter:
 
     def snapshot(self) -> MetadataSnapshot:
         """Return the writer's current state. The cost is linear in the number of its resources."""
-        return snapshot(self._queue)
+        return _snapshot(self._queue)
 
     def _on_drained(self) -> None:
         if self._idle is not None:
@@ -428,3 +426,39 @@ def _noop() -> None:
 def _read(store: MetadataStore, path: Path) -> tuple[LoadedMetadata, bytes] | None:
     found = store.read(path)
     return None if found is None else (found, digest_of(found.data))
+
+
+def _snapshot(queue: MetadataQueue) -> MetadataSnapshot:
+    return MetadataSnapshot(
+        name=queue.name,
+        accepting=queue.accepting,
+        pending_operations=queue.operations,
+        pending_bytes=queue.bytes,
+        waiters=queue.waiter_count.waiters,
+        max_operations=queue.settings.max_operations,
+        max_bytes=queue.settings.max_bytes,
+        submitted=queue.submitted,
+        coalesced=queue.coalesced,
+        written=queue.written,
+        failed=queue.failed,
+        resources=_resources(queue),
+    )
+
+
+def _resources(queue: MetadataQueue) -> tuple[MetadataResource, ...]:
+    """Return the queue's registered resources, sorted by name."""
+    known = sorted(queue.known.items())
+    return tuple(_view(history) for name, history in known if queue.targets.get_(name) is history)
+
+
+def _view(history: ResourceState) -> MetadataResource:
+    in_flight, queued = history.in_flight, history.queued
+    return MetadataResource(
+        resource=history.resource,
+        target=history.target,
+        durable=history.durable,
+        in_flight=None if in_flight is None else in_flight.generation,
+        queued=None if queued is None else queued.generation,
+        waiters=sum(slot.watching for slot in (in_flight, queued) if slot is not None),
+        fenced=max(history.fence, default=None),
+    )

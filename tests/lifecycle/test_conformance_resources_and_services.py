@@ -88,7 +88,7 @@ async def queued(lane: Lane, count: int) -> None:
 
 @pytest.mark.row("runtime:R78")
 @pytest.mark.parametrize("how", ["cancel", "close"])
-async def test_a_slot_that_nobody_noticed_goes_on_to_the_next_who_waits(gate: Gate, how: str) -> None:
+async def test_unclaimed_slot_passes_to_the_next_waiter(gate: Gate, how: str) -> None:
     ran: list[str] = []
     async with runtime(gate) as (context, nursery):
         lane, part = context.lanes.storage_io, context.component("part")
@@ -108,7 +108,7 @@ async def test_a_slot_that_nobody_noticed_goes_on_to_the_next_who_waits(gate: Ga
         nursery.start_soon(lane.run, ran.append, "next")
         await queued(lane, 2)
         holder, first, _ = tuple(lane._pool.calls)
-        lane._pool.let_go(holder)  # as when the thread has returned, in one step with what follows
+        lane._pool.release(holder)  # as when the thread has returned, in one step with what follows
         assert first.place == "holding"
         if how == "cancel":
             scope.cancel()
@@ -140,7 +140,7 @@ async def test_a_long_running_call_is_refused_by_every_way_in() -> None:
 
 @pytest.mark.row("runtime:R83")
 @pytest.mark.parametrize("kind", [SystemExit, KeyboardInterrupt, GeneratorExit])
-async def test_what_is_no_exception_is_the_callers_too_and_the_next_call_works(kind: type[BaseException]) -> None:
+async def test_base_exception_reaches_the_caller_and_lane_stays_usable(kind: type[BaseException]) -> None:
     def fail() -> None:
         raise kind("planted")
 
@@ -380,7 +380,7 @@ class Item:
 
 @pytest.mark.row("runtime:R100")
 @pytest.mark.parametrize("why", ["never fits", "rate", "expired", "closed", "key closed", "key closes", "closes"])
-async def test_whatever_ends_a_push_that_waits_the_very_item_comes_back(autojump_clock: MockClock, why: str) -> None:
+async def test_failed_blocking_push_returns_the_same_item(autojump_clock: MockClock, why: str) -> None:
     root = Budget.root("root", count=3)
     key = root.key("tenant")
     limits: dict[str, Any] = {"rate": Rate(0.001, 1)} if why == "rate" else {"count": 1}
@@ -503,7 +503,7 @@ async def test_a_conflict_is_seen_by_every_writer_of_a_runtime_and_by_none_of_an
 
 @pytest.mark.row("runtime:R117")
 @pytest.mark.parametrize("how", ["cancel", "close", "shutdown"])
-async def test_however_its_group_is_told_to_stop_a_writer_drains(how: str) -> None:
+async def test_writer_drains_on_every_kind_of_group_stop(how: str) -> None:
     store = Store()
     store.hold("a")
     async with open_runtime(CONFIG) as context:

@@ -445,9 +445,7 @@ async def test_submissions_refused_by_a_poisoned_or_another_group_touch_no_count
 
 @pytest.mark.row("runtime:R46")
 @pytest.mark.parametrize("seed", range(8))
-async def test_what_has_ended_and_what_runs_is_what_was_accepted_at_every_instant(
-    seed: int, autojump_clock: MockClock
-) -> None:
+async def test_finished_plus_running_always_equals_accepted(seed: int, autojump_clock: MockClock) -> None:
     rng = random.Random(seed)
     async with part_of_a_runtime() as part:
         groups = [part.component(str(number)).group for number in range(4)]

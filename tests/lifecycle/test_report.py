@@ -163,7 +163,7 @@ def broken(**changes: Any) -> str:
         b"\xff\xfe",
     ],
 )
-def test_a_text_that_is_no_report_is_refused_by_a_typed_error(text: str | bytes) -> None:
+def test_invalid_report_json_raises_a_typed_error(text: str | bytes) -> None:
     with pytest.raises(ReportMalformed):
         ShutdownReport.from_json(text)
 

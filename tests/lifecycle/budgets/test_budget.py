@@ -272,7 +272,7 @@ def test_a_burst_then_the_refill_and_no_token_comes_back_by_a_release() -> None:
 
 
 @pytest.mark.row("runtime:R92")
-async def test_rates_go_by_trios_clock_unless_told_otherwise(autojump_clock: trio.testing.MockClock) -> None:
+async def test_rates_use_the_trio_clock_by_default(autojump_clock: trio.testing.MockClock) -> None:
     budget = Budget.root("root", rate=Rate(1, 1))
     budget.reserve().release()
     assert budget.try_reserve() is None
@@ -399,7 +399,7 @@ def test_a_permit_is_resized_at_every_level_or_at_none(control: bool) -> None:
         permit.resize(1)
 
 
-async def test_what_a_smaller_permit_frees_goes_to_those_that_wait() -> None:
+async def test_shrinking_a_permit_wakes_waiters() -> None:
     budget = Budget.root("root", bytes=100)
     permit = budget.reserve(100)
     async with trio.open_nursery() as nursery:

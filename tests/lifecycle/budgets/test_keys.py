@@ -62,7 +62,7 @@ def test_a_closed_key_admits_nothing_by_any_way_in() -> None:
 
 
 @pytest.mark.row("runtime:R96")
-async def test_those_that_wait_are_told_when_the_key_closes() -> None:
+async def test_closing_a_key_fails_its_waiters() -> None:
     root = Budget.root("root", count=2)
     key = root.key("tenant", count=1)
     queue: BudgetedQueue[str] = BudgetedQueue(key.budget.child("queue"), policy="wait")

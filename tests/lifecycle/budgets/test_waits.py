@@ -46,7 +46,7 @@ class Waiters:
         await wait_all_tasks_blocked()
 
 
-async def test_those_that_wait_are_served_in_the_order_in_which_they_came_across_budgets() -> None:
+async def test_waiters_are_fifo_across_budgets() -> None:
     root = Budget.root("root", count=2)
     one, other = root.child("one", count=1), root.child("other")
     async with trio.open_nursery() as nursery:
@@ -87,7 +87,7 @@ async def test_a_large_share_is_not_starved_by_small_ones() -> None:
         assert set(waiters.order[2:]) == {"large", "small"}
 
 
-async def test_one_that_gives_up_lets_those_behind_it_pass() -> None:
+async def test_cancelled_waiter_unblocks_later_waiters() -> None:
     root = Budget.root("root", bytes=10)
     async with trio.open_nursery() as nursery:
         waiters = Waiters(nursery)
@@ -141,7 +141,7 @@ async def test_control_is_not_starved_by_data_that_needs_less() -> None:
         assert waiters.order == ["control", "data", "more data"]
 
 
-async def test_one_that_changes_the_line_takes_the_place_of_its_turn() -> None:
+async def test_waiter_keeps_its_arrival_order_when_changing_queues() -> None:
     root = Budget.root("root", count=2)
     one, other = root.child("one", count=1), root.child("other")
     first = one.reserve()
@@ -250,7 +250,7 @@ async def test_the_deadline_of_a_wait(autojump_clock: MockClock) -> None:
     assert held(root) == (0, 0)
 
 
-async def test_what_can_never_fit_does_not_wait() -> None:
+async def test_oversized_request_fails_immediately() -> None:
     root = Budget.root("root", count=4, bytes=10, control_reserve=Reserve(count=1, bytes=1), rate=Rate(1, 3))
     leaf = root.child("leaf")
     for nbytes, count, control in [(10, 1, False), (11, 1, True), (0, 4, True)]:

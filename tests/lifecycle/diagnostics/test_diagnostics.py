@@ -236,7 +236,7 @@ def test_options_out_of_bounds_are_refused(options: dict[str, object]) -> None:
 
 
 @pytest.mark.row("runtime:R133")
-async def test_lanes_are_told_apart_by_what_they_are_and_not_by_their_place() -> None:
+async def test_lanes_are_identified_by_name() -> None:
     gate = threading.Event()
 
     class Reversed:
@@ -387,7 +387,7 @@ async def test_a_sampler_looks_at_most_once_in_its_time(autojump_clock: trio.tes
             DiagnosticsSampler(context, max_age=nan)
 
 
-async def test_a_sampler_that_runs_lets_nobody_wait(autojump_clock: trio.testing.MockClock) -> None:
+async def test_running_sampler_serves_cached_snapshots(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         sampler = DiagnosticsSampler(context, max_age=0)
         for every in (0, -1, nan, inf):

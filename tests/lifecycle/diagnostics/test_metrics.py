@@ -185,7 +185,7 @@ async def test_a_registry_of_the_program_takes_them_and_registering_takes_no_sna
         assert len(asked) == 1
 
 
-async def test_what_the_source_raises_is_raised_in_any_thread() -> None:
+async def test_source_errors_propagate_in_any_thread() -> None:
     async with open_runtime():
 
         def broken() -> DiagnosticsSnapshot:

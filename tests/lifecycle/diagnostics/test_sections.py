@@ -45,7 +45,7 @@ async def nothing() -> None:
 
 
 @pytest.mark.row("runtime:R130")
-async def test_a_label_that_is_no_kind_is_shown_as_other() -> None:
+async def test_unknown_task_kind_is_shown_as_other() -> None:
     async with open_runtime() as context:
         context.group.spawn(forever, kind="s3cr3t")  # type: ignore[arg-type]
         found = context.diagnostics(DiagnosticsOptions(scan_budget=10, max_details=10))

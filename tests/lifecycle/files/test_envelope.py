@@ -33,7 +33,7 @@ def read(tmp_path: Path, sealed: bytes) -> Envelope:
 
 
 @given(GENERATIONS, st.binary(max_size=300))
-def test_what_was_sealed_is_read_back(tmp_path_factory: pytest.TempPathFactory, generation: int, data: bytes) -> None:
+def test_envelope_round_trip(tmp_path_factory: pytest.TempPathFactory, generation: int, data: bytes) -> None:
     place = tmp_path_factory.getbasetemp()
     assert read(place, seal_envelope(generation, data)) == (generation, data)
 
@@ -66,7 +66,7 @@ def test_no_changed_bit_and_no_cut_goes_unseen(
         (seal_envelope(1, b"abc").replace(b"tenure 1 1", b"tenure 1 2"), "checksum mismatch"),
     ],
 )
-def test_damage_is_told_without_the_content(tmp_path: Path, content: bytes, problem: str) -> None:
+def test_corruption_errors_omit_the_content(tmp_path: Path, content: bytes, problem: str) -> None:
     with pytest.raises(EnvelopeCorrupt) as caught:
         read(tmp_path, content)
     assert caught.value.target == tmp_path / "meta"

@@ -46,7 +46,7 @@ def test_a_log_is_appended_to_and_read_back(place: tuple[FileLayer, Path]) -> No
         assert again.path == path
 
 
-def test_room_is_taken_in_advance_and_never_given_back(place: tuple[FileLayer, Path]) -> None:
+def test_preallocate_never_shrinks(place: tuple[FileLayer, Path]) -> None:
     layer, directory = place
     with layer.create(directory / "log") as log:
         log.write(b"head", 0)
@@ -59,7 +59,7 @@ def test_room_is_taken_in_advance_and_never_given_back(place: tuple[FileLayer, P
         assert log.status().size == 8192
 
 
-def test_preallocated_room_is_really_taken(tmp_path: Path) -> None:
+def test_preallocate_reserves_disk_space(tmp_path: Path) -> None:
     with LocalFiles().create(tmp_path / "log") as log:
         log.preallocate(65536)
         assert os.stat(tmp_path / "log").st_blocks * 512 >= 65536
@@ -92,7 +92,7 @@ def test_a_file_that_is_open_follows_its_new_name(place: tuple[FileLayer, Path])
         assert layer.names(directory) == ("b",)
 
 
-def test_what_is_there_is_told_apart(tmp_path: Path) -> None:
+def test_status_distinguishes_file_types(tmp_path: Path) -> None:
     layer = LocalFiles()
     (tmp_path / "link").symlink_to(tmp_path / "nowhere")
     (tmp_path / "file").write_bytes(b"four")

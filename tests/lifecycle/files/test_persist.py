@@ -64,7 +64,7 @@ def test_a_target_keeps_its_mode_and_a_new_one_gets_what_was_asked_for(tmp_path:
     assert (tmp_path / "kept").read_bytes() == b"new"
 
 
-def test_nobody_reads_the_temporary_file_of_a_private_target(tmp_path: Path) -> None:
+def test_temporary_file_of_a_private_target_is_private(tmp_path: Path) -> None:
     (tmp_path / "key").write_bytes(b"old")
     (tmp_path / "key").chmod(0o600)
     seen: list[int] = []
@@ -96,7 +96,7 @@ def test_without_the_right_to_give_files_away_the_content_counts(tmp_path: Path)
     assert target.read_bytes() == b"new"
 
 
-def test_what_a_link_leads_to_is_replaced_and_the_link_stays(tmp_path: Path) -> None:
+def test_persist_follows_and_preserves_symlinks(tmp_path: Path) -> None:
     (tmp_path / "real").mkdir()
     (tmp_path / "there").symlink_to("real/meta")
     (tmp_path / "chain").symlink_to(tmp_path / "there")
@@ -111,7 +111,7 @@ def test_what_a_link_leads_to_is_replaced_and_the_link_stays(tmp_path: Path) -> 
 @pytest.mark.parametrize(
     ("kind", "code"), [("directory", errno.EISDIR), ("pipe", errno.EINVAL), ("circle", errno.ELOOP)]
 )
-def test_what_is_no_file_is_refused_and_stays(tmp_path: Path, kind: str, code: int) -> None:
+def test_non_regular_target_is_rejected(tmp_path: Path, kind: str, code: int) -> None:
     target = tmp_path / "odd"
     match kind:
         case "directory":
@@ -174,7 +174,7 @@ def test_a_directory_that_could_not_be_made_durable_is_not_left_for_others_to_tr
     assert not (tmp_path / "a").exists()
 
 
-def test_a_directory_that_somebody_else_makes_meanwhile_is_synced(tmp_path: Path) -> None:
+def test_concurrently_created_directory_is_synced(tmp_path: Path) -> None:
     def overtake(call: FileCall) -> None:
         call.path.mkdir()
 
@@ -232,9 +232,7 @@ def leftovers(operation: FileOperation, when: When, place: Path) -> list[str]:
 
 @pytest.mark.row("runtime:R115")
 @pytest.mark.parametrize("operation", ["write", "sync", "rename"])
-def test_the_first_error_is_told_even_if_the_temporary_file_cannot_be_removed(
-    tmp_path: Path, operation: FileOperation
-) -> None:
+def test_cleanup_failure_does_not_mask_the_first_error(tmp_path: Path, operation: FileOperation) -> None:
     target = tmp_path / "meta"
     persist(LAYER, target, b"old")
     layer = FailingFiles(LAYER, 1, errno=errno.ENOSPC, only={operation})
@@ -323,7 +321,7 @@ def test_a_full_disk_keeps_the_old_content(tiny_disk: Path) -> None:
     assert target.read_bytes() == b"next" * 1000
 
 
-def test_a_full_disk_refuses_room_in_advance(tiny_disk: Path) -> None:
+def test_preallocate_fails_on_a_full_disk(tiny_disk: Path) -> None:
     with LAYER.create(tiny_disk / "log") as log:
         log.preallocate(8192)
         with pytest.raises(OSError, match="No space left") as caught:

@@ -68,7 +68,7 @@ def test_a_power_cut_in_the_recovery_takes_nothing_back_either() -> None:
 
 
 @pytest.mark.row("runtime:R119")
-def test_what_is_read_after_a_kill_stays_after_a_power_cut() -> None:
+def test_data_read_after_a_crash_survives_a_power_cut() -> None:
     """A process dies between the rename and the sync: the next one sees the new file, and acts on it."""
     cut = PowerCut()
     write(cut, persist, range(1, 2))

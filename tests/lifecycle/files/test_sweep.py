@@ -183,7 +183,7 @@ def test_another_name_of_the_directory_is_the_same_directory(tmp_path: Path) -> 
         lock_directory(LAYER, tmp_path / "slot")
 
 
-def test_a_lock_whose_file_somebody_removes_is_not_given_out(tmp_path: Path) -> None:
+def test_lock_on_an_unlinked_file_is_not_granted(tmp_path: Path) -> None:
     def remove(call: FileCall) -> None:
         call.path.unlink()
 

@@ -152,7 +152,7 @@ def test_borrowed_slots_are_not_taken_back_and_protection_begins_with_a_waiter()
     assert [admission.leave(ticket) for ticket in lent] == [two, one, more]
 
 
-def test_who_waits_for_room_in_the_queue_comes_before_those_who_come_later() -> None:
+def test_overflow_tickets_precede_later_arrivals() -> None:
     admission = LaneAdmission(1, [LaneRule(1, 1, 1)])
     holds, queued, lease, late = (LaneTicket(0) for _ in range(4))
     admission.offer(holds, 0.0)

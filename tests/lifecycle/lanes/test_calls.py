@@ -59,7 +59,7 @@ class Value:
 
 
 @pytest.mark.row("runtime:R79")
-async def test_what_a_late_closure_was_given_goes_before_its_slot_and_its_slot_before_its_record(gate: Gate) -> None:
+async def test_abandoned_call_releases_arguments_then_slot_then_record(gate: Gate) -> None:
     seen: list[tuple[int, int]] = []
     async with runtime() as (context, nursery):
         lane = context.lanes.storage_io
@@ -79,7 +79,7 @@ async def test_what_a_late_closure_was_given_goes_before_its_slot_and_its_slot_b
 
 
 @pytest.mark.row("runtime:R79")
-async def test_what_a_closure_was_given_goes_in_its_thread_and_not_when_its_caller_has_noticed() -> None:
+async def test_arguments_are_released_in_the_worker_thread() -> None:
     gone: list[tuple[int, int]] = []
 
     def value(lane: Lane) -> Value:
@@ -128,7 +128,7 @@ async def test_a_late_closure_that_fails_is_logged_and_holds_nothing(
 
 
 @pytest.mark.row("runtime:R80")
-async def test_what_a_call_that_never_ran_was_given_is_gone(gate: Gate) -> None:
+async def test_unstarted_call_releases_its_arguments(gate: Gate) -> None:
     async with runtime() as (context, nursery):
         lane = context.lanes.storage_io
         nursery.start_soon(lane.run, gate)
@@ -188,7 +188,7 @@ async def test_the_stack_of_a_task_that_waits_for_a_lane_goes_on_in_the_thread(g
         gate.go.set()
 
 
-async def test_a_queued_call_is_in_the_table_and_is_no_running_closure(gate: Gate) -> None:
+async def test_queued_call_is_tracked_but_not_running(gate: Gate) -> None:
     async with runtime() as (context, nursery):
         lanes = context.lanes.shared
         nursery.start_soon(context.lanes.storage_io.run, gate)
@@ -303,7 +303,7 @@ async def test_a_cancelled_caller_starts_nothing() -> None:
 @pytest.mark.row("runtime:R78")
 @pytest.mark.row("runtime:R84")
 @pytest.mark.parametrize("how", ["grant then time", "grant then deadline", "grant then stop", "grant then cancel"])
-async def test_what_comes_between_the_grant_and_the_turn_of_the_one_who_got_it(
+async def test_races_between_slot_grant_and_task_resume(
     gate: Gate, how: str, mock_clock: trio.testing.MockClock
 ) -> None:
     """The slot comes and, before the waiter has had its turn, its time ends, its scope stops or it is cancelled."""
@@ -337,7 +337,7 @@ async def test_what_comes_between_the_grant_and_the_turn_of_the_one_who_got_it(
         pool = lane._pool
         holder, waiting = tuple(pool.calls)
         # As when the thread has returned, in one step with what follows.
-        pool.let_go(holder)
+        pool.release(holder)
         assert waiting.place == "holding"
         if how == "grant then stop":
             part.group.cancel()
@@ -363,7 +363,7 @@ async def test_what_comes_between_the_grant_and_the_turn_of_the_one_who_got_it(
 
 
 @pytest.mark.row("runtime:R85")
-async def test_a_lease_waits_for_room_that_the_close_of_its_scope_makes(gate: Gate) -> None:
+async def test_drain_lease_waits_for_queue_space_freed_by_close(gate: Gate) -> None:
     async with runtime() as (context, nursery):
         part = context.component("part")
         lane = part.lanes.storage_io
@@ -500,7 +500,7 @@ async def test_a_thread_gets_what_the_closure_raises_and_its_scope_is_not_poison
 
 
 @pytest.mark.row("runtime:R86")
-async def test_a_thread_whose_scope_closes_or_is_cancelled_is_told(gate: Gate) -> None:
+async def test_cross_thread_caller_sees_scope_close_or_cancellation(gate: Gate) -> None:
     async with runtime() as (context, _):
         part = context.component("part")
         lane = part.lanes.storage_io

@@ -128,7 +128,7 @@ async def test_calls_outside_the_lanes_have_threads_when_every_slot_is_stuck() -
 
 
 @pytest.mark.row("runtime:R74")
-async def test_no_more_run_at_once_than_the_lane_has_slots_and_no_more_wait_than_its_queue_has_room() -> None:
+async def test_concurrency_and_queue_limits_are_enforced() -> None:
     gates = Gates()
     policy = attrs.evolve(ONE, max_queue=2)
     results: list[str] = []
@@ -226,7 +226,7 @@ def test_a_freed_slot_goes_to_one_ticket_and_on_if_that_has_gone_before_it_notic
 
 
 @pytest.mark.row("runtime:R78")
-async def test_a_slot_that_was_given_to_somebody_who_has_gone_goes_on() -> None:
+async def test_slot_granted_to_a_departed_caller_is_reassigned() -> None:
     gates = Gates()
     async with lanes(gates, settings()) as (context, nursery):
         lane = context.lanes.storage_io
@@ -349,7 +349,7 @@ async def test_a_long_running_call_is_refused_and_leaves_no_record() -> None:
 
 
 @pytest.mark.row("runtime:R83")
-async def test_what_a_closure_raises_is_its_callers_and_the_next_call_works() -> None:
+async def test_exception_reaches_the_caller_and_lane_stays_usable() -> None:
     def fail() -> None:
         raise ValueError("planted")
 

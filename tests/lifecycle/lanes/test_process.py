@@ -80,7 +80,7 @@ async def test_work_runs_in_another_process_that_is_kept_for_the_next() -> None:
         assert (lane.snapshot().completed, lane.snapshot().lane_running) == (4, 0)
 
 
-async def test_what_the_work_raises_comes_back_with_its_traceback() -> None:
+async def test_worker_exception_includes_its_traceback() -> None:
     async with runtime() as (_, lane, _):
         pid = await lane.run(work.pid)
         with pytest.raises(ValueError, match="planted") as caught:
@@ -184,7 +184,7 @@ async def test_a_shutdown_waits_and_then_kills(tmp_path: Path) -> None:
             await lane.run(work.pid)
 
 
-async def test_it_is_bounded_like_any_lane(tmp_path: Path) -> None:
+async def test_process_lane_enforces_its_limits(tmp_path: Path) -> None:
     async with runtime() as (_, lane, nursery):
         scope = trio.CancelScope()
 
@@ -211,7 +211,7 @@ async def test_a_result_that_is_too_large_is_refused() -> None:
         assert await lane.run(work.length, b"") == 0
 
 
-async def test_what_cannot_be_sent_is_refused_before_anything_runs() -> None:
+async def test_unserializable_call_is_rejected_before_running() -> None:
     def local() -> None:
         pass
 

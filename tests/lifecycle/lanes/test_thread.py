@@ -40,7 +40,7 @@ async def begun(thread: DedicatedThread[str]) -> None:
     await eventually(lambda: thread.task is not None)
 
 
-async def test_a_thread_is_told_of_its_owners_stop_and_joined() -> None:
+async def test_thread_is_stopped_and_joined_with_its_owner() -> None:
     async with open_runtime(CONFIG) as context:
         part = context.component("part")
         thread = start(part)
@@ -69,7 +69,7 @@ async def test_a_thread_ends_when_it_likes_and_alone_when_it_is_asked_to() -> No
         assert not two.stop.requested
 
 
-async def test_it_runs_beside_the_lanes_and_in_a_thread_of_its_own() -> None:
+async def test_dedicated_thread_runs_outside_the_lanes() -> None:
     async with open_runtime(CONFIG) as context:
         idents = [threading.get_ident()]
 
@@ -86,7 +86,7 @@ async def test_it_runs_beside_the_lanes_and_in_a_thread_of_its_own() -> None:
         assert thread.kind == "blocking"
 
 
-async def test_what_it_raises_is_its_owners_failure() -> None:
+async def test_thread_exception_fails_its_owner() -> None:
     def fail(stop: ThreadStop) -> None:
         raise ValueError("planted")
 
@@ -157,7 +157,7 @@ async def test_a_closed_scope_starts_none_and_one_that_is_cancelled_before_its_f
     assert began == []
 
 
-async def test_one_that_does_not_end_is_in_the_report_with_its_stack() -> None:
+async def test_stuck_thread_is_reported_with_its_stack() -> None:
     go = threading.Event()
 
     def deaf(stop: ThreadStop) -> None:

@@ -71,7 +71,7 @@ def test_the_smallest_limit_of_nested_groups_of_version_2_holds(
 
 
 @pytest.mark.row("runtime:R97")
-def test_what_only_slows_a_process_down_and_the_limits_of_other_groups_are_no_limits() -> None:
+def test_soft_limits_and_unrelated_cgroups_are_ignored() -> None:
     machine = v2(
         "/a/b",
         {
@@ -246,7 +246,7 @@ def test_a_file_that_is_there_and_cannot_be_read_is_an_error(
 
 @pytest.mark.row("runtime:R97")
 @pytest.mark.parametrize("text", ["", "\n", "12 kB", "0x10", "-5", "0", "1_000", "1e9", "²", "unlimited", "9" * 5000])
-def test_a_limit_that_is_no_number_is_an_error(text: str) -> None:
+def test_non_numeric_limit_is_an_error(text: str) -> None:
     with pytest.raises(MemoryUndetected) as caught:
         detect_memory_limit(machine=v2("/a", {f"{V2}/a/memory.max": text}))
     assert caught.value.path == f"{V2}/a/memory.max"
@@ -343,7 +343,7 @@ def test_the_files_of_this_machine(tmp_path: Path) -> None:
         (MemoryPolicy.fraction(3, 4, headroom=300), 700),
     ],
 )
-def test_what_a_policy_manages(policy: MemoryPolicy, expected: int) -> None:
+def test_managed_bytes_for_each_policy(policy: MemoryPolicy, expected: int) -> None:
     assert policy.mistakes() == ()
     assert policy.managed(MemoryLimit(1000)) == expected
 
@@ -427,7 +427,7 @@ def test_a_limit_says_who_set_it(source: MemorySource) -> None:
 
 
 @pytest.mark.parametrize("value", [0, -1, 1.0, True, None, "12"])
-def test_a_limit_that_is_no_number_of_bytes_is_refused(value: Any) -> None:
+def test_invalid_byte_limit_is_rejected(value: Any) -> None:
     with pytest.raises(MemoryInvalid, match="bytes must be"):
         MemoryLimit(value)
 

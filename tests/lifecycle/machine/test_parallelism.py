@@ -46,7 +46,7 @@ def test_the_quota_of_version_1_counts(quota: str, expected: int) -> None:
 
 
 @pytest.mark.parametrize("path", ["/proc/self/cgroup", "/proc/self/mountinfo", "/v2/a/cpu.max"])
-def test_what_cannot_be_read_is_no_quota(path: str) -> None:
+def test_unreadable_quota_is_ignored(path: str) -> None:
     machine = grouped("0::/a\n", BOTH)
     machine.files[path] = OSError(EACCES, "no", path)
     assert available_parallelism(machine=machine) == 64

@@ -214,7 +214,7 @@ async def test_clearing_no_fence_changes_nothing() -> None:
     assert store.reads == 0
 
 
-async def test_what_was_queued_before_the_fence_is_written_and_clears_it() -> None:
+async def test_write_queued_before_a_fence_clears_it() -> None:
     store = Store()
     store.hold("a")
     store.failures[("a", 1)] = commit_unknown

@@ -65,7 +65,7 @@ async def run(cut: PowerCut, store: Any) -> None:
                 await receipt.durable()
 
 
-async def test_what_was_called_durable_is_there_after_a_power_cut_at_any_moment() -> None:
+async def test_durable_write_survives_a_power_cut_at_any_step() -> None:
     cut = PowerCut()
     await run(cut, FileStore(cut.layer()))
     report = cut.check(recover, again=3)
@@ -90,7 +90,7 @@ async def test_a_store_that_says_durable_too_early_is_caught() -> None:
 
 
 @pytest.mark.parametrize("at", range(1, 11))
-async def test_what_a_cleared_fence_calls_durable_is_there_after_a_power_cut(at: int) -> None:
+async def test_generation_confirmed_by_clear_fence_survives_a_power_cut(at: int) -> None:
     cut = PowerCut()
     # The directory cannot be synced for two calls from some call on: at a write, a sweep, or the re-read itself.
     one = writer(FileStore(FailingFiles(cut.layer(), at, times=2, only={"sync_directory"})), run_blocking=at_once)

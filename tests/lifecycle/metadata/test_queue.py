@@ -321,7 +321,7 @@ def test_the_queue_does_what_its_model_says(
     pair.finish()
 
 
-def test_what_was_not_tried_itself_follows_the_next_write_once() -> None:
+def test_coalesced_receipts_follow_one_successor() -> None:
     pair = Pair(MetadataSettings(), (100, 1000))
     queue = pair.queue
     receipts: dict[int, MetadataReceipt] = {}
@@ -355,7 +355,7 @@ def test_what_was_not_tried_itself_follows_the_next_write_once() -> None:
     assert [receipts[n].outcome for n in (2, 3, 4, 5, 7, 9)] == [third, third, fifth, fifth, seventh, Durable(9)]
 
 
-def test_what_followed_a_write_that_never_began_follows_the_one_that_takes_it_along() -> None:
+def test_receipts_of_a_withdrawn_write_follow_its_replacement() -> None:
     queue = Pair(MetadataSettings(), (100, 1000)).queue
 
     def submit(generation: int) -> MetadataReceipt:

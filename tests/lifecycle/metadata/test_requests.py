@@ -58,7 +58,7 @@ async def test_an_equal_generation_with_other_bytes_is_refused_and_not_joined() 
     assert store.content("a") == LoadedMetadata(2, b"two")
 
 
-async def test_submit_next_gives_generations_that_nobody_else_has_had() -> None:
+async def test_submit_next_assigns_unique_generations() -> None:
     store = Store()
     targets = MetadataTargets()
     one, other = writer(store, targets, name="one"), writer(store, targets, name="other")

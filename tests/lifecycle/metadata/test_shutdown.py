@@ -223,7 +223,7 @@ async def test_a_group_that_is_cancelled_stops_admission_and_drains_what_was_acc
     assert context.runtime.report.is_healthy()
 
 
-async def test_what_has_not_begun_at_the_deadline_of_a_shutdown_fails_and_what_runs_is_settled_later() -> None:
+async def test_shutdown_deadline_fails_queued_writes_and_settles_running_ones_later() -> None:
     store = Store()
     store.hold("a")
     one = writer(store)

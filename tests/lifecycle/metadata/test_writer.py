@@ -349,7 +349,7 @@ async def test_a_snapshot_shows_the_resources_in_the_order_of_their_names() -> N
     assert not one.snapshot().accepting
 
 
-async def test_what_people_see_names_the_thing_and_shows_no_content() -> None:
+async def test_messages_include_names_but_no_data() -> None:
     one = writer(Store())
     receipt = accepted(one.submit(write("a", 1, b"secret")))
     assert repr(one) == "<MetadataWriter writer open, 1 pending>"

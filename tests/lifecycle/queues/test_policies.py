@@ -83,7 +83,7 @@ def test_a_full_budget_above_or_an_item_that_is_too_big_leaves_what_is_queued() 
 
 
 @pytest.mark.row("runtime:R102")
-def test_when_even_the_room_of_all_is_not_enough_nothing_is_lost() -> None:
+def test_failed_coalescing_drops_nothing() -> None:
     clock = Clock()
     # Held by items that were taken out: all of the count, or some of the bytes.
     queue = full(Budget.root("root", clock=clock))
@@ -106,7 +106,7 @@ def test_when_even_the_room_of_all_is_not_enough_nothing_is_lost() -> None:
 
 
 @pytest.mark.row("runtime:R102")
-def test_data_does_not_replace_what_would_leave_it_no_room() -> None:
+def test_data_item_replaces_nothing_if_it_would_not_fit() -> None:
     # Control items hold the reserve; without them there is still no more than its share for data.
     budget = Budget.root("root", bytes=10, control_reserve=Reserve(bytes=6), clock=Clock())
     queue = queue_of(budget, coalesce_latest())
@@ -149,7 +149,7 @@ def test_a_replacement_needs_no_more_than_the_difference_above() -> None:
 
 
 @pytest.mark.parametrize("policy", [coalesce(key_of), coalesce_latest(), drop_stale(5), close_slow_consumer(5)])
-async def test_the_room_that_a_policy_makes_goes_to_those_that_wait(autojump_clock: MockClock, policy: Any) -> None:
+async def test_capacity_freed_by_a_policy_goes_to_waiters(autojump_clock: MockClock, policy: Any) -> None:
     root = Budget.root("root", bytes=8)
     queue = queue_of(root.child("queue", count=2), policy)
     queue.try_push("a23")
@@ -203,7 +203,7 @@ def test_keys_of_items_that_are_gone_are_forgotten() -> None:
 
 
 @pytest.mark.row("runtime:R103")
-async def test_what_is_as_old_as_the_age_is_dropped_on_push_and_on_receive(autojump_clock: MockClock) -> None:
+async def test_stale_items_are_dropped_on_push_and_receive(autojump_clock: MockClock) -> None:
     root = Budget.root("root", max_age=5)
     budget = root.child("queue", count=2)
     queue = queue_of(budget, drop_stale())
@@ -294,7 +294,7 @@ async def test_a_slow_consumer_is_closed_when_its_oldest_item_has_come_of_age(
 
 
 @pytest.mark.row("runtime:R103")
-def test_what_is_full_above_or_out_of_tokens_or_too_big_closes_nobody() -> None:
+def test_full_ancestor_throttling_and_oversized_items_do_not_close_the_queue() -> None:
     clock = Clock()
     root = Budget.root("root", count=3, bytes=100, clock=clock)
     queue = queue_of(root.child("queue", count=3, bytes=10, rate=Rate(1, 2)), close_slow_consumer(5))

@@ -132,7 +132,7 @@ def test_control_items_may_use_the_reserve() -> None:
     assert state(budget) == [(0, 0, 0, 2)]
 
 
-def test_what_cannot_be_an_item_is_refused() -> None:
+def test_invalid_items_are_rejected() -> None:
     budget = Budget.root("root", clock=Clock())
     queue: BudgetedQueue[Any] = BudgetedQueue(budget)
     with pytest.raises(QueueInvalid, match="None"):

@@ -120,7 +120,7 @@ async def test_close_wakes_a_push_that_waits_and_the_item_comes_back() -> None:
 
 
 @pytest.mark.row("runtime:R100")
-async def test_what_can_never_fit_and_what_has_no_token_fail_at_once() -> None:
+async def test_oversized_and_throttled_pushes_fail_immediately() -> None:
     root = Budget.root("root", bytes=10, control_reserve=Reserve(bytes=4))
     queue = queue_of(root.child("queue", bytes=8), "wait")
     queue.try_push("a")
@@ -201,7 +201,7 @@ async def test_a_cancelled_push_was_not_accepted_and_counts_as_nothing(autojump_
 
 
 @pytest.mark.row("runtime:R101")
-async def test_a_deadline_that_has_come_is_final_even_if_there_is_room(autojump_clock: MockClock) -> None:
+async def test_expired_deadline_wins_over_free_capacity(autojump_clock: MockClock) -> None:
     budget = Budget.root("root", count=9)
     queue = queue_of(budget, "wait")
     await trio.sleep(5)
@@ -220,7 +220,7 @@ async def test_a_deadline_that_has_come_is_final_even_if_there_is_room(autojump_
 
 
 @pytest.mark.row("runtime:R101")
-async def test_a_closed_queue_and_what_never_fits_are_told_before_the_deadline() -> None:
+async def test_closed_and_oversized_errors_take_precedence_over_the_deadline() -> None:
     queue = queue_of(Budget.root("root", bytes=1), "wait")
     with pytest.raises(BudgetExhausted):
         await queue.push("too big", deadline=0.0)
@@ -303,7 +303,7 @@ async def test_a_consumer_wakes_though_a_producer_waits(keeps: bool) -> None:
 
 
 @pytest.mark.row("runtime:R107")
-async def test_room_that_a_waiting_push_gets_wakes_a_consumer_that_waits() -> None:
+async def test_unblocked_push_wakes_a_waiting_receiver() -> None:
     root = Budget.root("root", bytes=6)
     queue = queue_of(root.child("queue"), "wait")
     permit = root.reserve(5)

@@ -170,7 +170,7 @@ def one_slot(timeout: float) -> LaneSettings:
 
 
 @pytest.mark.row("runtime:R79")
-async def test_a_shutdown_waits_for_closures_that_nobody_waits_for_any_more() -> None:
+async def test_shutdown_waits_for_abandoned_lane_calls() -> None:
     gate, began = threading.Event(), threading.Event()
     reports: list[ShutdownReport] = []
 

@@ -48,7 +48,7 @@ def report_at(exc: BaseException) -> ShutdownReport:
     return report
 
 
-async def test_a_bound_that_is_set_before_anybody_asks_for_the_end_is_no_request(
+async def test_tightening_the_deadline_does_not_request_shutdown(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async with open_runtime(QUIET) as context:
@@ -174,7 +174,7 @@ def test_a_runtime_that_is_never_run_or_left_by_an_exception_logs_one_report() -
 # -- what leaves
 
 
-def test_what_main_raises_leaves_as_it_is_with_the_report_and_the_tree_is_cancelled_not_drained() -> None:
+def test_main_exception_cancels_the_tree_and_propagates_with_the_report() -> None:
     planted = KeyError("planted")
 
     async def main(context: ServiceContext) -> None:
@@ -519,7 +519,7 @@ async def test_two_runtimes_side_by_side_have_nothing_in_common(autojump_clock: 
 # -- overrun
 
 
-async def test_an_overrun_is_reported_at_the_end_and_then_waited_for_and_told_again(
+async def test_overrun_is_reported_then_awaited_with_reminders(
     autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     published: list[tuple[float, ShutdownReport]] = []

@@ -155,7 +155,7 @@ async def test_a_change_of_the_kind_of_trigger() -> None:
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_slots_policy_and_time_limit_change_while_runs_are_in_hand() -> None:
+async def test_reconfigure_while_runs_are_active() -> None:
     job = Job(98)
     async with driven(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(5))) as schedule:
         await trio.sleep(45)

@@ -59,7 +59,7 @@ async def test_a_schedule_and_its_runs_are_tasks_of_the_group() -> None:
 
 @pytest.mark.row("runtime:R63")
 @virtual
-async def test_what_cannot_work_is_refused_and_nothing_is_registered() -> None:
+async def test_invalid_schedule_is_not_registered() -> None:
     async with registry() as schedules:
         with pytest.raises(InvalidSchedule):
             schedules.add(Schedule("job", fails, FixedRate(0)))
@@ -158,7 +158,7 @@ async def test_completed_schedules_are_cleared_once_no_driver_and_no_run_lives()
 
 @pytest.mark.row("runtime:R70")
 @virtual
-async def test_a_run_that_outlives_its_driver_is_no_end(caplog: pytest.LogCaptureFixture) -> None:
+async def test_schedule_is_active_while_a_run_outlives_its_driver(caplog: pytest.LogCaptureFixture) -> None:
     async def first_sleeps() -> None:
         if trio.current_time() > began:
             raise ValueError("planted")
@@ -248,7 +248,7 @@ async def test_an_observer_sees_its_names_only_and_does_not_keep_the_registry() 
 
 
 @virtual
-async def test_a_removed_schedule_finishes_what_is_in_hand_and_frees_its_name() -> None:
+async def test_remove_finishes_active_runs_and_frees_the_name() -> None:
     async with registry() as schedules:
         job = Job(8)
         schedules.add(Schedule("job", job, FixedRate(10)))
@@ -265,7 +265,7 @@ async def test_a_removed_schedule_finishes_what_is_in_hand_and_frees_its_name() 
 
 
 @virtual
-async def test_whoever_waited_for_the_old_one_does_not_forget_the_new_one() -> None:
+async def test_pending_remove_keeps_a_replacement_schedule() -> None:
     async with registry() as schedules:
         schedules.add(Schedule("job", Job(5), FixedRate(10)))
         await trio.sleep(1)

@@ -156,7 +156,7 @@ async def test_a_run_that_the_group_refuses_is_settled_once(caplog: pytest.LogCa
 
 @pytest.mark.row("runtime:R66")
 @virtual
-async def test_what_waits_is_not_offered_to_a_group_that_has_refused(caplog: pytest.LogCaptureFixture) -> None:
+async def test_queued_runs_are_dropped_after_a_rejection(caplog: pytest.LogCaptureFixture) -> None:
     async with component() as context:
         schedule = Schedule("job", Job(45), FixedRate(10), missed=bounded_catch_up(9))
         context.group.spawn(schedule.run, context.group)
@@ -255,7 +255,7 @@ async def test_a_job_that_returns_stop_ends_its_schedule(trigger: Any) -> None:
 
 
 @virtual
-async def test_at_the_stop_of_the_group_no_run_starts_and_those_in_hand_finish() -> None:
+async def test_group_stop_starts_no_runs_and_finishes_active_ones() -> None:
     job = Job(15)
     async with component() as context:
         schedule = Schedule("job", job, FixedRate(10), missed="coalesce_latest")
@@ -270,7 +270,7 @@ async def test_at_the_stop_of_the_group_no_run_starts_and_those_in_hand_finish()
 
 
 @virtual
-async def test_a_run_in_hand_is_cancelled_at_the_work_deadline() -> None:
+async def test_active_run_is_cancelled_at_the_work_deadline() -> None:
     job = Job(100)
     async with component() as context:
         schedule = Schedule("job", job, FixedRate(10))
@@ -305,7 +305,7 @@ async def test_the_report_names_a_run_that_does_not_end() -> None:
 
 
 @virtual
-async def test_whoever_is_cancelled_and_due_at_the_same_instant_starts_nothing() -> None:
+async def test_cancellation_wins_over_a_simultaneous_tick() -> None:
     job = Job()
     with trio.move_on_after(10):
         await Schedule("job", job, FixedRate(10)).run()
@@ -313,7 +313,7 @@ async def test_whoever_is_cancelled_and_due_at_the_same_instant_starts_nothing()
 
 
 @virtual
-async def test_whoever_is_woken_and_cancelled_at_the_same_instant_starts_nothing() -> None:
+async def test_cancellation_wins_over_a_simultaneous_wakeup() -> None:
     job = Job()
     async with driven(Schedule("job", job, FixedRate(10))) as schedule:
         await trio.sleep(5)

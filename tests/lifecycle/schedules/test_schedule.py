@@ -99,7 +99,7 @@ async def test_a_grid_does_not_drift_over_many_periods_that_no_float_can_hold() 
     [("skip", 0, 5), ("coalesce_latest", 1, 4), (bounded_catch_up(3), 3, 2), (bounded_catch_up(9), 5, 0)],
 )
 @virtual
-async def test_what_a_run_of_five_ticks_leaves_to_be_made_up_for(missed: Any, extra: int, skips: int) -> None:
+async def test_catch_up_after_a_run_that_spans_five_ticks(missed: Any, extra: int, skips: int) -> None:
     job = Job(0, first=55)
     async with driven(Schedule("job", job, FixedRate(10), missed=missed)) as schedule:
         await trio.sleep(54)
@@ -163,7 +163,7 @@ async def test_a_waiting_run_starts_when_the_one_before_ends_and_not_at_a_tick(m
 @pytest.mark.parametrize("period", [0, -1, nan, float("inf"), 1e-6, True, "1", None])
 @pytest.mark.parametrize("trigger", [FixedDelay, FixedRate])
 @virtual
-async def test_a_period_that_is_no_period_is_refused(trigger: Any, period: Any) -> None:
+async def test_invalid_period_is_rejected(trigger: Any, period: Any) -> None:
     with pytest.raises(InvalidSchedule, match="period") as raised:
         trigger(period)
     assert raised.value.what == trigger.__name__

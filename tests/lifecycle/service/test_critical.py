@@ -83,9 +83,7 @@ async def test_an_early_return_of_a_critical_service_is_recorded_and_counts_as_f
 
 @pytest.mark.row("runtime:R53")
 @pytest.mark.parametrize("how", ["close", "cancel"])
-async def test_a_return_after_the_owner_was_told_to_stop_is_no_failure(
-    autojump_clock: trio.testing.MockClock, how: str
-) -> None:
+async def test_return_after_a_stop_request_is_not_a_failure(autojump_clock: trio.testing.MockClock, how: str) -> None:
     failures = CriticalFailures()
     async with runtime() as context:
         store = context.component("store")
@@ -199,7 +197,7 @@ async def test_the_first_failure_is_kept_and_later_ones_are_counted(autojump_clo
     notices.close()
 
 
-async def test_notices_need_room_and_a_closed_channel_is_forgotten() -> None:
+async def test_subscriptions_need_capacity_and_are_removed_when_closed() -> None:
     failures = CriticalFailures()
     with pytest.raises(ContractViolation):
         failures.subscribe(0)
@@ -302,7 +300,7 @@ async def test_an_idle_monitor_ends_when_its_group_stops_and_leaves_what_is_pend
         assert handled == []
 
 
-async def test_what_the_callback_of_a_monitor_raises_poisons_the_group_of_the_monitor(
+async def test_monitor_callback_exception_poisons_its_group(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     failures = CriticalFailures()

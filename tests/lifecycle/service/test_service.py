@@ -158,13 +158,13 @@ def test_a_service_is_never_ready_after_a_drain_and_a_failure_stays() -> None:
     assert not service.mark_stopped()
     assert not service.mark_failed("again")
     assert (service.state, service.failure) == ("failed", "disk")
-    with pytest.raises(TransitionRefused, match="starting, call mark_ready"):
+    with pytest.raises(TransitionRefused, match="starting; call mark_ready"):
         in_state("starting").begin_maintenance()
 
 
 @pytest.mark.row("runtime:R122")
 @given(st.lists(st.sampled_from(CALLS), max_size=30))
-def test_whatever_is_called_the_observer_sees_one_unbroken_way_to_one_end(calls: list[str]) -> None:
+def test_observer_sees_a_contiguous_sequence_of_transitions(calls: list[str]) -> None:
     service = ServiceLifecycle(clock=lambda: 0.0)
     seen: list[ServiceTransition] = []
     service.observe(seen.append)
@@ -301,7 +301,7 @@ def test_a_request_before_the_start_and_one_after_the_end_are_frozen_too() -> No
     assert failed.state == "failed"
 
 
-async def test_who_waits_for_the_shutdown_is_woken_by_it_and_never_waits_afterwards(
+async def test_wait_for_shutdown_returns_on_and_after_a_request(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     service = ServiceLifecycle()
@@ -663,7 +663,7 @@ async def test_the_observer_is_called_when_the_change_is_complete_and_may_call_b
 
 
 @pytest.mark.row("runtime:R129")
-async def test_the_observer_of_a_request_is_told_when_every_gate_is_closed(
+async def test_observer_is_notified_after_all_groups_close(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     seen: list[tuple[str, str]] = []

@@ -32,7 +32,7 @@ def apply(deadline: ShutdownDeadline, call: tuple[str, float, float | None]) -> 
         deadline.expire(first)
 
 
-def test_it_is_infinite_until_it_is_frozen() -> None:
+def test_deadline_is_infinite_until_frozen() -> None:
     deadline = ShutdownDeadline()
     assert (deadline.work, deadline.end, deadline.reason, deadline.frozen) == (inf, inf, None, False)
     assert deadline.remaining(1e9) == inf
@@ -74,7 +74,7 @@ def test_kill_ends_work_now_and_leaves_cleanup_its_time() -> None:
     assert not deadline.is_past_end(2.0)
 
 
-def test_what_a_kill_cut_short_did_not_time_out_but_what_reached_the_end_did() -> None:
+def test_kill_is_not_a_timeout_before_the_final_deadline() -> None:
     deadline = ShutdownDeadline()
     deadline.freeze(0.0, 10.0, "signal")
     assert not deadline.is_past_work(8.9)
@@ -154,7 +154,7 @@ def test_a_subscriber_may_move_the_deadline_again() -> None:
         lambda d: d.expire(nan),
     ],
 )
-def test_a_time_that_is_no_number_is_refused_and_changes_nothing(call: object) -> None:
+def test_nan_time_is_rejected(call: object) -> None:
     deadline = ShutdownDeadline()
     assert callable(call)
     with pytest.raises(ContractViolation):
@@ -163,7 +163,7 @@ def test_a_time_that_is_no_number_is_refused_and_changes_nothing(call: object) -
 
 
 @given(st.lists(calls, max_size=20))
-def test_whatever_is_called_both_only_move_earlier_and_work_is_never_after_the_end(
+def test_deadlines_only_move_earlier_and_stay_ordered(
     sequence: list[tuple[str, float, float | None]],
 ) -> None:
     deadline = ShutdownDeadline()

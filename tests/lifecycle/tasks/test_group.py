@@ -480,7 +480,7 @@ async def test_a_part_shut_down_with_more_time_than_its_parent_has_ends_with_the
             await trio.sleep(100)
 
 
-async def test_a_part_whose_shutdown_nobody_waits_for_still_follows_the_deadline_of_the_runtime(
+async def test_unawaited_subtree_shutdown_follows_the_runtime_deadline(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     async def cleans(context: ServiceContext) -> None:
@@ -550,7 +550,7 @@ async def test_a_part_below_the_levels_that_nest_really_ends_alone(autojump_cloc
 
 
 @pytest.mark.row("runtime:R40")
-async def test_a_leaf_task_is_found_by_the_shutdown_of_the_root_when_nobody_holds_its_context(
+async def test_shutdown_finds_tasks_of_dropped_contexts(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     ended: list[str] = []

@@ -336,7 +336,7 @@ async def test_submissions_that_are_refused_touch_no_counter(autojump_clock: tri
         assert (group.task_count, group.outcomes.total, seen) == (0, 0, [])
 
 
-async def test_a_deadline_that_is_no_number_is_refused() -> None:
+async def test_nan_deadline_is_rejected() -> None:
     with pytest.raises(ContractViolation):
         Operation(nan)
 
@@ -488,7 +488,7 @@ async def test_every_kind_of_wait_returns_after_the_records_have_gone() -> None:
 
 
 @pytest.mark.row("runtime:R50")
-async def test_whoever_a_wait_has_released_finds_no_record_of_the_operation() -> None:
+async def test_operation_tasks_are_unregistered_before_waiters_wake() -> None:
     async with open_runtime() as context:
         group = context.component("part").group
         for _ in range(100):

@@ -50,7 +50,7 @@ def alive(kind: type) -> int:
 
 
 @pytest.mark.row("runtime:R6")
-async def test_a_context_is_made_and_copied_by_nobody_else() -> None:
+async def test_context_cannot_be_constructed_or_copied() -> None:
     async with open_runtime() as context:
         with pytest.raises(TypeError):
             ServiceContext()  # type: ignore[call-arg]
@@ -137,7 +137,7 @@ async def test_a_spawner_cannot_end_what_others_started_and_shows_no_way_to_the_
             spawner.spawn_operation(Operation(), forever)
 
 
-async def test_a_token_that_nobody_holds_is_forgotten() -> None:
+async def test_dropped_token_is_unsubscribed() -> None:
     async with open_runtime() as context:
         group = context.component("part").group
         called: list[int] = []
@@ -195,7 +195,7 @@ async def test_a_cancelled_task_has_no_result_and_one_that_returned_after_the_st
 
 
 @pytest.mark.row("runtime:R23")
-async def test_whoever_a_task_has_released_sees_what_it_held_freed_and_no_record_of_it() -> None:
+async def test_task_is_released_and_unregistered_before_waiters_wake() -> None:
     limiter = trio.CapacityLimiter(1)
     seen: list[tuple[bool, bool, int, Outcomes]] = []
     async with open_runtime() as context:
@@ -308,7 +308,7 @@ async def test_a_cancel_leaves_the_gate_open_and_a_shutdown_does_not() -> None:
 
 
 @pytest.mark.row("runtime:R35")
-async def test_whoever_is_woken_by_the_stop_finds_the_group_closed() -> None:
+async def test_group_is_closed_before_stop_waiters_wake() -> None:
     async with open_runtime() as context:
         part = context.component("part")
         below = part.component("below")
