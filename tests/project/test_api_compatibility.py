@@ -14,6 +14,9 @@ RELEASES = sorted(Path(__file__).with_name("released").glob("*.json"))
 # Only the mailbox can call these message handlers, so making them async for backpressure breaks no caller.
 BECAME_ASYNC = ("actors.mq.ProducerActor.put", "actors.mq.ConsumerActor.get")
 
+# These members never existed. The snapshot also records attributes that a constructor sets on other objects.
+FALSE_MEMBERS = ("actors.Inbox.outer", "actors.testing.PowerCut.tell")
+
 
 @pytest.fixture(params=RELEASES, ids=lambda path: path.stem)
 def released(request):
@@ -64,6 +67,8 @@ def test_released_names_members_and_signatures_are_kept(released):
     current = _snapshot.api()
     for name in BECAME_ASYNC:
         released["api"][name]["async"] = True
+    for name in FALSE_MEMBERS:
+        released["api"].pop(name, None)
     problems = [f"{name}: {why}" for name, old in released["api"].items() for why in breaks(old, current.get(name))]
     assert not problems, "\n".join(problems)
 

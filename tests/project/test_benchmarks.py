@@ -404,7 +404,7 @@ def channel_figures(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Calla
         assert channels.main(["--quick", "--rounds", "1", "--scale", "0.005", "--json", str(target)]) == 0
         found = json.loads(target.read_text())
         others = {"peers", "environment", "cpu", "wall", "seconds", "flows"}
-        assert set(found) == ONE_PROCESS_KEYS | SERVER_KEYS | others
+        assert set(found) == ONE_PROCESS_KEYS | SERVER_KEYS | {"sqlite_vs_huey", "sqlite_single_vs_huey"} | others
         return found, capsys.readouterr().out
 
     return run
@@ -416,10 +416,10 @@ def test_the_command_for_channels_gives_every_key(channel_figures: Callable[[], 
     left_out = found["environment"]["left_out"]
     if "servers" in left_out:
         pytest.skip(left_out["servers"])
-    assert set(left_out) <= {"jetstream"}
+    assert set(left_out) <= {"jetstream", "huey"}
     assert [key for key in ONE_PROCESS_KEYS | SERVER_KEYS if found[key] is None] == []
     assert found["fleet_failed"] == 0
-    assert {"etcd.1K.b10", "streams.1K.b10", "memory.7M.1.arrays"} <= set(found["flows"])
+    assert {"etcd.1K.b10", "streams.1K.b10", "sqlite.1K.p16", "memory.7M.1.arrays"} <= set(found["flows"])
     assert found["flows"]["etcd.100B.alone"]["p50"] > 0
     for name in ONE_PROCESS_KEYS | SERVER_KEYS | set(found["flows"]) | set(found["seconds"]):
         assert name in output
