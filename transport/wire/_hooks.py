@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import types
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final, NotRequired, TypeAlias, TypedDict, Union, cast, final
 
 import msgspec
@@ -15,6 +16,7 @@ from cattrs import Converter
 from cattrs.fns import identity
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
+from ._pydantic import is_model, read_model, write_model
 from ._type_check import (
     Kind,
     TypeChecker,
@@ -75,11 +77,15 @@ class Hooks:
 
     def write_fields(self, kind: Kind) -> Callable[[Any], Fields]:
         """Return a function that converts an instance to a dict of fields."""
+        if is_model(kind):
+            return write_model
         hooks = {name: override(unstruct_hook=self.writer(field)) for name, field in field_kinds(kind).items()}
         return make_dict_unstructure_fn(kind, self._converter, **_by_name(hooks))
 
     def read_fields(self, kind: Kind) -> Callable[[Fields], Any]:
         """Return a function that builds an instance from a dict of fields."""
+        if is_model(kind):
+            return partial(read_model, kind)
         hooks = {name: override(struct_hook=self.reader(field)) for name, field in field_kinds(kind).items()}
         read = make_dict_structure_fn(kind, self._converter, **_by_name(hooks))
         return cast("Callable[[Fields], Any]", read)
@@ -146,6 +152,8 @@ class Hooks:
         return _alias(list, (self.unpacked(arguments[0]),))
 
     def _fields(self, kind: Kind, bodies: Sequence[str] = ()) -> Kind:
+        if is_model(kind):
+            return Fields
         fields = {name: self.unpacked(field) for name, field in field_kinds(kind).items()}
         fields |= dict.fromkeys(bodies, bytes | None)
         needed = required(kind)

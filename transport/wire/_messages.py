@@ -31,6 +31,8 @@ class Messages:
     A message is an attrs class or a dataclass. Fields may be None, bool, int, float, str, bytes, datetime, date, time,
     timedelta, Decimal, UUID, enums, literals, lists, tuples, sets, frozensets, dicts, nested or generic classes, and
     unions of these. Validators and converters run on received values.
+
+    A Pydantic 2 model can be a message, a reply or a field. Pydantic serializes and validates its fields.
     """
 
     def __init__(self, *, longest: int = 65536) -> None:
@@ -76,7 +78,7 @@ class Messages:
         if name is None:
             name = f"{message.__module__}.{message.__qualname__}"
         if class_of(message) is not message:
-            raise ClassUnfit(name, "", "the class is neither an attrs class nor a dataclass")
+            raise ClassUnfit(name, "", "the class is neither an attrs class, a dataclass nor a Pydantic model")
         if name in self._named or message in self._codecs:
             raise ClassUnfit(name, "", "the name is taken, or the class is already registered")
         if not 0 < len(name.encode()) <= LONGEST_NAME:

@@ -15,6 +15,7 @@ import attrs
 import msgspec
 
 from ._annotations import evaluate, own_annotations
+from ._pydantic import is_model
 
 SCALAR_TYPES: Final = frozenset(
     {types.NoneType, bool, int, float, str, bytes, datetime, date, time, timedelta, Decimal, UUID}
@@ -92,10 +93,10 @@ def members(kind: Kind) -> list[Kind]:
 
 
 def class_of(kind: Kind) -> Any:
-    """Return the attrs class or dataclass behind `kind`, or None for any other type."""
+    """Return the attrs class, dataclass or Pydantic model behind `kind`, or None for any other type."""
     kind = unwrap(kind)
     found = origin_of(kind) or kind
-    if isinstance(found, type) and (attrs.has(found) or dataclasses.is_dataclass(found)):
+    if isinstance(found, type) and (attrs.has(found) or dataclasses.is_dataclass(found) or is_model(found)):
         return found
     return None
 
@@ -108,11 +109,13 @@ def field_kinds(kind: Kind) -> dict[str, Kind]:
             if field.type is None:
                 raise UnsupportedType("the field has no type annotation", field.name)
             hints[field.name] = _evaluate(field.name, field.type, class_of(kind))  # attr.ib(type=...)
-    return {name: hints[name] for name in sent_fields(kind)}
+    return {field.name: hints[field.name] for field in _fields(kind) if field.init}
 
 
 def sent_fields(kind: Kind) -> list[str]:
     """Return the names of the fields that are serialized."""
+    if is_model(class_of(kind)):
+        return list(class_of(kind).model_fields)
     return [field.name for field in _fields(kind) if field.init]
 
 
@@ -128,13 +131,15 @@ def required(kind: Kind) -> set[str]:
 
 def _fields(kind: Kind) -> tuple[Any, ...]:
     cls = class_of(kind)
+    if is_model(cls):
+        return ()  # Pydantic serializes and checks the fields itself.
     return tuple(attrs.fields(cls)) if attrs.has(cls) else dataclasses.fields(cls)
 
 
 def _hints(kind: Kind) -> dict[str, Kind]:
     """Return the annotations of a class and its bases, with generic arguments substituted."""
     cls = origin_of(kind) or kind
-    if not isinstance(cls, type) or cls in (object, typing.Generic, typing.Protocol):
+    if not isinstance(cls, type) or cls in (object, typing.Generic, typing.Protocol) or is_model(cls):
         return {}
     filling: dict[Any, Kind] = dict(zip(getattr(cls, "__parameters__", ()), arguments_of(kind), strict=False))
     found: dict[str, Kind] = {}
@@ -235,6 +240,8 @@ class TypeChecker:
 
     def _check_class(self, kind: Kind) -> bool:
         cls = class_of(kind)
+        if is_model(cls):
+            return False
         hints = _hints(kind)
         for name, hint in hints.items():
             if hint is dataclasses.InitVar or isinstance(hint, dataclasses.InitVar):
@@ -290,7 +297,8 @@ def _check_arguments(kind: Kind) -> None:
 
 def has_init_logic(cls: Any) -> bool:
     """Return whether constructing `cls` runs user code that may change its fields."""
-    return (
+    # A Pydantic model gets its trial decode in `write_model`.
+    return not is_model(cls) and (
         _has_own_init(cls)
         or hasattr(cls, "__attrs_post_init__")
         or hasattr(cls, "__post_init__")
@@ -341,4 +349,4 @@ def _unsupported_reason(kind: Kind) -> str:
         return f"{name} is a flag enum, which is not supported; use int"
     if getattr(origin_of(kind), "__module__", "") == "collections.abc":
         return f"{name} is abstract; use list, tuple, set, frozenset or dict"
-    return f"{name} is not an attrs class, a dataclass or a supported built-in type"
+    return f"{name} is not an attrs class, a dataclass, a Pydantic model or a supported built-in type"

@@ -279,7 +279,7 @@ def test_wire_names_are_unique() -> None:
 
 @pytest.mark.parametrize("cls", [int, Colour, Request, Messages])
 def test_only_attrs_classes_and_dataclasses_are_messages(cls: type[Any]) -> None:
-    with pytest.raises(ClassUnfit, match="neither an attrs class nor a dataclass"):
+    with pytest.raises(ClassUnfit, match="neither an attrs class, a dataclass nor"):
         Messages().add(cls)
 
 
