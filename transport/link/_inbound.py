@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
+from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE, item
+
 from ..wire import BundleRefused, read_bundle
-from ..wire._bundle import BEAT, CREDIT, LAST, PIECE, item
 from ._flow_control import ReceiveWindow
 from ._heartbeat import RoundTrip
 from ._outbox import Lane

@@ -8,8 +8,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
-from ..wire._bundle import BEGIN, LAST, PIECE, length_of
-from ..wire._frame import stamp
+from transport._framing._bundle import BEGIN, LAST, PIECE, length_of
+from transport._framing._frame import stamp
 
 if TYPE_CHECKING:
     from ..wire import Frame

@@ -7,9 +7,8 @@ never arrives silently changed. The format is specified in docs/reference/wire.m
 
 from __future__ import annotations
 
-from ._atoms import MOST_NAMES, NamesReceived, NamesSent
-from ._bundle import BUNDLE_VERSION, read_bundle
-from ._errors import (
+from transport._framing._bundle import BUNDLE_VERSION, read_bundle
+from transport._framing._errors import (
     BundleRefused,
     ClassNotAdded,
     ClassUnfit,
@@ -23,7 +22,9 @@ from ._errors import (
     Refused,
     WireError,
 )
-from ._frame import LONGEST_META, LONGEST_NAME, Buffer, Frame, Operation, Trace, read_frame
+from transport._framing._frame import LONGEST_META, LONGEST_NAME, Buffer, Frame, Operation, Trace, read_frame
+
+from ._atoms import MOST_NAMES, NamesReceived, NamesSent
 from ._messages import Messages
 
 __all__ = [

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from ._errors import FrameUnfit, NameRefused
-from ._frame import LONGEST_NAME, Frame, Operation
+from transport._framing._errors import FrameUnfit, NameRefused
+from transport._framing._frame import LONGEST_NAME, Frame, Operation
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -15,7 +15,7 @@ from ._union_tags import TagRemover, UntaggedResolver
 from ._value_check import ValueChecker, check_unchanged
 
 if TYPE_CHECKING:
-    from ._frame import Buffer
+    from transport._framing._frame import Buffer
 
 Write: TypeAlias = Callable[[Any], tuple[bytes, bytes]]
 Read: TypeAlias = "Callable[[bytes, Buffer], Any]"

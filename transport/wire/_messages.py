@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, final
 
 import msgspec
 
+from transport._framing._errors import ClassNotAdded, ClassUnfit, ClassUnknown, MessageRefused, MessageUnfit
+from transport._framing._frame import LONGEST_NAME
+
 from ._atoms import HEAD, head_of
 from ._codec import TypeCodec, build_codec, pack
-from ._errors import ClassNotAdded, ClassUnfit, ClassUnknown, MessageRefused, MessageUnfit
-from ._frame import LONGEST_NAME
 from ._hooks import explain
 from ._type_check import UnsupportedType, class_of
 from ._union_tags import UntaggedResolver
@@ -18,8 +19,9 @@ from ._union_tags import UntaggedResolver
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from transport._framing._frame import Buffer
+
     from ._atoms import NamesReceived, NamesSent
-    from ._frame import Buffer
 
 M = TypeVar("M")
 

@@ -19,6 +19,7 @@ from wsproto.events import AcceptConnection, BytesMessage, CloseConnection, Ping
 
 from actors.testing import eventually
 from tests.transport.link._link_pair import End, Raw, against, identity, linked
+from transport._framing._bundle import PIECE, item
 from transport.link import (
     Acceptor,
     ConnectFailed,
@@ -37,7 +38,6 @@ from transport.link import (
 )
 from transport.link._address import connect
 from transport.link._websocket import MAX_MESSAGE_BYTES, PATH, REPLACED, SUBPROTOCOL
-from transport.wire._bundle import PIECE, item
 
 CLOSE = LinkSettings().close
 

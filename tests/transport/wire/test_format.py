@@ -7,6 +7,7 @@ import math
 import attrs
 
 from tools.conformance import ROOT
+from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE
 from transport.wire import (
     BUNDLE_VERSION,
     Frame,
@@ -17,7 +18,6 @@ from transport.wire import (
     read_bundle,
     read_frame,
 )
-from transport.wire._bundle import BEAT, CREDIT, LAST, PIECE
 
 FORMAT = ROOT / "tests" / "formats" / "wire-1"
 
