@@ -142,6 +142,8 @@ def _section_of(package: str, value: object) -> str:
         return "errors"
     home = getattr(value, "__module__", "") if inspect.isclass(value) or inspect.isroutine(value) else ""
     if not home.startswith(f"{package}."):
+        package = package.partition(".")[0]  # it may come from a folder that several components share
+    if not home.startswith(f"{package}."):
         return "types_and_constants"
     return home.removeprefix(f"{package}.").lstrip("_").partition(".")[0]
 

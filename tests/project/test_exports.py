@@ -81,7 +81,7 @@ def test_exported_name_is_documented(package: str, name: str) -> None:
 @cache
 def documented_assignments(package: str) -> frozenset[str]:
     """Return the module-level names in a package that have an attribute docstring."""
-    origin = inspect.getsourcefile(importlib.import_module(package))
+    origin = inspect.getsourcefile(importlib.import_module(package.partition(".")[0]))
     assert origin is not None
     found: set[str] = set()
     for path in Path(origin).parent.rglob("*.py"):
