@@ -49,7 +49,7 @@ class WorkerRun:
             scope.cancel()
 
 
-class Worker(ABC, Generic[J]):
+class QueueWorkerBase(ABC, Generic[J]):
     """The body of a function actor that runs a handler for each job of a queue.
 
     An instance holds only settings, so a supervisor can restart it and several actors can share it.

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from lifecycle import StopMode
 
     from ._cell import Cell
-    from ._deadlock import Wait
+    from ._deadlock import TrackedWait
     from ._message import Exit
     from ._ref import Ref
     from ._timers import Timer
@@ -102,7 +102,7 @@ class CellExtras:
         self.exit_callbacks: list[Callable[[Cell], None]] = []
         """Called once at termination, before watchers are notified."""
         self.needs: tuple[Cell, ...] = ()
-        self.waits: dict[Wait, None] = {}
+        self.waits: dict[TrackedWait, None] = {}
         """The waits other than asks that block this actor, for deadlock detection."""
         self.restart_at: float = -inf
         """The end of the latest restart backoff, on Trio's clock."""

@@ -26,7 +26,7 @@ Edge: TypeAlias = "tuple[Cell, ...]"
 
 
 @final
-class Wait:
+class TrackedWait:
     """Context manager that adds a wait of the running actor to the graph. Entering it raises `AskCycle` on deadlock.
 
     `edges` is called at every check, because a wait may be over before its task has resumed. Does nothing outside an

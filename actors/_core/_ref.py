@@ -11,7 +11,7 @@ from actors._errors import ActorStopped, AskCycle, WouldDeadlock, WrongThread
 from actors._mailbox._queue import INLINE
 
 from ._current import current_cell
-from ._deadlock import Wait, stop_edges
+from ._deadlock import TrackedWait, stop_edges
 from ._reply import Ask
 
 if TYPE_CHECKING:
@@ -221,7 +221,7 @@ class Ref(Generic[M_contra]):
     async def _wait_ended(self, operation: str) -> Exit:
         cell = self.box_.cell
         try:
-            with Wait(lambda: stop_edges(cell)):
+            with TrackedWait(lambda: stop_edges(cell)):
                 return await cell.wait_ended()
         except AskCycle as cycle:
             raise WouldDeadlock(self.path, operation) from cycle

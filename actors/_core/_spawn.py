@@ -14,7 +14,7 @@ from ._body import body_of, mailbox_of
 from ._cell import Cell
 from ._cell_extras import declare_needs
 from ._current import CURRENT
-from ._deadlock import Wait
+from ._deadlock import TrackedWait
 from ._runner import begin, run
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ async def await_ready(cell: Cell) -> None:
         if CURRENT.get() is None:  # only an actor can be part of a deadlock
             await cell.wait_ready()
         else:
-            with Wait(lambda: [] if cell.is_ready else [(cell,)]):
+            with TrackedWait(lambda: [] if cell.is_ready else [(cell,)]):
                 await cell.wait_ready()
     except BaseException:
         if cell.exit is None:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias, final
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from actors._core._deadlock import Wait
+from actors._core._deadlock import TrackedWait
 from actors._errors import ActorStopped, MailboxFull, MessageDropped, WrongThread
 
 from ._settings import CoalescePolicy, DropStalePolicy
@@ -349,7 +349,7 @@ class MessageQueue:
             is_over = parked is not None and parked.task is None
             return [(self.cell,)] if not is_over and self._needs_receiver(item) else []
 
-        with Wait(edges):
+        with TrackedWait(edges):
             parked = self.add_blocked_send(item)
             if self.waiting and self.waiting[-1] is parked:
                 parked.task = current_task()

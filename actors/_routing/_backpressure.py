@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, final
 
 import trio
 
-from actors._core._deadlock import Wait
+from actors._core._deadlock import TrackedWait
 from actors._errors import AskCycle
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ class GroupBackpressure:
     async def wait_for_member(self) -> Ref[Any] | None:
         """Wait for a member to send to. Return None if the group is empty or the wait would deadlock."""
         try:
-            with Wait(self._edges):
+            with TrackedWait(self._edges):
                 async with self._lock:
                     return await self._watch_members()
         except AskCycle:

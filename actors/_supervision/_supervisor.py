@@ -16,7 +16,7 @@ import trio
 
 from actors._core._actor import Actor
 from actors._core._body import mailbox_of
-from actors._core._deadlock import Wait
+from actors._core._deadlock import TrackedWait
 from actors._core._handlers import handles
 from actors._core._spawn import await_ready, start_cell
 from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered
@@ -408,7 +408,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
 
 async def _wait_restarted(cell: Cell) -> bool:
-    with Wait(lambda: [(cell,)] if cell.state == "starting" and cell.is_starting else []):
+    with TrackedWait(lambda: [(cell,)] if cell.state == "starting" and cell.is_starting else []):
         return await cell.wait_restarted()
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, Unpack, final
 
 import trio
 
-from actors._queue_worker import DEFAULT_BACKOFF, Worker
+from actors._queue_worker import DEFAULT_BACKOFF, QueueWorkerBase
 from actors._supervision._backoff import Backoff
 from leases import LeasesError
 from lifecycle._util._background import running
@@ -28,7 +28,7 @@ _ACK_WITHIN: Final = 1800.0
 
 
 @final
-class ChannelWorker(Worker[Message]):
+class ChannelWorker(QueueWorkerBase[Message]):
     """An actor body that calls `await handler(message)` for each message of a channel.
 
     Run it with `system.supervise(one_for_one(), Child(worker))`. Up to `concurrency` handlers run at a time.

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable, Mapping
-from math import isfinite
 from typing import Literal, TypeAlias
 
 import attrs
 
 from actors._errors import InvalidSetting
+from lifecycle._util._validation import is_finite
 from transport.link import Address, LinkSettings, address_of
 
 Grant: TypeAlias = Literal["stop", "spawn"]
@@ -94,5 +94,5 @@ class NodeSettings:
     """Whether to import any actor type that a peer asks to spawn. Intended for dedicated child processes."""
 
     def __attrs_post_init__(self) -> None:
-        if not (isfinite(self.patience) and self.patience >= 0):
+        if not (is_finite(self.patience) and self.patience >= 0):
             raise InvalidSetting(f"patience must be a finite number of seconds, at least 0 (got {self.patience!r})")

@@ -231,7 +231,7 @@ class ImportStopped(TubesError):
 
 
 @attrs.define(eq=False)
-class IdsExhausted(TubesError):
+class JobIdsExhausted(TubesError):
     """A job ID was requested beyond `last`, the highest one that is durably reserved."""
 
     last: int

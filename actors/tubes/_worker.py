@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
-from actors._queue_worker import DEFAULT_BACKOFF, Worker
+from actors._queue_worker import DEFAULT_BACKOFF, QueueWorkerBase
 from actors._supervision._backoff import Backoff
 from lifecycle._util._address import split_host_port
 from lifecycle._util._validation import is_integer
@@ -49,7 +49,7 @@ class _Outage:
 
 
 @final
-class TubeWorker(Worker[TubeJob]):
+class TubeWorker(QueueWorkerBase[TubeJob]):
     """An actor body that calls `await handler(job)` for each job of a tube: `Child(TubeWorker(...))`.
 
     The job is touched while the handler runs, and deleted when it returns. If it raises, the error is logged and the

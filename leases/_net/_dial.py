@@ -23,7 +23,7 @@ class _KeyIsEncrypted(Exception):
 
 
 @attrs.define
-class Dialer:
+class StoreDialer:
     """A connection factory with a timeout of `limit` seconds, including the TLS handshake.
 
     The server's certificate chain and host name are always verified. TLS files are loaded on first use and after a

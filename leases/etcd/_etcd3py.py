@@ -11,7 +11,7 @@ import attrs
 import trio
 
 from .._errors import Etcd3PyMissing
-from .._net._dial import Dialer
+from .._net._dial import StoreDialer
 from .._net._endpoint import TlsFiles
 from .._net._errors import NotSent
 from ._gateway import Gateway
@@ -61,7 +61,7 @@ class Etcd3Py(Gateway):
         super().__init__(
             connections=sum(threads.values()), streams=streams, idle=idle, max_response_size=max_response_size
         )
-        self._dialer: Dialer = Dialer(tls or TlsFiles(), connect)
+        self._dialer: StoreDialer = StoreDialer(tls or TlsFiles(), connect)
         self._threads: dict[CallKind, trio.CapacityLimiter] = {
             kind: trio.CapacityLimiter(limit) for kind, limit in threads.items()
         }

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
-from .._net._dial import Dialer
+from .._net._dial import StoreDialer
 from .._net._endpoint import TlsFiles
 from .._net._errors import NotSent
 from ._http import MAX_RESPONSE_SIZE, H11Connection
@@ -66,7 +66,7 @@ class Gateway:
         max_response_size: int = MAX_RESPONSE_SIZE,
         dial: Callable[[Endpoint], Awaitable[trio.abc.Stream]] | None = None,
     ) -> None:
-        self._dial: Callable[[Endpoint], Awaitable[trio.abc.Stream]] = dial or Dialer(tls or TlsFiles(), connect)
+        self._dial: Callable[[Endpoint], Awaitable[trio.abc.Stream]] = dial or StoreDialer(tls or TlsFiles(), connect)
         self._connections: int = connections
         self._streams: trio.Semaphore = trio.Semaphore(streams)
         self._idle: float = idle

@@ -71,7 +71,7 @@ _MAX_HISTORY = 1000
 
 
 @attrs.frozen
-class Fault:
+class StoreFault:
     """A fault with its delay in seconds and, for *error*, an optional exception to raise."""
 
     kind: FaultKind
@@ -104,7 +104,7 @@ class MemoryFaults:
 
     def __init__(self, seed: int = 0) -> None:
         self.seed: int = seed
-        self._scripted: dict[Operation, deque[Fault]] = {}
+        self._scripted: dict[Operation, deque[StoreFault]] = {}
         self._rates: dict[tuple[Operation, FaultKind], _Rate] = {}
         self._randoms: dict[str, Random] = {}
         self._injected: deque[InjectedFault] = deque(maxlen=_MAX_HISTORY)
@@ -130,7 +130,7 @@ class MemoryFaults:
             raise ArgumentRefused("fault", f"`error` is only valid for the fault kind 'error' (got {kind!r})")
         self._flush()
         planted = self._scripted.setdefault(operation, deque())
-        planted.extend([Fault(kind, delay, error)] * times)
+        planted.extend([StoreFault(kind, delay, error)] * times)
 
     def rate(
         self,
@@ -168,7 +168,7 @@ class MemoryFaults:
         """Whether no faults are configured."""
         return not self._scripted and not self._rates
 
-    def draw(self, operation: Operation) -> Fault | None:
+    def draw(self, operation: Operation) -> StoreFault | None:
         """Return the fault for a call that is starting, if any."""
         random = self._randoms.get(operation) or self._sequence(operation)
         chance, span = random.random(), random.random()  # Always draw both, so that rates do not shift the sequence.
@@ -192,12 +192,12 @@ class MemoryFaults:
         answered = tuple(lease_id for lease_id in ids if random.random() < 0.5)
         return answered if len(answered) < len(ids) else answered[1:]
 
-    def _by_rate(self, operation: Operation, chance: float, span: float) -> Fault | None:
+    def _by_rate(self, operation: Operation, chance: float, span: float) -> StoreFault | None:
         for (name, kind), rate in self._rates.items():
             if (name == operation or (name == "any" and operation != "receive")) and kind in _KINDS[operation]:
                 if chance < rate.probability:
                     least, most = rate.delay
-                    return Fault(kind, least + span * (most - least))
+                    return StoreFault(kind, least + span * (most - least))
                 chance -= rate.probability
         return None
 

@@ -15,7 +15,7 @@ from ._server import capture_result
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from ._faults import Fault, MemoryFaults, Operation
+    from ._faults import MemoryFaults, Operation, StoreFault
     from ._server import MemoryServer
     from ._watch import MemoryWatch
 
@@ -52,7 +52,7 @@ class SimulatedNetwork:
         await trio.lowlevel.checkpoint()
         return await self.finish(call, fault)
 
-    def begin(self, operation: Operation) -> Fault | None:
+    def begin(self, operation: Operation) -> StoreFault | None:
         """Choose a request's fault before its checkpoint. Raises StoreClosed."""
         if self.closed:
             raise StoreClosed(self.label)
@@ -70,7 +70,7 @@ class SimulatedNetwork:
         self.server.now()
         return self.server.running
 
-    async def finish(self, call: SimulatedRequest[_Result], fault: Fault | None) -> _Result:
+    async def finish(self, call: SimulatedRequest[_Result], fault: StoreFault | None) -> _Result:
         """Complete a request after its checkpoint."""
         if fault is None:
             return call.effect(await self._arrive(call))
@@ -144,7 +144,7 @@ class SimulatedNetwork:
             raise self._unavailable(call, "the store is down")
         return now
 
-    async def _inject_request_fault(self, call: SimulatedRequest[_Result], fault: Fault) -> _Result:
+    async def _inject_request_fault(self, call: SimulatedRequest[_Result], fault: StoreFault) -> _Result:
         match fault.kind:
             case "slow":
                 await trio.sleep(fault.delay)
@@ -165,7 +165,7 @@ class SimulatedNetwork:
                 return result
         return call.effect(await self._arrive(call))
 
-    async def _inject_reply_fault(self, call: SimulatedRequest[_Result], fault: Fault) -> _Result:
+    async def _inject_reply_fault(self, call: SimulatedRequest[_Result], fault: StoreFault) -> _Result:
         now = await self._arrive(call)
         match fault.kind:
             case "slow_reply":

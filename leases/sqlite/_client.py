@@ -10,10 +10,10 @@ import trio
 from leases._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
 
 from ._requests import RequestQueue
-from ._worker import Worker
+from ._worker import SqliteWorker
 
 if TYPE_CHECKING:
-    from ._requests import Request
+    from ._requests import SqliteRequest
     from ._url import SqliteUrl
 
 T = TypeVar("T")
@@ -29,23 +29,23 @@ class WorkerClient:
         self._uid = uid
         self._timeout = url.timeout
         self._queue = RequestQueue()
-        self._worker = Worker(url.path, uid, self._queue)
+        self._worker = SqliteWorker(url.path, uid, self._queue)
         self._stopped = trio.Event()
         # A daemon, so that a hung disk cannot block interpreter exit.
         self._thread = threading.Thread(target=self._run, name="tenure-sqlite", daemon=True)
         self._thread.start()
 
-    def submit(self, request: Request[Any]) -> None:
+    def submit(self, request: SqliteRequest[Any]) -> None:
         """Queue a request without waiting for it. Raises StoreClosed."""
         if not self._queue.submit(request):
             raise StoreClosed(self._uid)
 
-    def cancel(self, request: Request[Any]) -> bool:
+    def cancel(self, request: SqliteRequest[Any]) -> bool:
         """Cancel a request. Return whether it is certain to have no effect."""
         request.cancelled = True
         return self._queue.withdraw(request) or request.kind != "write"
 
-    async def call(self, request: Request[T]) -> T:
+    async def call(self, request: SqliteRequest[T]) -> T:
         """Run a request. The timeout restarts while earlier requests complete, so local queueing does not count."""
         await trio.lowlevel.checkpoint_if_cancelled()
         self.submit(request)

@@ -13,7 +13,7 @@ from leases._store._payload_validation import check_names, check_values, freeze_
 from leases._store._validation import check_lease_id, check_prefix
 from leases.payload import PayloadUsage
 
-from ._requests import GROUP_BYTES, Request
+from ._requests import GROUP_BYTES, SqliteRequest
 from ._schema import prefix_range
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ class SqlitePayloads:
             rows = ((name, tx.connection.execute(query, key).fetchone()) for name, key in keys.items())
             return {name: self._decode(name, row[0]) for name, row in rows if row is not None}
 
-        return await self._call(Request("read", "get", read))
+        return await self._call(SqliteRequest("read", "get", read))
 
     async def delete(self, lease_id: int, names: Collection[str]) -> int:
         """Delete values and return how many existed."""
@@ -74,7 +74,7 @@ class SqlitePayloads:
             statement = "DELETE FROM payloads WHERE lease = ? AND name = ?"
             return tx.connection.executemany(statement, keys.values()).rowcount
 
-        return await self._call(Request("write", "delete", write))
+        return await self._call(SqliteRequest("write", "delete", write))
 
     async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
         """Return the number and total bytes of the values whose names have a prefix."""
@@ -119,7 +119,7 @@ class SqlitePayloads:
         check_names(names, self.limits)
         return {name: (lease_id, name.encode()) for name in names}
 
-    async def _call(self, request: Request[T]) -> T:
+    async def _call(self, request: SqliteRequest[T]) -> T:
         self._check_open()
         try:
             return await self._client().call(request)
@@ -132,14 +132,16 @@ class SqlitePayloads:
             rows = ((lease_id, name.encode(), size, encode_frame(parts)) for name, parts, size in values)
             tx.connection.executemany("REPLACE INTO payloads VALUES (?, ?, ?, ?)", rows)
 
-        await self._call(Request("write", "put", write, total))
+        await self._call(SqliteRequest("write", "put", write, total))
 
     async def _scan(self, operation: str, columns: str, lease_id: int, prefix: str) -> list[Any]:
         check_lease_id(lease_id)
         check_prefix(prefix, self.limits)
         query = f"SELECT {columns} FROM payloads WHERE lease = ? AND name >= ? AND name < ?"
         arguments = (lease_id, *prefix_range(prefix))
-        return await self._call(Request("read", operation, lambda tx: list(tx.connection.execute(query, arguments))))
+        return await self._call(
+            SqliteRequest("read", operation, lambda tx: list(tx.connection.execute(query, arguments)))
+        )
 
     def _decode(self, name: str, value: bytes) -> Parts:
         try:

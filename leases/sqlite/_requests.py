@@ -30,7 +30,7 @@ class WatchPosition:
 
 
 @attrs.define(eq=False)
-class Request(Generic[T]):
+class SqliteRequest(Generic[T]):
     """One call. `size` is the bytes that it writes. A watch request stays queued until `run` returns a result."""
 
     kind: Kind
@@ -57,12 +57,12 @@ class RequestQueue:
     def __init__(self) -> None:
         self.closed: bool = False
         self.completed: dict[Kind, int] = {"read": 0, "write": 0, "watch": 0}
-        self._queued: dict[Kind, dict[Request[Any], None]] = {"read": {}, "write": {}, "watch": {}}
+        self._queued: dict[Kind, dict[SqliteRequest[Any], None]] = {"read": {}, "write": {}, "watch": {}}
         self._lock = threading.Lock()
         self._wakeup = threading.Lock()  # Released to wake the worker; much cheaper to poll than an Event.
         self._token = trio.lowlevel.current_trio_token()
 
-    def submit(self, request: Request[Any]) -> bool:
+    def submit(self, request: SqliteRequest[Any]) -> bool:
         """Add a request. Return False if the queue is closed."""
         with self._lock:
             if self.closed:
@@ -71,12 +71,12 @@ class RequestQueue:
             self._wake()
         return True
 
-    def withdraw(self, request: Request[Any]) -> bool:
+    def withdraw(self, request: SqliteRequest[Any]) -> bool:
         """Remove a request. Return False if it was already taken."""
         with self._lock:
             return self._queued[request.kind].pop(request, True) is None
 
-    def close(self) -> list[Request[Any]]:
+    def close(self) -> list[SqliteRequest[Any]]:
         """Refuse new requests. Remove and return the queued ones."""
         with self._lock:
             self.closed = True
@@ -90,14 +90,14 @@ class RequestQueue:
         """Return whether a request of this kind is queued."""
         return bool(self._queued[kind])
 
-    def peek(self, kind: Kind) -> list[Request[Any]]:
+    def peek(self, kind: Kind) -> list[SqliteRequest[Any]]:
         """Return the queued requests without removing them."""
         with self._lock:
             return list(self._queued[kind])
 
-    def take(self, kind: Kind) -> list[Request[Any]]:
+    def take(self, kind: Kind) -> list[SqliteRequest[Any]]:
         """Remove and return the oldest requests, as many as fit in one transaction."""
-        group: list[Request[Any]] = []
+        group: list[SqliteRequest[Any]] = []
         size = 0
         with self._lock:
             for request in self._queued[kind]:
@@ -109,7 +109,7 @@ class RequestQueue:
                 del self._queued[kind][request]
         return group
 
-    def retry_alone(self, writes: list[Request[Any]]) -> list[Request[Any]]:
+    def retry_alone(self, writes: list[SqliteRequest[Any]]) -> list[SqliteRequest[Any]]:
         """Requeue rolled-back writes at the front, each for its own transaction. Return them instead if closed."""
         with self._lock:
             if self.closed:
@@ -127,7 +127,7 @@ class RequestQueue:
         if self._wakeup.locked():
             self._wakeup.release()
 
-    def complete(self, requests: Sequence[Request[Any]]) -> None:
+    def complete(self, requests: Sequence[SqliteRequest[Any]]) -> None:
         """Wake the callers of finished requests."""
         for request in requests:
             self.completed[request.kind] += 1

@@ -26,7 +26,7 @@ from leases._store._values import StoreLimits, StoreStatus
 
 from ._client import WorkerClient
 from ._payloads import SqlitePayloads
-from ._requests import Request
+from ._requests import SqliteRequest
 from ._url import SqliteUrl
 from ._watch import SqliteWatch
 
@@ -201,4 +201,4 @@ class SqliteStore(StoreBase):
         return self._client
 
     async def _call(self, kind: Kind, operation: str, run: Callable[[Transaction], T], size: int = 0) -> T:
-        return await self._connected().call(Request(kind, operation, run, size))
+        return await self._connected().call(SqliteRequest(kind, operation, run, size))

@@ -9,7 +9,7 @@ import trio
 from leases._errors import RevisionNotReached, StoreUnavailable, WatchLost
 from leases._store._values import Batch
 
-from ._requests import Request, WatchPosition
+from ._requests import SqliteRequest, WatchPosition
 
 if TYPE_CHECKING:
     from ._client import WorkerClient
@@ -23,7 +23,7 @@ class SqliteWatch:
         self._client = client
         self._uid = uid
         self._position = WatchPosition(prefix, after)
-        self._request: Request[Batch | None] | None = None  # Outlives a cancelled receive(), so no batch is lost.
+        self._request: SqliteRequest[Batch | None] | None = None  # Outlives a cancelled receive(), so no batch is lost.
         self._receiving = False
         self._closed = False
 
@@ -53,7 +53,7 @@ class SqliteWatch:
     async def _next_batch(self) -> Batch | None:
         request = self._request
         if request is None:
-            request = Request("watch", "watch", self._read, position=self._position)
+            request = SqliteRequest("watch", "watch", self._read, position=self._position)
             self._client.submit(request)
             self._request = request
         await request.done.wait()

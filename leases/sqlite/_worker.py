@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from ._requests import Request, RequestQueue
+    from ._requests import RequestQueue, SqliteRequest
     from ._transaction import Transaction
 
 # All in seconds. Polling slows down in proportion to how long nothing has changed.
@@ -35,7 +35,7 @@ _STREAK_PAUSE: Final = 0.002
 _MANY_WATCHES: Final = 8
 
 
-class Worker:
+class SqliteWorker:
     """Serves a request queue until it closes. It never blocks on the write lock, so reads continue meanwhile."""
 
     def __init__(self, path: Path, uid: str, queue: RequestQueue) -> None:
@@ -103,7 +103,7 @@ class Worker:
         """Commit one group of writes with one fsync. Return whether a lock prevented it."""
         if not self._queue.has("write"):
             return False
-        group: list[Request[Any]] = []
+        group: list[SqliteRequest[Any]] = []
         committing = False
         try:
             database = self._open()
@@ -157,8 +157,8 @@ class Worker:
             self._fail([request for request in (*reads, *watches) if self._queue.withdraw(request)], error)
         return False
 
-    def _read(self, requests: Sequence[Request[Any]], transaction: Transaction) -> None:
-        finished: list[Request[Any]] = []
+    def _read(self, requests: Sequence[SqliteRequest[Any]], transaction: Transaction) -> None:
+        finished: list[SqliteRequest[Any]] = []
         try:
             for request in requests:
                 _run(request, transaction)
@@ -181,7 +181,7 @@ class Worker:
             if not is_locked(error):  # Every write runs the same cleanup and reports the error to its caller.
                 self._expire_at = time.monotonic() + _EXPIRY_RETRY
 
-    def _fail(self, requests: Sequence[Request[Any]], error: Exception, *, committing: bool = False) -> None:
+    def _fail(self, requests: Sequence[SqliteRequest[Any]], error: Exception, *, committing: bool = False) -> None:
         if is_corrupt(error):
             self._corruption = error
         for request in requests:
@@ -189,14 +189,14 @@ class Worker:
         self._queue.complete(requests)
 
 
-def _run(request: Request[Any], transaction: Transaction) -> None:
+def _run(request: SqliteRequest[Any], transaction: Transaction) -> None:
     try:
         request.result = request.run(transaction)
     except LeasesError as error:
         request.error = error
 
 
-def _skip_unaffected(watches: list[Request[Any]], transaction: Transaction) -> list[Request[Any]]:
+def _skip_unaffected(watches: list[SqliteRequest[Any]], transaction: Transaction) -> list[SqliteRequest[Any]]:
     """Advance the watches whose prefix has no changes, using one query for all, and return the others."""
     if len(watches) < _MANY_WATCHES:
         return watches
@@ -204,7 +204,7 @@ def _skip_unaffected(watches: list[Request[Any]], transaction: Transaction) -> l
     keys = transaction.keys.changed_keys(min(position.after for position in positions.values()))
     if keys is None:
         return watches
-    affected: list[Request[Any]] = []
+    affected: list[SqliteRequest[Any]] = []
     for watch, position in positions.items():
         index = bisect_left(keys, position.prefix)
         if index < len(keys) and keys[index].startswith(position.prefix):

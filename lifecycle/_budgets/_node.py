@@ -95,7 +95,7 @@ class BudgetNode:
             return "count"
         if nbytes > (self.bytes_limit if control else self.data_bytes_limit):
             return "bytes"
-        if self.rate is not None and self.rate.never(count, control):
+        if self.rate is not None and self.rate.never_admits(count, control):
             return "rate"
         return None
 
@@ -192,5 +192,5 @@ def rejection_error(
     node, why = found
     if why == "closed":
         return BudgetClosed(asked.path, node.path)
-    never = node.never_admits(count, nbytes, control)
-    return BudgetExhausted(asked.path, node.path, never or why, never is not None, policy)
+    permanent = node.never_admits(count, nbytes, control)
+    return BudgetExhausted(asked.path, node.path, permanent or why, permanent is not None, policy)

@@ -72,7 +72,7 @@ class RateLimiter:
         if self.data is not None:
             self.data.tokens = min(float(self.data.burst), self.data.tokens + count)
 
-    def never(self, count: int, control: bool) -> bool:
+    def never_admits(self, count: int, control: bool) -> bool:
         """Return whether `count` exceeds the burst size."""
         return count > self.all.burst or (not control and self.data is not None and count > self.data.burst)
 

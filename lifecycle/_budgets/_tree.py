@@ -72,19 +72,19 @@ class BudgetTree:
 
     def _serve(self) -> None:
         front: BudgetWaiter | None = None
-        lines: list[tuple[BudgetNode, bool]] = []
-        for place in self._due:
-            line = place[0].waiters(place[1])
-            if line and place not in lines:
-                lines.append(place)
-                first = line[0]
+        wait_queues: list[tuple[BudgetNode, bool]] = []
+        for key in self._due:
+            queue = key[0].waiters(key[1])
+            if queue and key not in wait_queues:
+                wait_queues.append(key)
+                first = queue[0]
                 if front is None or (not first.control, first.ticket) < (not front.control, front.ticket):
                     front = first
-        self._due = lines
+        self._due = wait_queues
         if front is not None and not self._attempt(front):
-            assert front.line is not None
-            if (front.line, front.control) in lines:
-                lines.remove((front.line, front.control))
+            assert front.blocked_on is not None
+            if (front.blocked_on, front.control) in wait_queues:
+                wait_queues.remove((front.blocked_on, front.control))
 
     # -- waiting
 
@@ -105,23 +105,23 @@ class BudgetTree:
         error = expired(waiter)
         if error is not None:
             self.fail(waiter, error)
-        elif waiter.line is not None:
-            self.settle((waiter.line,))
+        elif waiter.blocked_on is not None:
+            self.settle((waiter.blocked_on,))
 
     def withdraw(self, waiter: BudgetWaiter) -> None:
         """Remove a waiter, which may unblock those behind it."""
         if not waiter.done:
-            line = self._leave(waiter)
-            if line is not None:
-                self.settle((line,))
+            blocked_on = self._leave(waiter)
+            if blocked_on is not None:
+                self.settle((blocked_on,))
             self.update_busy()
 
     def fail(self, waiter: BudgetWaiter, error: BudgetRefusal) -> None:
         """Remove a waiter and deliver `error` to it."""
-        line = self._leave(waiter)
+        blocked_on = self._leave(waiter)
         waiter.failed(error)
-        if line is not None:
-            self.settle((line,))
+        if blocked_on is not None:
+            self.settle((blocked_on,))
         self.update_busy()
 
     def close(self, node: BudgetNode) -> None:
@@ -172,15 +172,15 @@ class BudgetTree:
         return True
 
     def _enqueue(self, waiter: BudgetWaiter, node: BudgetNode, seconds: float | None) -> bool:
-        moved = waiter.line is not node
+        moved = waiter.blocked_on is not node
         if moved:
             self._dequeue(waiter)
-            line = node.waiters(waiter.control)
-            place = len(line)
-            while place and line[place - 1].ticket > waiter.ticket:
-                place -= 1
-            line.insert(place, waiter)
-            waiter.line = node
+            queue = node.waiters(waiter.control)
+            position = len(queue)
+            while position and queue[position - 1].ticket > waiter.ticket:
+                position -= 1
+            queue.insert(position, waiter)
+            waiter.blocked_on = node
         waiter.blocked_until(float("inf") if seconds is None else seconds)
         return moved
 
@@ -190,10 +190,10 @@ class BudgetTree:
         return self._dequeue(waiter)
 
     def _dequeue(self, waiter: BudgetWaiter) -> BudgetNode | None:
-        line, waiter.line = waiter.line, None
-        if line is not None:
-            line.waiters(waiter.control).remove(waiter)
-        return line
+        blocked_on, waiter.blocked_on = waiter.blocked_on, None
+        if blocked_on is not None:
+            blocked_on.waiters(waiter.control).remove(waiter)
+        return blocked_on
 
     # -- leaked permits
 
@@ -217,7 +217,7 @@ class BudgetTree:
 
 def _has_earlier_waiter(node: BudgetNode, waiter: BudgetWaiter) -> bool:
     """Return whether another waiter at `node` must be served first."""
-    line = node.waiters(waiter.control)
-    if line and line[0].ticket < waiter.ticket:
+    queue = node.waiters(waiter.control)
+    if queue and queue[0].ticket < waiter.ticket:
         return True
     return not waiter.control and bool(node.control_waiters)

@@ -27,7 +27,18 @@ if TYPE_CHECKING:
 class BudgetWaiter:
     """A pending reservation. `granted`, `failed` and `blocked_until` are called synchronously and must not raise."""
 
-    __slots__ = ("bytes", "chain", "control", "count", "deadline", "done", "fails_on_rate", "line", "paused", "ticket")
+    __slots__ = (
+        "blocked_on",
+        "bytes",
+        "chain",
+        "control",
+        "count",
+        "deadline",
+        "done",
+        "fails_on_rate",
+        "paused",
+        "ticket",
+    )
 
     def __init__(self, chain: Chain, count: int, nbytes: int, control: bool, deadline: float = inf) -> None:
         self.chain: Chain = chain
@@ -37,7 +48,7 @@ class BudgetWaiter:
         self.deadline: float = deadline
         self.fails_on_rate: bool = False
         self.ticket: int = -1
-        self.line: BudgetNode | None = None
+        self.blocked_on: BudgetNode | None = None
         """The node whose queue holds this waiter."""
         self.paused: bool = False
         """Whether the waiter keeps its position but cannot accept a grant now."""

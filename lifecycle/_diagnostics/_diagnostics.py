@@ -63,11 +63,11 @@ class DiagnosticsOptions:
     """Maximum metadata resources to list."""
 
     def __attrs_post_init__(self) -> None:
-        mistakes = tuple(self._mistakes())
+        mistakes = tuple(self._validation_errors())
         if mistakes:
             raise DiagnosticsInvalid(mistakes)
 
-    def _mistakes(self) -> Iterator[str]:
+    def _validation_errors(self) -> Iterator[str]:
         # Check types too, because options often come from a request.
         values: dict[str, object] = {field.name: getattr(self, field.name) for field in attrs.fields(type(self))}
         for name, value in values.items():

@@ -35,11 +35,11 @@ class LaneRule:
 class LaneTicket:
     """The admission state of one call in lane number `lane`. Valid for one `offer`."""
 
-    __slots__ = ("arrival", "lane", "place", "since")
+    __slots__ = ("arrival", "lane", "since", "ticket_state")
 
     def __init__(self, lane: int) -> None:
         self.lane: int = lane
-        self.place: TicketState = "outside"
+        self.ticket_state: TicketState = "outside"
         self.arrival: int = 0
         self.since: float = 0.0
 
@@ -79,12 +79,12 @@ class LaneUsage:
 class LaneAdmission:
     """The slot allocator. After each method call, every slot is either held or unusable by any waiter."""
 
-    __slots__ = ("_arrivals", "capacity", "running", "shares")
+    __slots__ = ("_arrivals", "capacity", "running", "usages")
 
     def __init__(self, capacity: int, rules: Sequence[LaneRule]) -> None:
         self.capacity: int = capacity
         self.running: int = 0
-        self.shares: tuple[LaneUsage, ...] = tuple(LaneUsage(rule) for rule in rules)
+        self.usages: tuple[LaneUsage, ...] = tuple(LaneUsage(rule) for rule in rules)
         self._arrivals = 0
 
     def offer(self, ticket: LaneTicket, now: float, *, overflow: bool = False) -> TicketState:
@@ -93,61 +93,61 @@ class LaneAdmission:
         With `overflow`, the ticket instead waits for queue space ahead of later arrivals. The caller must bound such
         tickets.
         """
-        share = self.shares[ticket.lane]
+        usage = self.usages[ticket.lane]
         ticket.since = now
         self._arrivals += 1
         ticket.arrival = self._arrivals
-        if share.running < share.limit and self.running < self.capacity and not share.queue:
+        if usage.running < usage.limit and self.running < self.capacity and not usage.queue:
             self.running += 1
-            share.running += 1
-            ticket.place = "holding"
-        elif len(share.queue) < share.depth:
-            share.queue[ticket] = None
-            ticket.place = "queued"
+            usage.running += 1
+            ticket.ticket_state = "holding"
+        elif len(usage.queue) < usage.depth:
+            usage.queue[ticket] = None
+            ticket.ticket_state = "queued"
         elif overflow:
-            share.overflow[ticket] = None
-            ticket.place = "overflow"
-        return ticket.place
+            usage.overflow[ticket] = None
+            ticket.ticket_state = "overflow"
+        return ticket.ticket_state
 
     def leave(self, ticket: LaneTicket) -> LaneTicket | None:
         """Remove a ticket in any state. Return the ticket that received its slot, if any."""
-        share = self.shares[ticket.lane]
-        place = ticket.place
-        ticket.place = "outside"
-        if place == "holding":
+        usage = self.usages[ticket.lane]
+        ticket_state = ticket.ticket_state
+        ticket.ticket_state = "outside"
+        if ticket_state == "holding":
             self.running -= 1
-            share.running -= 1
+            usage.running -= 1
             return self._grant_next()
-        if place == "queued":
-            del share.queue[ticket]
-            self._refill(share)
-        elif place == "overflow":
-            del share.overflow[ticket]
+        if ticket_state == "queued":
+            del usage.queue[ticket]
+            self._refill(usage)
+        elif ticket_state == "overflow":
+            del usage.overflow[ticket]
         return None
 
     def _grant_next(self) -> LaneTicket | None:
         """Grant a freed slot, preferring lanes below their reservation and then the earliest arrival."""
         best: LaneTicket | None = None
         best_rank = (True, 0)
-        for share in self.shares:
-            if share.queue and share.running < share.limit:
-                first = next(iter(share.queue))
-                rank = (share.running >= share.reserved, first.arrival)
+        for usage in self.usages:
+            if usage.queue and usage.running < usage.limit:
+                first = next(iter(usage.queue))
+                rank = (usage.running >= usage.reserved, first.arrival)
                 if best is None or rank < best_rank:
                     best, best_rank = first, rank
         if best is not None:
-            share = self.shares[best.lane]
-            del share.queue[best]
-            self._refill(share)
+            usage = self.usages[best.lane]
+            del usage.queue[best]
+            self._refill(usage)
             self.running += 1
-            share.running += 1
-            best.place = "holding"
+            usage.running += 1
+            best.ticket_state = "holding"
         return best
 
     @staticmethod
-    def _refill(share: LaneUsage) -> None:
+    def _refill(usage: LaneUsage) -> None:
         """Move the oldest overflow ticket into the queue."""
-        if share.overflow:
-            ticket, _ = share.overflow.popitem(last=False)
-            share.queue[ticket] = None
-            ticket.place = "queued"
+        if usage.overflow:
+            ticket, _ = usage.overflow.popitem(last=False)
+            usage.queue[ticket] = None
+            ticket.ticket_state = "queued"

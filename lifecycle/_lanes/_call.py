@@ -76,7 +76,7 @@ class CallOptions:
                 counters.name, "timeouts must be greater than 0 seconds, and the deadline must not be NaN"
             )
 
-    def moved(self, now: float) -> CallOptions:
+    def rebased(self, now: float) -> CallOptions:
         """Return a copy whose deadline is converted from the clock that gave `now` to the current Trio clock."""
         other = copy(self)
         other.deadline = trio.current_time() + (self.deadline - now)
@@ -111,6 +111,7 @@ class Call(LaneTicket, Generic[T]):
         "_context",
         "_work",
         "called_at",
+        "called_at_monotonic",
         "counters",
         "detail",
         "id",
@@ -119,12 +120,11 @@ class Call(LaneTicket, Generic[T]):
         "leased",
         "name",
         "nested",
-        "over",
         "pool",
         "refused",
+        "released",
         "result",
         "returned",
-        "stamp",
         "started",
         "started_at",
         "state",
@@ -144,7 +144,7 @@ class Call(LaneTicket, Generic[T]):
         now: float,
     ) -> None:
         self.lane: int = counters.index
-        self.place: TicketState = "outside"
+        self.ticket_state: TicketState = "outside"
         self.arrival = 0
         self.since: float = 0.0
         self.pool: LanePool = pool
@@ -153,7 +153,7 @@ class Call(LaneTicket, Generic[T]):
         self.name: str = name
         self.kind: LaneKind = kind
         self.called_at: float = now
-        self.stamp: float = time.monotonic()
+        self.called_at_monotonic: float = time.monotonic()
         """The call time on the monotonic clock, for use after Trio exits."""
         self.started_at: float = 0.0
         self.state: BlockingState = "queued"
@@ -161,7 +161,7 @@ class Call(LaneTicket, Generic[T]):
         """Whether the function was dispatched to a worker."""
         self.returned: bool = False
         """Whether the function has returned. Set by the worker, so it stays accurate after Trio exits."""
-        self.over: bool = False
+        self.released: bool = False
         """Whether the slot and record have been released."""
         self.leased: bool = False
         """Whether the call uses a drain lease and so survives the stop of its scope."""
@@ -272,7 +272,7 @@ class Call(LaneTicket, Generic[T]):
 
     def elapsed(self, now: float | None) -> float:
         """Return the seconds from the call to `now`, or in real time if `now` is None."""
-        return max(0.0, time.monotonic() - self.stamp if now is None else now - self.called_at)
+        return max(0.0, time.monotonic() - self.called_at_monotonic if now is None else now - self.called_at)
 
     def thread_lines(self) -> tuple[str, ...]:
         """Return the worker's stack, to append to that of the waiting task."""

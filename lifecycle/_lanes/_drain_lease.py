@@ -99,8 +99,8 @@ class DrainLease:
         self, plan: CallOptions, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]
     ) -> CrossThreadCall[T]:
         def start() -> Awaitable[T]:
-            there = plan.moved(now)
-            return self._run(make_call(self._pool, self._counters, there, fn, args), there)
+            rebased = plan.rebased(now)
+            return self._run(make_call(self._pool, self._counters, rebased, fn, args), rebased)
 
         return CrossThreadCall(self._counters.name, plan.name, self._scope, start, after_close=True)
 

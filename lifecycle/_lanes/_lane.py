@@ -145,7 +145,7 @@ class Lane:
         """Prepare a call for the owning event loop. The deadline of `plan` is on the clock that gave `now`."""
 
         def start() -> Awaitable[T]:
-            there = plan.moved(now)
-            return self._pool.perform(make_call(self._pool, self._counters, there, fn, args), self._scope, there)
+            rebased = plan.rebased(now)
+            return self._pool.perform(make_call(self._pool, self._counters, rebased, fn, args), self._scope, rebased)
 
         return CrossThreadCall(self.name, plan.name, self._scope, start, after_close=False)

@@ -46,7 +46,7 @@ class LanePolicy:
 
     def mistakes(self, name: str = "policy") -> tuple[str, ...]:
         """Return all validation errors, each prefixed with `name` and the field."""
-        return tuple(_policy_mistakes(name, self))
+        return tuple(_policy_errors(name, self))
 
 
 @attrs.frozen
@@ -101,7 +101,7 @@ class LaneSettings:
 
     def mistakes(self) -> tuple[str, ...]:
         """Return all validation errors, each naming its field, or an empty tuple if there are none."""
-        return tuple(_settings_mistakes(self))
+        return tuple(_settings_errors(self))
 
     def check(self) -> None:
         """Raise `LaneSettingsInvalid` if any setting is invalid."""
@@ -113,7 +113,7 @@ def refuse(mistakes: tuple[str, ...]) -> None:
         raise LaneSettingsInvalid(mistakes)
 
 
-def _settings_mistakes(settings: LaneSettings) -> Iterator[str]:
+def _settings_errors(settings: LaneSettings) -> Iterator[str]:
     # Check types too, because settings often come from a file or the environment.
     capacity: object = settings.capacity
     if not is_integer(capacity, MIN_CAPACITY, MAX_CAPACITY):
@@ -140,7 +140,7 @@ def _settings_mistakes(settings: LaneSettings) -> Iterator[str]:
         yield "dedicated_threads must be an integer, at least 0"
 
 
-def _policy_mistakes(name: str, policy: LanePolicy) -> Iterator[str]:
+def _policy_errors(name: str, policy: LanePolicy) -> Iterator[str]:
     if not is_integer(policy.max_concurrency, 1, MAX_CAPACITY):
         yield f"{name}.max_concurrency must be an integer from 1 to {MAX_CAPACITY}"
     if not is_integer(policy.max_queue, 1, MAX_QUEUE):

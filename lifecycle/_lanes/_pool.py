@@ -154,8 +154,8 @@ class LanePool:
             call.counters.rejected += 1
             raise self._queue_timeout_error(call, by_deadline=True)
         call.leased = scope is None
-        place = self.admission.offer(call, call.called_at, overflow=call.leased)
-        if place == "outside":
+        ticket_state = self.admission.offer(call, call.called_at, overflow=call.leased)
+        if ticket_state == "outside":
             call.counters.rejected += 1
             raise LaneFull(call.counters.name, call.name, call.counters.policy.max_queue)
         self.calls[call] = None  # type: ignore[index]
@@ -171,7 +171,7 @@ class LanePool:
                     f"deadlock: {plan.caller.name!r} called {call.name!r} from inside a lane, and every slot it could "
                     "use is held by a closure that is itself waiting for a slot. Call the function directly.",
                 )
-        if place == "holding":
+        if ticket_state == "holding":
             call.counters.unqueued += 1
             return True
         return False
@@ -228,9 +228,9 @@ class LanePool:
 
     def release(self, call: Call[T]) -> None:
         """Release the call's slot or queue position, then its record. Idempotent."""
-        if call.over:
+        if call.released:
             return
-        call.over = True
+        call.released = True
         call.drop()
         granted = self.admission.leave(call)
         del self.calls[call]  # type: ignore[arg-type]
@@ -242,7 +242,7 @@ class LanePool:
 
     def refuse(self, call: Call[T]) -> None:
         """Fail `call` if it is waiting for a slot."""
-        if call.task is not None and call.place in ("queued", "overflow"):
+        if call.task is not None and call.ticket_state in ("queued", "overflow"):
             call.refused = True
             self.release(call)
             trio.lowlevel.reschedule(call.task)
@@ -309,16 +309,16 @@ def _is_deadlocked(first: Call[object]) -> bool:
     seen, todo = {first}, [first]
     while todo:
         call = todo.pop()
-        if call.over:
+        if call.released:
             return False
-        if call.place == "holding":
+        if call.ticket_state == "holding":
             if call.nested is None or call.nested.state == "timed_out_still_running":
                 return False
             blockers = {call.nested}
         else:
-            share = call.pool.admission.shares[call.lane]
-            any_lane = share.running < share.limit  # below its own limit, it lacks only shared capacity
-            holders = (other for other in tuple(call.pool.calls) if other.place == "holding")
+            usage = call.pool.admission.usages[call.lane]
+            any_lane = usage.running < usage.limit  # below its own limit, it lacks only shared capacity
+            holders = (other for other in tuple(call.pool.calls) if other.ticket_state == "holding")
             blockers = {other for other in holders if any_lane or other.lane == call.lane}
         todo.extend(blockers - seen)
         seen |= blockers

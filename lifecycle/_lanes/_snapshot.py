@@ -105,7 +105,7 @@ def snapshot(pool: LanePool, counters: LaneCounters) -> LaneSnapshot:
     """Describe one lane. Outside the owning event loop, elapsed times are real time and the oldest wait is 0."""
     now = pool.now()
     admission = pool.admission
-    share = admission.shares[counters.index]
+    usage = admission.usages[counters.index]
     calls = [call for call in tuple(pool.calls) if call.counters is counters and not call.returned]
     late = sum(call.state == "timed_out_still_running" for call in calls)
     running = sum(call.state == "running" for call in calls)
@@ -116,10 +116,10 @@ def snapshot(pool: LanePool, counters: LaneCounters) -> LaneSnapshot:
         global_capacity=admission.capacity,
         global_running=admission.running,
         global_available=admission.capacity - admission.running,
-        lane_reserved=share.reserved,
-        lane_running=share.running,
-        lane_borrowed=share.borrowed,
-        queued=share.waiting,
+        lane_reserved=usage.reserved,
+        lane_running=usage.running,
+        lane_borrowed=usage.borrowed,
+        queued=usage.waiting,
         running=running,
         timed_out_still_running=late,
         blocking_still_running=running + late,
@@ -128,7 +128,7 @@ def snapshot(pool: LanePool, counters: LaneCounters) -> LaneSnapshot:
         failed=counters.failed,
         timed_out_queued=counters.timed_out_queued,
         timed_out_running=counters.timed_out_running,
-        oldest_queue_wait=0.0 if now is None else share.oldest_wait(now),
+        oldest_queue_wait=0.0 if now is None else usage.oldest_wait(now),
         queue_waits=_with_zeros(counters.queue_waits.histogram(), counters.unqueued),
         run_times=counters.run_times.histogram(),
         tasks=tuple(LaneTask(call.id, call.name, call.kind, call.state, call.elapsed(now)) for call in calls),

@@ -72,9 +72,9 @@ class MemoryPolicy:
 
     def mistakes(self) -> tuple[str, ...]:
         """Return all validation errors, each naming its field, or an empty tuple if there are none."""
-        return tuple(self._mistakes())
+        return tuple(self._validation_errors())
 
-    def _mistakes(self) -> Iterator[str]:
+    def _validation_errors(self) -> Iterator[str]:
         if self.bytes is not None:
             yield from _byte_count_errors(self.bytes, "bytes", minimum=1)
         yield from _fraction_errors(self.numerator, self.denominator)

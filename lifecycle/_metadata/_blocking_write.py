@@ -33,9 +33,9 @@ class BlockingWrite:
     def __init__(self, work: Work, store: MetadataStore) -> None:
         self.work = work
         self.digest = b""
-        self._path = work.history.path
-        self._generation = work.slot.generation
-        self._data = work.slot.data
+        self._path = work.entry.path
+        self._generation = work.write.generation
+        self._data = work.write.data
         self._store = store
         self._lock = Lock()
         self._state: State = "waiting"

@@ -3,10 +3,10 @@
 Coalescing updates the queued write in place. A receipt is only that write plus a generation, so nothing is registered
 until a caller waits.
 
-The written generation (`own`) and the generations it superseded (`older`) have separate outcomes. If the write fails
-while a newer one is queued, the older generations, which were never attempted, wait for that successor. They do so only
-once: if it also fails, they get the first failure. Otherwise a broken disk could keep a busy resource's receipts open
-forever.
+The written generation (`own_outcome`) and the generations it superseded (`superseded_outcome`) have separate outcomes.
+If the write fails while a newer one is queued, the older generations, which were never attempted, wait for that
+successor. They do so only once: if it also fails, they get the first failure. Otherwise a broken disk could keep a busy
+resource's receipts open forever.
 """
 
 from __future__ import annotations
@@ -44,7 +44,15 @@ class PendingWrite:
     """A queued or in-flight write. A newer generation and data can replace those of a queued one."""
 
     __slots__ = (
-        "charge", "data", "fallback", "generation", "older", "own", "predecessors", "resource", "waiter_count",
+        "charge",
+        "data",
+        "fallback",
+        "generation",
+        "own_outcome",
+        "predecessors",
+        "resource",
+        "superseded_outcome",
+        "waiter_count",
         "watchers",
     )  # fmt: skip
 
@@ -54,8 +62,8 @@ class PendingWrite:
         self.data: bytes = data
         self.waiter_count: WaiterCount = waiter_count
         self.charge: Permit | None = None
-        self.own: MetadataOutcome | None = None
-        self.older: MetadataOutcome | None = None
+        self.own_outcome: MetadataOutcome | None = None
+        self.superseded_outcome: MetadataOutcome | None = None
         self.fallback: MetadataOutcome | None = None
         """The failure to report if the successor also fails."""
         self.predecessors: list[PendingWrite] | None = None
@@ -64,13 +72,13 @@ class PendingWrite:
 
     def outcome(self, generation: int) -> MetadataOutcome | None:
         """Return the outcome for `generation`, or None if it is pending."""
-        return self.own if generation == self.generation else self.older
+        return self.own_outcome if generation == self.generation else self.superseded_outcome
 
     @property
     def watching(self) -> int:
         """The number of waiters, including those inherited from predecessors."""
-        slots = (self, *(self.predecessors or ()))
-        return sum(len(slot.watchers) for slot in slots if slot.watchers is not None)
+        writes = (self, *(self.predecessors or ()))
+        return sum(len(write.watchers) for write in writes if write.watchers is not None)
 
     def watch(self, generation: int, on_done: OutcomeCallback) -> Callable[[], None]:
         """Call `on_done` once with the outcome of the pending `generation`, and return an unsubscribe function.
@@ -105,7 +113,7 @@ class PendingWrite:
     def settle(self, outcome: MetadataOutcome, *, durable: bool, successor: PendingWrite | None) -> None:
         """Record the outcome. On failure, older generations move to `successor` if there is one."""
         predecessors, self.predecessors = self.predecessors, None
-        self.own = outcome
+        self.own_outcome = outcome
         self._settle_superseded(outcome, durable, successor)
         for predecessor in predecessors or ():
             predecessor._settle_superseded(outcome, durable, successor)
@@ -113,9 +121,9 @@ class PendingWrite:
     def _settle_superseded(self, outcome: MetadataOutcome, durable: bool, successor: PendingWrite | None) -> None:
         """Settle or forward the superseded generations, given the outcome of the write that replaced them."""
         if durable or successor is None or self.fallback is not None:
-            self.older = outcome if durable or self.fallback is None else self.fallback
-            if self.own is None:
-                self.own = self.older  # superseded before it started
+            self.superseded_outcome = outcome if durable or self.fallback is None else self.fallback
+            if self.own_outcome is None:
+                self.own_outcome = self.superseded_outcome  # superseded before it started
             self.data = b""
         else:
             self.fallback = outcome

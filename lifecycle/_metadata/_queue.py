@@ -48,8 +48,8 @@ if TYPE_CHECKING:
 class Work:
     """A write taken from the queue. It must be passed to `settle` or `withdraw`."""
 
-    history: ResourceState
-    slot: PendingWrite
+    entry: ResourceState
+    write: PendingWrite
 
 
 @final
@@ -93,42 +93,42 @@ class MetadataQueue:
     def submit(self, request: MetadataWrite) -> MetadataReceipt | TargetConflict:
         """Queue a write, or attach it to one that supersedes it. Never blocks."""
         resource, generation, data = request.resource, request.generation, request.data
-        history = self.known.get(resource)
-        if history is None or history.target is not request.target or history.closed or not self.accepting:
+        entry = self.known.get(resource)
+        if entry is None or entry.target is not request.target or entry.closed or not self.accepting:
             found = self.find(request)
             if isinstance(found, TargetConflict):
                 return found
-            history = found
-        if history.unreadable:
-            raise MetadataUnreadable(resource, history.unreadable)
+            entry = found
+        if entry.unreadable:
+            raise MetadataUnreadable(resource, entry.unreadable)
         size = len(data)
-        slot = history.queued
-        if slot is not None and generation > slot.generation and not history.fence:
+        write = entry.queued
+        if write is not None and generation > write.generation and not entry.fence:
             # Fast path for a busy resource: replace the queued write, allocating only the receipt.
             self._check(request)
-            total = self.bytes - len(slot.data) + size
+            total = self.bytes - len(write.data) + size
             if total > self._max_bytes:
                 raise MetadataBytesExceeded(self.name, total, self._max_bytes)
-            if slot.charge is not None:
-                slot.charge.resize(size)
+            if write.charge is not None:
+                write.charge.resize(size)
             self.bytes = total
             self.submitted += 1
             self.coalesced += 1
-            slot.generation = history.highest = generation
-            slot.data = data
-            return MetadataReceipt(generation, slot)
+            write.generation = entry.highest = generation
+            write.data = data
+            return MetadataReceipt(generation, write)
         try:
             self._check(request)
-            if generation <= history.highest:
-                return self._join(history, request)
-            return self._enqueue(history, generation, data)
+            if generation <= entry.highest:
+                return self._join(entry, request)
+            return self._enqueue(entry, generation, data)
         finally:
-            self.forget_if_empty(history)
+            self.forget_if_empty(entry)
 
     def submit_next(self, resource: str, target: Path, data: bytes) -> MetadataReceipt | TargetConflict:
         """Submit `data` with a new, highest generation."""
-        history = self.known.get(resource) or self.targets.get_(resource)
-        last = max(self.targets.last_generation, 0 if history is None else history.highest)
+        entry = self.known.get(resource) or self.targets.get_(resource)
+        last = max(self.targets.last_generation, 0 if entry is None else entry.highest)
         if last >= LAST_GENERATION:
             raise GenerationsExhausted(resource, LAST_GENERATION)
         self.targets.last_generation = last + 1
@@ -145,57 +145,57 @@ class MetadataQueue:
         resource = request.resource
         if not self.accepting:
             raise MetadataClosed(self.name, resource)
-        history = self.known.get(resource)
-        if history is not None and history.target == request.target:
-            history.target = request.target
+        entry = self.known.get(resource)
+        if entry is not None and entry.target == request.target:
+            entry.target = request.target
         else:
             self._check(request)
             found = self.targets.bind_(resource, request.target, self)
             if isinstance(found, str):
                 return TargetConflict(request, found)
-            history = self.known[resource] = found
-        if history.closed:
+            entry = self.known[resource] = found
+        if entry.closed:
             raise MetadataClosed(self.name, resource)
-        return history
+        return entry
 
-    def _join(self, history: ResourceState, request: MetadataWrite) -> MetadataReceipt:
+    def _join(self, entry: ResourceState, request: MetadataWrite) -> MetadataReceipt:
         generation = request.generation
-        durable = history.durable
+        durable = entry.durable
         if durable is not None and generation <= durable:
-            if generation == durable and digest_of(request.data) != history.digest:
-                raise GenerationConflict(history.resource, generation)
-            assert history.last is not None
-            return MetadataReceipt(generation, history.last)
-        if history.fence:
-            raise MetadataFenced(history.resource, max(history.fence))
-        slot = history.in_flight
-        if slot is None or generation > slot.generation:
-            slot = history.queued
-        assert slot is not None, "every generation up to the highest is durable or pending"
-        if generation == slot.generation and request.data != slot.data:
-            raise GenerationConflict(history.resource, generation)
-        return MetadataReceipt(generation, slot)
+            if generation == durable and digest_of(request.data) != entry.digest:
+                raise GenerationConflict(entry.resource, generation)
+            assert entry.last is not None
+            return MetadataReceipt(generation, entry.last)
+        if entry.fence:
+            raise MetadataFenced(entry.resource, max(entry.fence))
+        write = entry.in_flight
+        if write is None or generation > write.generation:
+            write = entry.queued
+        assert write is not None, "every generation up to the highest is durable or pending"
+        if generation == write.generation and request.data != write.data:
+            raise GenerationConflict(entry.resource, generation)
+        return MetadataReceipt(generation, write)
 
-    def _enqueue(self, history: ResourceState, generation: int, data: bytes) -> MetadataReceipt:
-        if history.fence:
-            raise MetadataFenced(history.resource, max(history.fence))
+    def _enqueue(self, entry: ResourceState, generation: int, data: bytes) -> MetadataReceipt:
+        if entry.fence:
+            raise MetadataFenced(entry.resource, max(entry.fence))
         if self.operations >= self.settings.max_operations:
             raise MetadataQueueFull(self.name, self.settings.max_operations)
         total = self.bytes + len(data)
         if total > self._max_bytes:
             raise MetadataBytesExceeded(self.name, total, self._max_bytes)
-        slot = PendingWrite(history.resource, generation, data, self.waiter_count)
+        write = PendingWrite(entry.resource, generation, data, self.waiter_count)
         if self._budget is not None:
-            slot.charge = self._budget.reserve(len(data))
-        history.queued = slot
-        history.highest = generation
+            write.charge = self._budget.reserve(len(data))
+        entry.queued = write
+        entry.highest = generation
         self.bytes = total
         self.operations += 1
         self.submitted += 1
-        if history.in_flight is None:
-            self._ready.append(history)
+        if entry.in_flight is None:
+            self._ready.append(entry)
             self._on_ready()
-        return MetadataReceipt(generation, slot)
+        return MetadataReceipt(generation, write)
 
     # -- execution
 
@@ -203,35 +203,35 @@ class MetadataQueue:
         """Return the next write if one can start. It counts as running until it is settled or withdrawn."""
         if not self._ready or self.running >= self.settings.max_concurrent_writes:
             return None
-        history = self._ready.popleft()
-        slot = history.queued
-        assert slot is not None
-        history.queued = None
-        history.in_flight = slot
+        entry = self._ready.popleft()
+        write = entry.queued
+        assert write is not None
+        entry.queued = None
+        entry.in_flight = write
         self.running += 1
-        return Work(history, slot)
+        return Work(entry, write)
 
     def settle(self, work: Work, outcome: MetadataOutcome, digest: bytes = b"") -> None:
         """Record the outcome of a write whose thread has finished. `digest` identifies its data."""
-        history, slot = work.history, work.slot
-        successor = history.queued
+        entry, write = work.entry, work.write
+        successor = entry.queued
         durable = isinstance(outcome, Durable)
-        history.in_flight = None
+        entry.in_flight = None
         self.running -= 1
         if isinstance(outcome, Durable):
             self.written += 1
-            history.fence = {}  # a later durable write resolves the uncertainty
-            history.confirm(slot.generation, digest, slot)
+            entry.fence = {}  # a later durable write resolves the uncertainty
+            entry.confirm(write.generation, digest, write)
         else:
             self.failed += 1
             if isinstance(outcome, CommitOutcomeUnknown):
-                history.fence[slot.generation] = digest
-            history.refresh()
-        self._release(slot)
+                entry.fence[write.generation] = digest
+            entry.refresh()
+        self._release(write)
         if successor is not None:
-            self._ready.append(history)  # at the back, so a busy resource cannot starve others
-        slot.settle(outcome, durable=durable, successor=successor)
-        self.forget_if_empty(history)
+            self._ready.append(entry)  # at the back, so a busy resource cannot starve others
+        write.settle(outcome, durable=durable, successor=successor)
+        self.forget_if_empty(entry)
         if self._ready or not self.accepting:
             self._on_ready()
         if self.operations == 0 and not self.accepting:
@@ -239,32 +239,32 @@ class MetadataQueue:
 
     def withdraw(self, work: Work) -> None:
         """Requeue a write that never started, or coalesce it into a newer queued write."""
-        history, slot = work.history, work.slot
-        newer = history.queued
-        history.in_flight = None
+        entry, write = work.entry, work.write
+        newer = entry.queued
+        entry.in_flight = None
         self.running -= 1
         if newer is None:
-            history.queued = slot
+            entry.queued = write
         else:
             self.coalesced += 1
-            self._release(slot)
-            newer.inherit(slot)
-        self._ready.appendleft(history)
+            self._release(write)
+            newer.inherit(write)
+        self._ready.appendleft(entry)
         self._on_ready()
 
-    def _release(self, slot: PendingWrite) -> None:
+    def _release(self, write: PendingWrite) -> None:
         self.operations -= 1
-        self.bytes -= len(slot.data)
-        charge, slot.charge = slot.charge, None
+        self.bytes -= len(write.data)
+        charge, write.charge = write.charge, None
         if charge is not None:
             charge.release()
 
-    def forget_if_empty(self, history: ResourceState) -> None:
+    def forget_if_empty(self, entry: ResourceState) -> None:
         """Forget a resource without state, so that failed names do not accumulate."""
-        if history.empty and not history.closed:
-            self.targets.forget_(history)
-            if self.known.get(history.resource) is history:
-                del self.known[history.resource]
+        if entry.empty and not entry.closed:
+            self.targets.forget_(entry)
+            if self.known.get(entry.resource) is entry:
+                del self.known[entry.resource]
 
     # -- shutdown
 
@@ -281,10 +281,10 @@ class MetadataQueue:
 
         Return False if this writer does not know it.
         """
-        history = self.known.get(resource)
-        if history is None:
+        entry = self.known.get(resource)
+        if entry is None:
             return False
-        history.closed = True
+        entry.closed = True
         return True
 
     def give_up(self) -> int:
@@ -293,19 +293,19 @@ class MetadataQueue:
         Use this if the writer will not run again. Writes in flight are settled when they finish.
         """
         self.accepting = False
-        queued = [history for history in self._ready if history.queued is not None]
-        queued += [history for history in self.known.values() if history.in_flight and history.queued]
+        queued = [entry for entry in self._ready if entry.queued is not None]
+        queued += [entry for entry in self.known.values() if entry.in_flight and entry.queued]
         self._ready.clear()
-        for history in queued:
-            slot = history.queued
-            assert slot is not None
-            history.queued = None
+        for entry in queued:
+            write = entry.queued
+            assert write is not None
+            entry.queued = None
             self.failed += 1
-            self._release(slot)
-            history.refresh()
-            outcome = FailedBeforeCommit(slot.generation, NEVER_BEGUN)
-            slot.settle(outcome, durable=False, successor=None)
-            self.forget_if_empty(history)
+            self._release(write)
+            entry.refresh()
+            outcome = FailedBeforeCommit(write.generation, NEVER_BEGUN)
+            write.settle(outcome, durable=False, successor=None)
+            self.forget_if_empty(entry)
         self._on_ready()
         if self.operations == 0:
             self._on_idle()
@@ -313,19 +313,19 @@ class MetadataQueue:
 
     def retire(self, resource: str) -> Retirement:
         """Forget a resource, freeing its name and target for reuse."""
-        history = self.targets.get_(resource)
-        if history is None:
+        entry = self.targets.get_(resource)
+        if entry is None:
             return "not_found"
-        if history.owner is not self:
+        if entry.owner is not self:
             self.known.pop(resource, None)
             return "history_changed"
-        if self.accepting and not history.closed:
+        if self.accepting and not entry.closed:
             return "admission_open"
-        if history.working:
+        if entry.has_pending_io:
             return "work_in_progress"
-        if history.fence or history.unreadable:
+        if entry.fence or entry.unreadable:
             return "reconciliation_required"
-        self.targets.forget_(history)
+        self.targets.forget_(entry)
         self.known.pop(resource, None)
         return "retired"
 

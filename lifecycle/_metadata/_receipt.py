@@ -26,12 +26,12 @@ class MetadataReceipt:
     writer stops or the resource is retired.
     """
 
-    __slots__ = ("_slot", "generation")
+    __slots__ = ("_write", "generation")
 
-    def __init__(self, generation: int, slot: PendingWrite, /) -> None:
+    def __init__(self, generation: int, write: PendingWrite, /) -> None:
         self.generation: int = generation
         """The generation that was submitted."""
-        self._slot = slot
+        self._write = write
 
     def __repr__(self) -> str:
         return f"<MetadataReceipt {self.resource} {self.generation} {self.outcome or 'accepted'}>"
@@ -39,12 +39,12 @@ class MetadataReceipt:
     @property
     def resource(self) -> str:
         """The name of the resource."""
-        return self._slot.resource
+        return self._write.resource
 
     @property
     def outcome(self) -> MetadataOutcome | None:
         """The outcome, or None while the write is pending."""
-        return self._slot.outcome(self.generation)
+        return self._write.outcome(self.generation)
 
     async def durable(self) -> int:
         """Wait until the data is durable and return the durable generation, which may be newer than this one.
@@ -84,7 +84,7 @@ class MetadataReceipt:
         if outcome is not None:
             callback(outcome)
             return _noop
-        return self._slot.watch(self.generation, callback)
+        return self._write.watch(self.generation, callback)
 
     async def _wait(self) -> None:
         if self.outcome is None:

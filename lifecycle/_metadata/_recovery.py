@@ -26,50 +26,50 @@ def begin_load(queue: MetadataQueue, resource: str, target: Path) -> ResourceSta
 
 def begin_clearing(queue: MetadataQueue, resource: str) -> ResourceState | None:
     """Bind a fenced resource for reading, even after admission has stopped. Return None if it is not fenced."""
-    history = queue.targets.get_(resource)
-    if history is None or not history.fence:
+    entry = queue.targets.get_(resource)
+    if entry is None or not entry.fence:
         return None
-    if history.owner is not queue:
-        bound = queue.targets.bind_(resource, history.target, queue)
+    if entry.owner is not queue:
+        bound = queue.targets.bind_(resource, entry.target, queue)
         if isinstance(bound, str):
             raise MetadataTargetTaken(resource, bound)
-        history = queue.known[resource] = bound
-    if history.in_flight or history.queued:
-        raise FenceStands(resource, max(history.fence), "work in progress")
-    history.reads += 1
-    return history
+        entry = queue.known[resource] = bound
+    if entry.in_flight or entry.queued:
+        raise FenceStands(resource, max(entry.fence), "work in progress")
+    entry.reads += 1
+    return entry
 
 
-def end_read(queue: MetadataQueue, history: ResourceState) -> None:
+def end_read(queue: MetadataQueue, entry: ResourceState) -> None:
     """Release a resource after a successful or failed read."""
-    history.reads -= 1
-    queue.forget_if_empty(history)
+    entry.reads -= 1
+    queue.forget_if_empty(entry)
 
 
-def loaded(queue: MetadataQueue, history: ResourceState, generation: int, digest: bytes) -> None:
+def loaded(queue: MetadataQueue, entry: ResourceState, generation: int, digest: bytes) -> None:
     """Record a newer generation found on disk as durable, unless the resource is fenced or has pending writes."""
-    pending = history.in_flight or history.queued
-    if not (history.fence or pending or generation <= (history.durable or 0)):
-        _confirm(queue, history, generation, digest)
+    pending = entry.in_flight or entry.queued
+    if not (entry.fence or pending or generation <= (entry.durable or 0)):
+        _confirm(queue, entry, generation, digest)
 
 
-def clear(queue: MetadataQueue, history: ResourceState, found: tuple[int, bytes] | None) -> bool:
+def clear(queue: MetadataQueue, entry: ResourceState, found: tuple[int, bytes] | None) -> bool:
     """Clear the fence and return True if the file matches an uncertain write or the last durable state.
 
     `found` is the file's generation and digest, or None if there is no file.
     """
     if found is None:
-        if history.durable is not None:
+        if entry.durable is not None:
             return False
-    elif history.fence.get(found[0]) == found[1]:
-        _confirm(queue, history, *found)
-    elif found != (history.durable, history.digest):
+    elif entry.fence.get(found[0]) == found[1]:
+        _confirm(queue, entry, *found)
+    elif found != (entry.durable, entry.digest):
         return False
-    history.fence = {}
+    entry.fence = {}
     return True
 
 
-def _confirm(queue: MetadataQueue, history: ResourceState, generation: int, digest: bytes) -> None:
-    slot = PendingWrite(history.resource, generation, b"", queue.waiter_count)
-    slot.settle(Durable(generation), durable=True, successor=None)
-    history.confirm(generation, digest, slot)
+def _confirm(queue: MetadataQueue, entry: ResourceState, generation: int, digest: bytes) -> None:
+    write = PendingWrite(entry.resource, generation, b"", queue.waiter_count)
+    write.settle(Durable(generation), durable=True, successor=None)
+    entry.confirm(generation, digest, write)

@@ -60,35 +60,35 @@ class ResourceState:
         """The number of reads in progress."""
 
     @property
-    def working(self) -> bool:
+    def has_pending_io(self) -> bool:
         """Whether anything is pending."""
         return self.in_flight is not None or self.queued is not None or self.reads > 0
 
     @property
     def live(self) -> bool:
         """Whether a writer may still write it."""
-        return self.working or (self.owner.accepting and not self.closed)
+        return self.has_pending_io or (self.owner.accepting and not self.closed)
 
     @property
     def empty(self) -> bool:
         """Whether the resource has no state worth retaining."""
-        return self.durable is None and not self.fence and not self.unreadable and not self.working
+        return self.durable is None and not self.fence and not self.unreadable and not self.has_pending_io
 
     def copy_for(self, owner: ResourceOwner) -> ResourceState:
         """Return a copy for a new writer. The previous writer keeps this object, which no longer changes."""
-        history = ResourceState(self.resource, self.target, self.path, owner)
-        history.durable, history.digest, history.last = self.durable, self.digest, self.last
-        history.highest = self.highest
-        history.fence = self.fence.copy()
-        history.unreadable = self.unreadable
-        return history
+        entry = ResourceState(self.resource, self.target, self.path, owner)
+        entry.durable, entry.digest, entry.last = self.durable, self.digest, self.last
+        entry.highest = self.highest
+        entry.fence = self.fence.copy()
+        entry.unreadable = self.unreadable
+        return entry
 
-    def confirm(self, generation: int, digest: bytes, slot: PendingWrite) -> None:
-        """Record `generation` as durable. `slot` backs the receipts of later, stale submissions."""
-        self.durable, self.digest, self.last = generation, digest, slot
+    def confirm(self, generation: int, digest: bytes, write: PendingWrite) -> None:
+        """Record `generation` as durable. `write` backs the receipts of later, stale submissions."""
+        self.durable, self.digest, self.last = generation, digest, write
         self.refresh()
 
     def refresh(self) -> None:
         """Recompute `highest`."""
-        slot = self.queued or self.in_flight
-        self.highest = slot.generation if slot is not None else self.durable or 0
+        write = self.queued or self.in_flight
+        self.highest = write.generation if write is not None else self.durable or 0

@@ -51,19 +51,19 @@ class MetadataTargets:
 
     def confirmed(self, resource: str) -> int | None:
         """Return the newest generation of `resource` known to be durable, from any writer, or None."""
-        history = self._resources.get(resource)
-        return None if history is None else history.durable
+        entry = self._resources.get(resource)
+        return None if entry is None else entry.durable
 
     def stats(self) -> MetadataTargetsStats:
         """Return usage statistics. The cost is linear in the number of resources."""
         known = self._resources.values()
-        live = sum(history.live for history in known)
+        live = sum(entry.live for entry in known)
         return MetadataTargetsStats(
             capacity=self.capacity,
             retained=len(known),
             live=live,
             idle=len(known) - live,
-            fenced=sum(bool(history.fence) for history in known),
+            fenced=sum(bool(entry.fence) for entry in known),
             remaining=self.capacity - len(known),
         )
 
@@ -79,26 +79,26 @@ class MetadataTargets:
         Symbolic links are resolved to detect aliases. Raises `MetadataTargetsFull`.
         """
         path = self._resolve(target)
-        history = self._resources.get(resource)
-        if history is None:
+        entry = self._resources.get(resource)
+        if entry is None:
             if path in self._paths:
                 return "the target belongs to another resource"
             if len(self._resources) >= self.capacity:
                 raise MetadataTargetsFull(resource, self.capacity)
-            history = ResourceState(resource, target, path, owner)
-            self._resources[resource] = self._paths[path] = history
-        elif history.path != path:
+            entry = ResourceState(resource, target, path, owner)
+            self._resources[resource] = self._paths[path] = entry
+        elif entry.path != path:
             return "the resource has another target"
-        elif history.owner is not owner:
-            if history.live:
+        elif entry.owner is not owner:
+            if entry.live:
                 return "another writer holds it"
-            history = history.copy_for(owner)
-            self._resources[resource] = self._paths[path] = history
-        history.target = target
-        return history
+            entry = entry.copy_for(owner)
+            self._resources[resource] = self._paths[path] = entry
+        entry.target = target
+        return entry
 
-    def forget_(self, history: ResourceState) -> None:
+    def forget_(self, entry: ResourceState) -> None:
         """Free the resource's name and target."""
-        if self._resources.get(history.resource) is history:
-            del self._resources[history.resource]
-            del self._paths[history.path]
+        if self._resources.get(entry.resource) is entry:
+            del self._resources[entry.resource]
+            del self._paths[entry.path]

@@ -52,7 +52,7 @@ class MetadataSettings:
     """Permission bits for new files, or None to use the umask. Existing files keep their mode."""
 
     def __attrs_post_init__(self) -> None:
-        mistakes = tuple(_mistakes(self))
+        mistakes = tuple(_validation_errors(self))
         if mistakes:
             raise ConfigInvalid(mistakes)
 
@@ -62,7 +62,7 @@ class MetadataSettings:
         return 4 * self.max_operations if self.max_waiters is None else self.max_waiters
 
 
-def _mistakes(settings: MetadataSettings) -> Iterator[str]:
+def _validation_errors(settings: MetadataSettings) -> Iterator[str]:
     values: dict[str, object] = attrs.asdict(settings)
     for name in ("max_operations", "max_bytes", "max_concurrent_writes", "max_waiters"):
         value = values[name]

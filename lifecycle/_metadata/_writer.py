@@ -83,7 +83,7 @@ class MetadataWriter:
     __slots__ = (
         "_clock",
         "_idle",
-        "_lot",
+        "_idle_workers",
         "_queue",
         "_run_blocking",
         "_running",
@@ -108,7 +108,7 @@ class MetadataWriter:
         self._store: MetadataStore = FileStore(file_mode=settings.file_mode) if store is None else store
         self._run_blocking = run_blocking
         self._clock = clock
-        self._lot = trio.lowlevel.ParkingLot()
+        self._idle_workers = trio.lowlevel.ParkingLot()
         self._idle: trio.Event | None = None
         self._unsubscribe_stop: Callable[[], None] = _noop
         self._running = False
@@ -117,7 +117,7 @@ class MetadataWriter:
             settings,
             targets,
             budget=budget,
-            on_ready=self._lot.unpark_all,
+            on_ready=self._idle_workers.unpark_all,
             on_idle=self._on_drained,
         )
 
@@ -244,14 +244,14 @@ class MetadataWriter:
         while queue.accepting or queue.operations:
             work = queue.take()
             if work is None:
-                await self._lot.park()
+                await self._idle_workers.park()
             else:
                 await self._write(work)
 
     async def _write(self, work: Work) -> None:
-        if work.history.unreadable:  # queued before the load failed
-            error = MetadataUnreadable(work.history.resource, work.history.unreadable)
-            self._record(work, FailedBeforeCommit(work.slot.generation, NEVER_BEGUN, error))
+        if work.entry.unreadable:  # queued before the load failed
+            error = MetadataUnreadable(work.entry.resource, work.entry.unreadable)
+            self._record(work, FailedBeforeCommit(work.write.generation, NEVER_BEGUN, error))
             return
         job = BlockingWrite(work, self._store)
         refusal: Exception | None = None
@@ -262,7 +262,7 @@ class MetadataWriter:
         except BaseException:
             self._leave(job, lambda: self._queue.withdraw(work))
             raise
-        outcome = FailedBeforeCommit(work.slot.generation, NEVER_BEGUN, refusal)
+        outcome = FailedBeforeCommit(work.write.generation, NEVER_BEGUN, refusal)
         self._leave(job, lambda: self._record(work, outcome))
 
     def _leave(self, job: BlockingWrite, withdrawn: Callable[[], None]) -> None:
@@ -286,7 +286,7 @@ class MetadataWriter:
     def _record(self, work: Work, outcome: MetadataOutcome, digest: bytes = b"") -> None:
         if not isinstance(outcome, Durable):  # the submitter may never look at its receipt
             text = "metadata writer %s: writing %r failed (%s)"
-            _log.warning(text, self.name, work.history.resource, outcome.step, exc_info=outcome.cause)
+            _log.warning(text, self.name, work.entry.resource, outcome.step, exc_info=outcome.cause)
         self._queue.settle(work, outcome, digest)
 
     # -- reading
@@ -301,38 +301,38 @@ class MetadataWriter:
         `MetadataClosed`. If the file cannot be read, submissions raise `MetadataUnreadable` until a later `load`
         succeeds or `allow_overwrite` is called.
         """
-        history = begin_load(self._queue, resource, target)
+        entry = begin_load(self._queue, resource, target)
         try:
-            found = await self._run_blocking(_read, self._store, history.path)
-            history.unreadable = None
+            found = await self._run_blocking(_read, self._store, entry.path)
+            entry.unreadable = None
             if found is None:
                 return None
             content, digest = found
-            loaded(self._queue, history, content.generation, digest)
+            loaded(self._queue, entry, content.generation, digest)
             return content
         except BaseException as exc:
             # A timeout or a full lane says nothing about the file, so it matters only if the content is unknown.
-            if isinstance(exc, (EnvelopeCorrupt, EnvelopeUnreadable, FormatTooNew)) or not history.highest:
-                history.unreadable = type(exc).__name__
+            if isinstance(exc, (EnvelopeCorrupt, EnvelopeUnreadable, FormatTooNew)) or not entry.highest:
+                entry.unreadable = type(exc).__name__
             raise
         finally:
-            end_read(self._queue, history)
+            end_read(self._queue, entry)
 
     def allow_overwrite(self, resource: str) -> bool:
         """Let the next submission replace a file that `load` could not read, discarding its content.
 
         Returns False if writes to `resource` were not blocked by a failed load.
         """
-        history = self.targets.get_(resource)
-        if history is None or not history.unreadable:
+        entry = self.targets.get_(resource)
+        if entry is None or not entry.unreadable:
             return False
-        history.unreadable = None
+        entry.unreadable = None
         # What was durable before may be gone, so resubmitting that generation must write it again.
-        self.targets.last_generation = max(self.targets.last_generation, history.highest)
-        history.durable, history.digest, history.last = None, b"", None
-        history.refresh()
-        if history.owner is self._queue:
-            self._queue.forget_if_empty(history)
+        self.targets.last_generation = max(self.targets.last_generation, entry.highest)
+        entry.durable, entry.digest, entry.last = None, b"", None
+        entry.refresh()
+        if entry.owner is self._queue:
+            self._queue.forget_if_empty(entry)
         return True
 
     async def clear_fence(self, resource: str) -> int | None:
@@ -343,23 +343,23 @@ class MetadataWriter:
 
         Raises `FenceStands` or a read error, leaving the fence in place. This is a checkpoint.
         """
-        history = begin_clearing(self._queue, resource)
-        if history is None:
+        entry = begin_clearing(self._queue, resource)
+        if entry is None:
             await trio.lowlevel.checkpoint()
             return self.confirmed(resource)
-        unknown = max(history.fence)
+        unknown = max(entry.fence)
         try:
-            found = await self._run_blocking(_read, self._store, history.path)
-            if history.fence:  # a concurrent call may have cleared it
+            found = await self._run_blocking(_read, self._store, entry.path)
+            if entry.fence:  # a concurrent call may have cleared it
                 state = None if found is None else (found[0].generation, found[1])
-                if not clear(self._queue, history, state):
+                if not clear(self._queue, entry, state):
                     why: FenceReason = "missing" if state is None else "unexpected"
                     raise FenceStands(resource, unknown, why, None if state is None else state[0])
-            return history.durable
+            return entry.durable
         except EnvelopeCorrupt as exc:
             raise FenceStands(resource, unknown, "corrupt") from exc
         finally:
-            end_read(self._queue, history)
+            end_read(self._queue, entry)
 
     # -- shutdown
 
@@ -448,17 +448,17 @@ def _snapshot(queue: MetadataQueue) -> MetadataSnapshot:
 def _resources(queue: MetadataQueue) -> tuple[MetadataResource, ...]:
     """Return the queue's registered resources, sorted by name."""
     known = sorted(queue.known.items())
-    return tuple(_view(history) for name, history in known if queue.targets.get_(name) is history)
+    return tuple(_view(entry) for name, entry in known if queue.targets.get_(name) is entry)
 
 
-def _view(history: ResourceState) -> MetadataResource:
-    in_flight, queued = history.in_flight, history.queued
+def _view(entry: ResourceState) -> MetadataResource:
+    in_flight, queued = entry.in_flight, entry.queued
     return MetadataResource(
-        resource=history.resource,
-        target=history.target,
-        durable=history.durable,
+        resource=entry.resource,
+        target=entry.target,
+        durable=entry.durable,
         in_flight=None if in_flight is None else in_flight.generation,
         queued=None if queued is None else queued.generation,
-        waiters=sum(slot.watching for slot in (in_flight, queued) if slot is not None),
-        fenced=max(history.fence, default=None),
+        waiters=sum(write.watching for write in (in_flight, queued) if write is not None),
+        fenced=max(entry.fence, default=None),
     )

@@ -12,7 +12,7 @@ from lifecycle._lanes._policy import LaneSettings
 from lifecycle._machine._memory import MemoryLimit, MemoryPolicy
 from lifecycle._machine._memory_detection import detect_memory_limit
 from lifecycle._report._report import ShutdownReport
-from lifecycle._tasks._deadline import reserve
+from lifecycle._tasks._deadline import cleanup_reserve
 from lifecycle._util._validation import describe_number, is_integer, is_number
 
 if TYPE_CHECKING:
@@ -99,7 +99,7 @@ class RuntimeConfig:
 
     def mistakes(self) -> tuple[str, ...]:
         """Return all validation errors, each naming its field, or an empty tuple if there are none."""
-        return tuple(_mistakes(self))
+        return tuple(_validation_errors(self))
 
 
 @attrs.frozen
@@ -124,16 +124,16 @@ class RuntimePlan:
         return Runtime(self, clock)
 
 
-def _mistakes(config: RuntimeConfig) -> Iterator[str]:
+def _validation_errors(config: RuntimeConfig) -> Iterator[str]:
     # Check types too, because settings often come from a file or the environment.
     values: dict[str, object] = {field.name: getattr(config, field.name) for field in attrs.fields(RuntimeConfig)}
     name, sink = values["name"], values["report_sink"]
     if not isinstance(name, str) or not name.strip():
         yield "name must be a string that is not blank"
-    invalid = [text for field in ("shutdown_within", "drain_delay") for text in _seconds_mistakes(field, values[field])]
+    invalid = [text for field in ("shutdown_within", "drain_delay") for text in _seconds_errors(field, values[field])]
     yield from invalid
     if not invalid and config.drain_delay:
-        limit = config.shutdown_within - reserve(config.shutdown_within)
+        limit = config.shutdown_within - cleanup_reserve(config.shutdown_within)
         if config.drain_delay >= limit:
             yield f"drain_delay counts toward shutdown_within and must be below {limit:g} (got {config.drain_delay:g})"
     if not isinstance(values["signals"], bool):
@@ -142,27 +142,27 @@ def _mistakes(config: RuntimeConfig) -> Iterator[str]:
         yield 'on_poison must be "shutdown" or "degrade"'
     if values["on_overrun"] not in ("exit", "wait", None):
         yield 'on_overrun must be "exit", "wait" or None'
-    yield from _overrun_status_mistakes(values["overrun_status"])
+    yield from _overrun_status_errors(values["overrun_status"])
     if sink is not None and not callable(sink):
         yield f"report_sink must be a function that takes the report, not {_kind(sink)}"
-    yield from _lane_mistakes(values["parallelism"], values["lanes"])
-    yield from _memory_mistakes(values["memory_limit"], values["memory"], values["detect_memory"])
+    yield from _lane_errors(values["parallelism"], values["lanes"])
+    yield from _memory_errors(values["memory_limit"], values["memory"], values["detect_memory"])
     for field in ("budget_keys", "metadata_targets"):
-        yield from _count_mistakes(field, values[field], 1)
+        yield from _count_errors(field, values[field], 1)
 
 
-def _lane_mistakes(parallelism: object, lanes: object) -> Iterator[str]:
+def _lane_errors(parallelism: object, lanes: object) -> Iterator[str]:
     if parallelism is not None:
-        yield from _count_mistakes("parallelism", parallelism, 1)
+        yield from _count_errors("parallelism", parallelism, 1)
     if isinstance(lanes, LaneSettings):
         yield from (f"lanes: {mistake}" for mistake in lanes.mistakes())
     elif lanes is not None:
         yield f"lanes must be LaneSettings or None, not {_kind(lanes)}"
 
 
-def _memory_mistakes(limit: object, policy: object, detect: object) -> Iterator[str]:
+def _memory_errors(limit: object, policy: object, detect: object) -> Iterator[str]:
     if limit is not None:
-        yield from _count_mistakes("memory_limit", limit, 1)
+        yield from _count_errors("memory_limit", limit, 1)
     if isinstance(policy, MemoryPolicy):
         yield from (f"memory: {mistake}" for mistake in policy.mistakes())
     else:
@@ -171,19 +171,19 @@ def _memory_mistakes(limit: object, policy: object, detect: object) -> Iterator[
         yield f"detect_memory must be a function that returns a MemoryLimit, not {_kind(detect)}"
 
 
-def _count_mistakes(field: str, count: object, minimum: int) -> Iterator[str]:
+def _count_errors(field: str, count: object, minimum: int) -> Iterator[str]:
     if not is_integer(count):
         yield f"{field} must be an integer, not {_kind(count)}"
     elif count < minimum:
         yield f"{field} must be at least {minimum}, not {count}"
 
 
-def _seconds_mistakes(field: str, seconds: object) -> Iterator[str]:
+def _seconds_errors(field: str, seconds: object) -> Iterator[str]:
     if not is_number(seconds, 0):
         yield f"{field} must be a finite number of seconds, at least 0, not {describe_number(seconds)}"
 
 
-def _overrun_status_mistakes(status: object) -> Iterator[str]:
+def _overrun_status_errors(status: object) -> Iterator[str]:
     if not is_integer(status):
         yield f"overrun_status must be an integer, not {_kind(status)}"
     elif not 1 <= status <= 255:

@@ -20,7 +20,7 @@ import trio
 from lifecycle._report._outcomes import Outcomes
 from lifecycle._report._publish import end_process, log_overrun, publish
 from lifecycle._report._report import RemainingTask, ShutdownReport
-from lifecycle._tasks._deadline import reserve
+from lifecycle._tasks._deadline import cleanup_reserve
 from lifecycle._tasks._deadline_scope import scope_until
 from lifecycle._tasks._group import TaskGroup, yield_until
 from lifecycle._tasks._shared_state import TaskTreeState
@@ -194,7 +194,7 @@ class RuntimeCoordinator:
         """Request the shutdown after the drain delay. The request was made `elapsed` seconds ago."""
         given = self.config.shutdown_within if within is None else within
         delay = self.config.drain_delay
-        if delay >= given - reserve(given):
+        if delay >= given - cleanup_reserve(given):
             delay = given / 2  # a service's own, shorter timeout must leave time to drain
         if delay <= elapsed or self.tree.deadline.frozen:
             self.request_shutdown(reason, max(0.0, given - elapsed))

@@ -39,14 +39,14 @@ RunNowAnswer = Literal["started", "queued", "already_queued"]
 
 
 @final
-class Backlog:
+class RunBacklog:
     """The run slots and queued runs of one schedule.
 
     `tick` and `take` reserve a slot for each run they return, and `ended` releases it. Every tick is counted once:
     `ticks == started by ticks + skips + pending`.
     """
 
-    __slots__ = ("_asked", "_pending", "active", "limit", "missed", "overlaps", "skips", "slots")
+    __slots__ = ("_manual_run_due", "_pending", "active", "limit", "missed", "overlaps", "skips", "slots")
 
     def __init__(self, slots: int, missed: MissedTicks) -> None:
         self.slots: int = slots
@@ -56,7 +56,7 @@ class Backlog:
         self.skips: int = 0
         self.overlaps: int = 0
         self._pending: deque[float] = deque()
-        self._asked: float | None = None
+        self._manual_run_due: float | None = None
 
     @property
     def pending(self) -> int:
@@ -64,9 +64,9 @@ class Backlog:
         return len(self._pending)
 
     @property
-    def asked(self) -> bool:
+    def manual_run_queued(self) -> bool:
         """Whether a manual run is waiting for a slot."""
-        return self._asked is not None
+        return self._manual_run_due is not None
 
     def tick(self, count: int, due: float) -> int:
         """Handle `count` ticks, the latest due at `due`, and return how many runs to start now.
@@ -88,20 +88,20 @@ class Backlog:
                 self.skips += rest - room
         return starts
 
-    def ask(self, now: float) -> RunNowAnswer:
+    def request_manual_run(self, now: float) -> RunNowAnswer:
         """Queue a manual run for `take`. At most one can be queued."""
-        if self._asked is not None:
+        if self._manual_run_due is not None:
             return "already_queued"
-        self._asked = now
+        self._manual_run_due = now
         return "started" if self.active < self.slots else "queued"
 
     def take(self) -> list[float]:
         """Reserve slots for queued runs and return their due times. The caller must start them."""
         due: list[float] = []
         free = self.slots - self.active
-        if free > 0 and self._asked is not None:
-            due.append(self._asked)
-            self._asked = None
+        if free > 0 and self._manual_run_due is not None:
+            due.append(self._manual_run_due)
+            self._manual_run_due = None
         while len(due) < free and self._pending:
             due.append(self._pending.popleft())
         self._reserve(len(due))
@@ -120,7 +120,7 @@ class Backlog:
     def drop(self) -> None:
         """Discard all queued runs, including a manual one."""
         self.drop_pending()
-        self._asked = None
+        self._manual_run_due = None
 
     def change(self, slots: int, missed: MissedTicks) -> None:
         """Apply new limits. Active runs continue, and the oldest queued runs beyond the limit are skipped."""

@@ -13,7 +13,7 @@ import trio
 from lifecycle._errors import OperationalError
 from lifecycle._tasks._task import TaskHandle, WatchedTask, enclosing_tasks
 
-from ._backlog import Backlog, MissedTicks, RunNowAnswer
+from ._backlog import MissedTicks, RunBacklog, RunNowAnswer
 from ._errors import InvalidSchedule, ScheduleInUse, ScheduleNotRunning
 from ._run import ScheduledRun
 from ._settings import OnFailure, ScheduleSettings, Trigger
@@ -87,7 +87,7 @@ class Schedule:
         self._job = job
         self._settings = ScheduleSettings(trigger, max_active, missed, max_run_time, on_failure)
         self._wall_clock = wall_clock
-        self._backlog = Backlog(max_active, missed)
+        self._backlog = RunBacklog(max_active, missed)
         self._last: TriggerState | None = None
         self._upcoming = inf
         self._driven = False
@@ -151,7 +151,7 @@ class Schedule:
         """
         if self.state in ("idle", "stopping"):
             raise ScheduleNotRunning(self.name, self.state)
-        answer = self._backlog.ask(trio.current_time())
+        answer = self._backlog.request_manual_run(trio.current_time())
         self._wake_driver()
         return answer
 

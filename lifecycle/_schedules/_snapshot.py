@@ -9,7 +9,7 @@ import attrs
 from lifecycle._metrics._histogram import Durations, Histogram
 
 if TYPE_CHECKING:
-    from ._backlog import Backlog
+    from ._backlog import RunBacklog
     from ._run import ScheduledRun
 
 
@@ -87,7 +87,7 @@ class ScheduleCounters:
             self.run_times.add(now - run.started)
 
     def snapshot(
-        self, name: str, mode: str, state: ScheduleState, backlog: Backlog, next_due: float | None
+        self, name: str, mode: str, state: ScheduleState, backlog: RunBacklog, next_due: float | None
     ) -> ScheduleSnapshot:
         ends = self.ends
         return ScheduleSnapshot(

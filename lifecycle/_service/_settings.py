@@ -27,7 +27,7 @@ class ServiceSettings:
     """The timeout for shutdowns requested through the service, from 1 to 300 seconds. Defaults to the runtime's."""
 
     def __attrs_post_init__(self) -> None:
-        mistakes = tuple(_mistakes(self))
+        mistakes = tuple(_validation_errors(self))
         if mistakes:
             raise ConfigInvalid(mistakes)
 
@@ -62,7 +62,7 @@ def _seconds(
     return None
 
 
-def _mistakes(settings: ServiceSettings) -> Iterator[str]:
+def _validation_errors(settings: ServiceSettings) -> Iterator[str]:
     limits = (("stale_after", MIN_STALE, MAX_STALE), ("shutdown_within", MIN_SHUTDOWN, MAX_SHUTDOWN))
     for name, minimum, maximum in limits:
         value: object = getattr(settings, name)

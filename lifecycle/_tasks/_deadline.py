@@ -17,7 +17,7 @@ MAX_CLEANUP_FRACTION = 0.1
 _log = logging.getLogger("tenure.lifecycle")
 
 
-def reserve(within: float) -> float:
+def cleanup_reserve(within: float) -> float:
     """Return the seconds of `within` reserved for cleanup: 10%, up to one second."""
     return min(MAX_CLEANUP_SECONDS, MAX_CLEANUP_FRACTION * max(0.0, within))
 
@@ -81,7 +81,7 @@ class ShutdownDeadline:
         first = self._reason is None
         if first:
             self._reason = reason
-        self._move(end - reserve(within), end)
+        self._move(end - cleanup_reserve(within), end)
         return first
 
     def tighten(self, work: float, end: float) -> bool:

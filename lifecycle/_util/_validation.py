@@ -1,4 +1,4 @@
-"""Checks for numeric settings. Booleans are rejected, although Python treats them as integers."""
+"""Checks for numeric settings. `is_integer` and `is_number` reject booleans, which Python treats as integers."""
 
 from __future__ import annotations
 
@@ -23,6 +23,14 @@ def is_number(
     try:
         return (isfinite(value) or allow_inf) and minimum <= value <= maximum
     except OverflowError:
+        return False
+
+
+def is_finite(value: float) -> bool:
+    """Return whether `value` is a finite number of any type, for settings that were released accepting booleans."""
+    try:
+        return isfinite(value)
+    except (TypeError, OverflowError):
         return False
 
 

@@ -109,7 +109,7 @@ async def test_unclaimed_slot_passes_to_the_next_waiter(gate: Gate, how: str) ->
         await queued(lane, 2)
         holder, first, _ = tuple(lane._pool.calls)
         lane._pool.release(holder)  # as when the thread has returned, in one step with what follows
-        assert first.place == "holding"
+        assert first.ticket_state == "holding"
         if how == "cancel":
             scope.cancel()
         else:

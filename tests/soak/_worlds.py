@@ -13,7 +13,7 @@ import trio
 
 from leases import Leases, MemoryFaults, MemoryStore, StoreLimits, StoreUnavailable, open_leases
 from leases.memory import Operation
-from leases.memory._faults import Fault
+from leases.memory._faults import StoreFault
 from tests.leases import _claimants
 from tests.leases._etcd import EtcdServer
 from tests.leases._etcd_queries import EtcdFailed
@@ -50,7 +50,7 @@ class NotedFaults(MemoryFaults):
         self.rate("keep_alive", "short_answer", 0.02)
         self.rate("receive", "lost_watch", 0.05)
 
-    def draw(self, operation: Operation) -> Fault | None:
+    def draw(self, operation: Operation) -> StoreFault | None:
         fault = super().draw(operation)
         if fault is not None and operation == "keep_alive":
             self.note(f"a renewal met {fault.kind!r}", fault.delay)

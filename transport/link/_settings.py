@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterator
-from math import isfinite
 
 import attrs
+
+from lifecycle._util._validation import is_finite
 
 from ._errors import LinkSettingsInvalid
 
@@ -141,13 +142,14 @@ class LinkSettings:
     def _validate(self) -> Iterator[str]:
         for field in ("beat", "suspect", "dead", "handshake", "close"):
             value: float = getattr(self, field)
-            if not (isfinite(value) and value > 0):
+            if not (is_finite(value) and value > 0):
                 yield f"{field} must be a number of seconds above 0"
-        if not self.beat < self.suspect <= self.dead:
+        if all(map(is_finite, (self.beat, self.suspect, self.dead))) and not self.beat < self.suspect <= self.dead:
             yield "heartbeat settings must satisfy beat < suspect <= dead"
-        for field, least, most in (
+        for field, minimum, maximum in (
             ("handshake_bytes", 1024, 1 << 20), ("control_queue", 1, 1 << 31), ("control_frame", 1, 1 << 20),
             ("bulk_queue", 1, 1 << 31), ("bulk_frame", 1, 1 << 31), ("window", 4096, 1 << 30), ("chunk", 1024, 1 << 20),
         ):  # fmt: skip
-            if not least <= getattr(self, field) <= most:
-                yield f"{field} must be from {least} to {most} bytes"
+            value = getattr(self, field)
+            if not (is_finite(value) and minimum <= value <= maximum):
+                yield f"{field} must be from {minimum} to {maximum} bytes"

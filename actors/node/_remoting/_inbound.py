@@ -12,7 +12,6 @@ from actors._errors import ActorCrashed, ActorError, ActorStopped, MessageRefuse
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused
 
 from ._error_codec import decode_error, decode_exit, pack, read_error, read_exit
-from ._load_reporter import LoadReporter
 from ._remote_cell import WINDOW, RemoteAsk, cost_of, path_in
 from ._trace import ReceivedHeaders, traced_item
 
@@ -34,6 +33,40 @@ TURN_SECONDS: Final = 1e-3
 
 _ASK: Final = int(Operation.ASK)
 _read_load: Final = msgspec.msgpack.Decoder(int).decode
+
+REPORT_INTERVAL: Final = 0.02
+"""Minimum seconds between reports for one actor."""
+
+
+@final
+class LoadReporter:
+    """The reporter for one actor and link. After each message, it reports periodically until the actor is idle."""
+
+    __slots__ = ("_cell", "_is_over", "_last", "_report", "_scheduled")
+
+    def __init__(self, cell: Cell, report: Callable[[int], object], is_over: Callable[[], bool]) -> None:
+        self._cell = cell
+        self._report = report
+        self._is_over = is_over
+        self._last = -1
+        self._scheduled = False
+
+    def schedule(self) -> None:
+        """Schedule a report, unless one is pending."""
+        if not self._scheduled:
+            self._scheduled = True
+            self._cell.system.timers.call_after(REPORT_INTERVAL, self._sample)
+
+    def _sample(self) -> None:
+        self._scheduled = False
+        if self._cell.exit is not None or self._is_over():
+            return
+        load = self._cell.load()
+        if load or load != self._last:
+            self._last = load
+            self._report(load)
+            if load:
+                self.schedule()
 
 
 @final

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors.tubes._errors import IdsExhausted
+from actors.tubes._errors import JobIdsExhausted
 from lifecycle import LifecycleError
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ class IdSequences:
 
     def __init__(self, ids: IdsFile | None = None) -> None:
         self.job: Callable[[], int] = count(1).__next__ if ids is None else self._take_job
-        """Return the next job ID. Raises `IdsExhausted` if `has(1)` is false."""
+        """Return the next job ID. Raises `JobIdsExhausted` if `has(1)` is false."""
         self.tube: Callable[[], int] = count(1).__next__
         """Return the next tube number."""
         self._ids = ids
@@ -61,7 +61,7 @@ class IdSequences:
         number = self._next
         if number >= self._low:
             if number >= self._end:
-                raise IdsExhausted(number - 1)
+                raise JobIdsExhausted(number - 1)
             self._wanted.unpark_all()
         self._next = number + 1
         return number

@@ -16,7 +16,7 @@ import trio
 
 from actors.tubes._datadir._fence import Fence
 from actors.tubes._datadir._ids import ID_BLOCK_SIZE
-from actors.tubes._errors import IdsExhausted
+from actors.tubes._errors import JobIdsExhausted
 from actors.tubes._frontend._connection_counters import COUNTED
 from transport.beanstalk import Put, RefusedPut
 
@@ -64,14 +64,14 @@ class SharedCounters:
     def take(self, index: int, count: int = 1) -> int:
         """Atomically add `count` to a counter and return its previous value.
 
-        Raises `IdsExhausted` if too few job IDs are reserved.
+        Raises `JobIdsExhausted` if too few job IDs are reserved.
         """
         numbers = self.numbers
         fcntl.lockf(self._file, fcntl.LOCK_EX)
         try:
             found = numbers[index]
             if index == NEXT and found + count > numbers[END]:
-                raise IdsExhausted(numbers[END] - 1)
+                raise JobIdsExhausted(numbers[END] - 1)
             numbers[index] = found + count
         finally:
             fcntl.lockf(self._file, fcntl.LOCK_UN)
@@ -149,7 +149,7 @@ class SharedIdSequences:
         if missing > 0:
             try:
                 self._allocate(missing)
-            except IdsExhausted:
+            except JobIdsExhausted:
                 return False
         return True
 

@@ -11,7 +11,7 @@ from coredis.exceptions import RedisError
 from leases._errors import NotAStore, OutcomeUnknown, PermissionRefused, StoreSilent
 from leases._net._limiter import CallLimiter
 
-from ._errors import WRONG_MODE, CommandUnconfirmed, ConnectFailed, connect_error, reply_error
+from ._errors import WRONG_MODE, CommandUnconfirmed, RedisConnectFailed, connect_error, reply_error
 from ._pool import ConnectionPool
 from ._sentinel import PrimaryLocator
 
@@ -123,7 +123,7 @@ class RedisClient:
             try:
                 with trio.move_on_at(deadline):
                     return await pool.execute(commands, idempotent=not once)
-            except ConnectFailed as error:
+            except RedisConnectFailed as error:
                 raise connect_error(self._url, operation, error) from error.__cause__
             except CommandUnconfirmed as error:
                 raise unconfirmed(self._url.uid, operation, str(error)) from error.__cause__

@@ -53,7 +53,7 @@ _TRANSIENT = {
 }
 
 
-class ConnectFailed(Exception):
+class RedisConnectFailed(Exception):
     """No connection could be opened, so nothing was sent. `__cause__` is the reason."""
 
 
@@ -101,7 +101,7 @@ def reply_error(url: RedisUrl, operation: str, error: Exception, key: str = "") 
             return ServerError(url.uid, operation, None, str(error))
 
 
-def connect_error(url: RedisUrl, operation: str, error: ConnectFailed) -> LeasesError:
+def connect_error(url: RedisUrl, operation: str, error: RedisConnectFailed) -> LeasesError:
     """Return the public error for a failure to connect or log in."""
     cause = error.__cause__
     while cause is not None:

@@ -13,9 +13,9 @@ import trio
 from coredis.exceptions import AuthorizationError, BusyLoadingError, ReadOnlyError, RedisError, ResponseError
 
 from leases._errors import CertificateRefused, LoginRefused, StoreClosed
-from leases._net._dial import Dialer
+from leases._net._dial import StoreDialer
 
-from ._errors import CommandUnconfirmed, ConnectFailed, is_from_replica
+from ._errors import CommandUnconfirmed, RedisConnectFailed, is_from_replica
 from ._stream import AnyioStream, RedisConnection
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class ConnectionPool:
     def __init__(self, url: RedisUrl, locator: PrimaryLocator | None = None) -> None:
         self.url = url
         self._locator = locator
-        self._dial = Dialer(url.tls or Dialer().tls, limit=url.timeout * CONNECT_TIMEOUT_FRACTION)
+        self._dial = StoreDialer(url.tls or StoreDialer().tls, limit=url.timeout * CONNECT_TIMEOUT_FRACTION)
         self._idle: list[RedisConnection] = []
         self._abandoned: list[_ConnectAttempt] = []  # Attempts whose callers were canceled.
         self._logins: set[AnyioStream] = set()
@@ -170,12 +170,12 @@ class ConnectionPool:
             raise
         if attempt.connection is None:
             self._check_open()
-            raise ConnectFailed from attempt.failure
+            raise RedisConnectFailed from attempt.failure
         return attempt.connection
 
     def _check_open(self) -> None:
         if self._closed:
-            raise ConnectFailed from StoreClosed(self.url.uid)
+            raise RedisConnectFailed from StoreClosed(self.url.uid)
 
     async def _connect(self, attempt: _ConnectAttempt) -> None:
         """Open a connection and run it until it closes."""

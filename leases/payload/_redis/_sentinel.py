@@ -11,7 +11,7 @@ from leases._errors import LeasesError, NotAStore, StoreUnavailable
 from leases._net._endpoint import Endpoint
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
-from ._errors import CommandUnconfirmed, ConnectFailed, connect_error, reply_error
+from ._errors import CommandUnconfirmed, RedisConnectFailed, connect_error, reply_error
 from ._pool import ConnectionPool
 from ._url import RedisUrl
 
@@ -74,7 +74,7 @@ class PrimaryLocator:
             self._wanted.set()
             await self._next_lookup.wait()
         if self.primary is None:
-            raise ConnectFailed from self._error
+            raise RedisConnectFailed from self._error
         return self.primary
 
     async def _look_up(self) -> None:
@@ -119,7 +119,7 @@ class PrimaryLocator:
             commands = (b"SENTINEL", b"MASTER", name), (b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", name)
             state, (host, port) = await pool.execute(commands, idempotent=True)
             return int(state[b"config-epoch"]), Endpoint(host.decode(), int(port), url.endpoint.tls)
-        except ConnectFailed as error:
+        except RedisConnectFailed as error:
             raise connect_error(url, _OPERATION, error) from error.__cause__
         except CommandUnconfirmed as error:
             raise StoreUnavailable(url.uid, _OPERATION, str(error)) from error

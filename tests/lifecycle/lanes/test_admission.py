@@ -30,14 +30,14 @@ def may_start(admission: LaneAdmission, share: LaneUsage) -> bool:
     other lanes with waiters lack of their reservations."""
     free = admission.capacity - admission.running
     lacking = sum(
-        max(0, other.reserved - other.running) for other in admission.shares if other is not share and other.queue
+        max(0, other.reserved - other.running) for other in admission.usages if other is not share and other.queue
     )
     return free > lacking and share.running < share.limit
 
 
 def next_waiter(admission: LaneAdmission) -> LaneTicket | None:
     """Who gets the next slot: of lanes below their reservation, or else of all, who came first."""
-    heads = [(share, next(iter(share.queue))) for share in admission.shares if share.queue]
+    heads = [(share, next(iter(share.queue))) for share in admission.usages if share.queue]
     heads = [(share, head) for share, head in heads if share.running < share.limit]
     below = [(share, head) for share, head in heads if share.running < share.reserved]
     return min((head for _, head in below or heads), key=lambda head: head.arrival, default=None)
@@ -61,13 +61,13 @@ class History:
 
     def offer(self) -> None:
         ticket = LaneTicket(self.random.randrange(3))
-        share = self.admission.shares[ticket.lane]
+        share = self.admission.usages[ticket.lane]
         overflow = self.random.random() < 0.2
         expected = may_start(self.admission, share) and not share.queue
         full = len(share.queue) >= share.depth
         place = self.admission.offer(ticket, self.now, overflow=overflow)
         otherwise = ("overflow" if overflow else "outside") if full else "queued"
-        assert place == ticket.place == ("holding" if expected else otherwise)
+        assert place == ticket.ticket_state == ("holding" if expected else otherwise)
         if place != "outside":
             self.tickets.append(ticket)
 
@@ -75,20 +75,20 @@ class History:
         if not self.tickets:
             return
         ticket = self.tickets.pop(self.random.randrange(len(self.tickets)))
-        held = ticket.place == "holding"
-        before = {other: other.place for other in self.tickets}
+        held = ticket.ticket_state == "holding"
+        before = {other: other.ticket_state for other in self.tickets}
         granted = self.admission.leave(ticket)
-        moved = [other for other in self.tickets if before[other] != "holding" and other.place == "holding"]
+        moved = [other for other in self.tickets if before[other] != "holding" and other.ticket_state == "holding"]
         assert moved == ([] if granted is None else [granted])
         assert granted is None or held
         assert self.admission.leave(ticket) is None  # again: nothing to give back
 
     def check(self) -> None:
         admission = self.admission
-        assert admission.running == sum(share.running for share in admission.shares) <= admission.capacity
-        for number, share in enumerate(admission.shares):
+        assert admission.running == sum(share.running for share in admission.usages) <= admission.capacity
+        for number, share in enumerate(admission.usages):
             own = [ticket for ticket in self.tickets if ticket.lane == number]
-            places = [[t for t in own if t.place == place] for place in ("holding", "queued", "overflow")]
+            places = [[t for t in own if t.ticket_state == place] for place in ("holding", "queued", "overflow")]
             assert share.running == len(places[0]) <= share.limit
             assert list(share.queue) == places[1]  # in the order in which they came
             assert list(share.overflow) == places[2]
@@ -122,9 +122,9 @@ def test_a_slot_that_becomes_free_goes_to_the_one_waiter_who_is_next(
     admission = history.admission
     rng = random.Random(seed)
     while admission.running:
-        holders = [ticket for ticket in history.tickets if ticket.place == "holding"]
+        holders = [ticket for ticket in history.tickets if ticket.ticket_state == "holding"]
         leaver = rng.choice(holders)
-        share = admission.shares[leaver.lane]
+        share = admission.usages[leaver.lane]
         # As it is when the slot is free and has not been given on.
         share.running -= 1
         expected = next_waiter(admission)
@@ -132,7 +132,7 @@ def test_a_slot_that_becomes_free_goes_to_the_one_waiter_who_is_next(
         assert admission.leave(leaver) is expected
         history.tickets.remove(leaver)
         history.check()
-    assert all(share.waiting == 0 for share in admission.shares)
+    assert all(share.waiting == 0 for share in admission.usages)
 
 
 def test_a_newcomer_may_pass_the_waiters_of_a_lane_that_is_at_its_ceiling() -> None:
@@ -148,7 +148,7 @@ def test_borrowed_slots_are_not_taken_back_and_protection_begins_with_a_waiter()
     assert [admission.offer(ticket, 0.0) for ticket in lent] == ["holding"] * 3  # idle capacity is anybody's
     more, one, two = LaneTicket(0), LaneTicket(1), LaneTicket(2)
     assert [admission.offer(ticket, 1.0) for ticket in (more, two, one)] == ["queued"] * 3
-    assert [ticket.place for ticket in lent] == ["holding"] * 3
+    assert [ticket.ticket_state for ticket in lent] == ["holding"] * 3
     assert [admission.leave(ticket) for ticket in lent] == [two, one, more]
 
 
@@ -160,7 +160,7 @@ def test_overflow_tickets_precede_later_arrivals() -> None:
     assert admission.offer(lease, 0.0, overflow=True) == "overflow"
     assert admission.offer(late, 0.0) == "outside"
     admission.leave(queued)
-    assert lease.place == "queued"
+    assert lease.ticket_state == "queued"
     assert admission.offer(late, 0.0) == "outside"
     assert admission.leave(holds) is lease
 

@@ -338,7 +338,7 @@ async def test_races_between_slot_grant_and_task_resume(
         holder, waiting = tuple(pool.calls)
         # As when the thread has returned, in one step with what follows.
         pool.release(holder)
-        assert waiting.place == "holding"
+        assert waiting.ticket_state == "holding"
         if how == "grant then stop":
             part.group.cancel()
         elif how == "grant then cancel":

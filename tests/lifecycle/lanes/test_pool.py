@@ -217,7 +217,7 @@ def test_a_freed_slot_goes_to_one_ticket_and_on_if_that_has_gone_before_it_notic
     tickets = [LaneTicket(0) for _ in range(4)]
     assert [admission.offer(ticket, now) for now, ticket in enumerate(tickets)] == ["holding"] + ["queued"] * 3
     assert admission.leave(tickets[0]) is tickets[1]  # one of three, the first
-    assert [ticket.place for ticket in tickets] == ["outside", "holding", "queued", "queued"]
+    assert [ticket.ticket_state for ticket in tickets] == ["outside", "holding", "queued", "queued"]
     assert admission.leave(tickets[1]) is tickets[2]  # it was cancelled, and had not had its turn
     assert admission.leave(tickets[3]) is None
     assert admission.running == 1

@@ -222,7 +222,7 @@ class Pair:
             assert work is None
         else:
             assert work is not None
-            assert (work.slot.resource, work.slot.generation, work.slot.data) == expected
+            assert (work.write.resource, work.write.generation, work.write.data) == expected
             # What may be in the file is never followed by something older.
             assert expected[1] > self.committed[expected[0]]
             self.taken += 1
@@ -231,18 +231,18 @@ class Pair:
     def settle(self, which: int, how: str) -> None:
         if self.works:
             work = self.works.pop(which % len(self.works))
-            generation = work.slot.generation
+            generation = work.write.generation
             kinds = {"durable": Durable(generation), "failed": FailedBeforeCommit(generation, "planted")}
             outcome = kinds.get(how, CommitOutcomeUnknown(generation, "planted"))
             if how != "failed":
-                self.committed[work.slot.resource] = generation
-            self.model.settle(work.slot.resource, outcome)
-            self.queue.settle(work, outcome, digest_of(work.slot.data))
+                self.committed[work.write.resource] = generation
+            self.model.settle(work.write.resource, outcome)
+            self.queue.settle(work, outcome, digest_of(work.write.data))
 
     def withdraw(self, which: int) -> None:
         if self.works:
             work = self.works.pop(which % len(self.works))
-            self.model.withdraw(work.slot.resource)
+            self.model.withdraw(work.write.resource)
             self.queue.withdraw(work)
 
     def watch(self, which: int) -> None:
@@ -334,8 +334,8 @@ def test_coalesced_receipts_follow_one_successor() -> None:
     def fail() -> FailedBeforeCommit:
         work = queue.take()
         assert work is not None
-        submit(work.slot.generation + 2)
-        outcome = FailedBeforeCommit(work.slot.generation, "planted")
+        submit(work.write.generation + 2)
+        outcome = FailedBeforeCommit(work.write.generation, "planted")
         queue.settle(work, outcome)
         return outcome
 

@@ -9,7 +9,7 @@ from hypothesis import given, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from lifecycle import MissedTicks, bounded_catch_up
-from lifecycle._schedules._backlog import Backlog
+from lifecycle._schedules._backlog import RunBacklog
 
 policies = st.one_of(
     st.sampled_from(["skip", "coalesce_latest"]), st.builds(bounded_catch_up, st.integers(min_value=1, max_value=5))
@@ -25,7 +25,7 @@ class Machine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.backlog = Backlog(1, "skip")
+        self.backlog = RunBacklog(1, "skip")
         self.time = 0.0
         self.ticks = 0
         self.started = 0
@@ -55,8 +55,8 @@ class Machine(RuleBasedStateMachine):
     @rule()
     def take(self) -> None:
         free = max(0, self.backlog.slots - self.backlog.active)
-        wanted = self.backlog.pending + self.backlog.asked
-        asked = self.backlog.asked
+        wanted = self.backlog.pending + self.backlog.manual_run_queued
+        asked = self.backlog.manual_run_queued
         due = self.backlog.take()
         assert len(due) == min(free, wanted)
         if asked and due:
@@ -74,10 +74,12 @@ class Machine(RuleBasedStateMachine):
     @rule()
     def ask(self) -> None:
         self.time += 1
-        before = self.backlog.asked
+        before = self.backlog.manual_run_queued
         free = self.backlog.active < self.backlog.slots
-        assert self.backlog.ask(self.time) == ("already_queued" if before else "started" if free else "queued")
-        assert self.backlog.asked
+        assert self.backlog.request_manual_run(self.time) == (
+            "already_queued" if before else "started" if free else "queued"
+        )
+        assert self.backlog.manual_run_queued
 
     @rule(slots=st.integers(min_value=1, max_value=4), missed=policies)
     def change(self, slots: int, missed: MissedTicks) -> None:
@@ -86,7 +88,7 @@ class Machine(RuleBasedStateMachine):
     @rule()
     def drop(self) -> None:
         self.backlog.drop()
-        assert (self.backlog.pending, self.backlog.asked) == (0, False)
+        assert (self.backlog.pending, self.backlog.manual_run_queued) == (0, False)
 
     @invariant()
     def every_tick_is_in_one_place(self) -> None:
@@ -111,7 +113,7 @@ TestBacklog = pytest.mark.row("runtime:R61")(Machine.TestCase)
 def test_with_fixed_limits_the_active_runs_never_exceed_the_slots(
     slots: int, missed: MissedTicks, steps: list[int | None]
 ) -> None:
-    backlog = Backlog(slots, missed)
+    backlog = RunBacklog(slots, missed)
     for step in steps:
         if step is not None:
             backlog.tick(step, 0.0)
@@ -132,7 +134,7 @@ def test_however_the_ticks_come_a_stuck_serial_job_leaves_the_same(batches: list
         (bounded_catch_up(n), min(n, ticks)),
     ]
     for missed, extra in policies:
-        backlog = Backlog(1, missed)
+        backlog = RunBacklog(1, missed)
         assert backlog.tick(1, 0.0) == 1
         for number, count in enumerate(batches, 1):
             assert backlog.tick(count, float(number)) == 0
@@ -143,7 +145,7 @@ def test_however_the_ticks_come_a_stuck_serial_job_leaves_the_same(batches: list
 
 
 def test_a_slot_cannot_be_given_back_twice() -> None:
-    backlog = Backlog(1, "skip")
+    backlog = RunBacklog(1, "skip")
     backlog.tick(1, 0.0)
     backlog.ended()
     with pytest.raises(AssertionError):

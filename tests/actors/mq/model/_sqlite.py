@@ -15,7 +15,7 @@ from leases import StoreUnavailable, WatchLost
 from leases.sqlite import SqliteStore
 from leases.sqlite._client import WorkerClient
 from leases.sqlite._requests import RequestQueue
-from leases.sqlite._worker import Worker
+from leases.sqlite._worker import SqliteWorker
 
 from ._simulation import Simulation
 
@@ -23,7 +23,7 @@ from ._simulation import Simulation
 class _SteppedClient(WorkerClient):
     def __init__(self, store, root):
         self._uid, self._timeout, self._queue = store.uid, inf, RequestQueue()
-        self._worker = Worker(store._url.path, store.uid, self._queue)
+        self._worker = SqliteWorker(store._url.path, store.uid, self._queue)
         self._root = root
         self.partitioned_until = 0
 

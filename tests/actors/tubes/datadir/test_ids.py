@@ -15,7 +15,7 @@ from actors.tubes._datadir._directory import open_directory
 from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, IdSequences
 from actors.tubes._datadir._ids_file import IdsFile
 from actors.tubes._datadir._topology import new_topology
-from actors.tubes._errors import IdsExhausted
+from actors.tubes._errors import JobIdsExhausted
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -167,7 +167,7 @@ async def test_unsafe_high_water_mark_write_is_detected(
 async def test_an_owner_can_wait_for_more_than_are_reserved(autojump_clock: object) -> None:
     numbers = IdSequences(ids(PowerCut().layer()))
     assert not numbers.has(1)
-    with pytest.raises(IdsExhausted):
+    with pytest.raises(JobIdsExhausted):
         numbers.job()
     given: list[int] = []
 
@@ -195,7 +195,7 @@ async def test_id_allocation_resumes_after_a_disk_failure(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(numbers.run, run_inline)
         assert not await numbers.wait_for_ids(1)
-        with pytest.raises(IdsExhausted):
+        with pytest.raises(JobIdsExhausted):
             numbers.job()
         assert not await numbers.wait_for_ids(1)
         await trio.sleep(4 * RETRY_INTERVAL)

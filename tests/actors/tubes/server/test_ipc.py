@@ -19,7 +19,7 @@ import trio
 from actors import ActorCrashed
 from actors.testing import eventually
 from actors.tubes._datadir._topology import new_topology
-from actors.tubes._errors import IdsExhausted
+from actors.tubes._errors import JobIdsExhausted
 from actors.tubes._multiprocess._ipc_codec import (
     HEAD,
     pack_event,
@@ -144,7 +144,7 @@ async def test_owner_requests_and_waits_for_more_ids(board: SharedCounters) -> N
     numbers, shared = SharedIdSequences(board), board.numbers
     shared[END] = 3
     assert [numbers.job(), numbers.job()] == [1, 2]
-    with pytest.raises(IdsExhausted):
+    with pytest.raises(JobIdsExhausted):
         numbers.job()
     results: list[bool] = []
 
